@@ -23,8 +23,8 @@ public struct Timing: Equatable, Sendable {
         heartbeat: .milliseconds(30), lease: .milliseconds(150),
         electionTimeoutMin: .milliseconds(200), electionTimeoutMax: .milliseconds(300))
 
-    /// Between two digests to the same peer.
-    package var digest: Duration { max(.milliseconds(100), heartbeat * 3) }
+    /// Between two summaries to the same peer.
+    package var summary: Duration { max(.milliseconds(100), heartbeat * 3) }
     /// A member not heard of for this long has no say in verdicts and counts as dead.
     public var silence: Duration { max(.seconds(1), electionTimeoutMax * 2) }
     /// How long an address may outlive the lease of a node that stopped whole. `valid_lft 1` was measured to last 1.00

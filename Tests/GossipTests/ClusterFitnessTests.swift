@@ -194,9 +194,9 @@ extension ClusterWorld {
         #expect(world.nodes[new].fence.isYielding, "to one that is")
     }
 
-    /// Faster than digests tell: whoever keeps connections gets their packets, from the owner and, since clients may not
+    /// Faster than summaries tell: whoever keeps connections gets their packets, from the owner and, since clients may not
     /// have heard of it yet, from the one before. Nothing goes in circles.
-    @Test(arguments: [3, 5]) func movesFasterThanDigestsLoseNobodysPackets(members: Int) throws {
+    @Test(arguments: [3, 5]) func movesFasterThanSummariesLoseNobodysPackets(members: Int) throws {
         for seed in 1...20 as ClosedRange<UInt64> {
             var settings = ClusterSettings.allGated
             settings.members = members

@@ -95,15 +95,15 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("members of earlier versions read the digest of one that can't write as a follower's") func digestIsReadable()
-    {
-        var digest = Digest(
+    @Test("members of earlier versions read the summary of one that can't write as a follower's")
+    func summaryIsReadable() {
+        var summary = Summary(
             term: 2, role: .follower, leader: nil, owner: nil, applied: 0, configuration: 1, sections: [],
-            condition: Digest.Condition(answersClients: true, reachesGateway: true, reach: 2, hasGate: false),
-            isForgetful: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero, known: [])
-        digest.condition.canWrite = false
-        let bytes = Message.digest(digest).encode()
-        #expect(Message.decode(bytes) == .digest(digest))
+            condition: Summary.Condition(answersClients: true, reachesGateway: true, reach: 2, hasGate: false),
+            isRecovering: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero, known: [])
+        summary.condition.canWrite = false
+        let bytes = Message.summary(summary).encode()
+        #expect(Message.decode(bytes) == .summary(summary))
         #expect(bytes[2] == 0x20 && Role(code: 0x20) == nil)
     }
 }
@@ -124,7 +124,7 @@ extension ClusterWorld {
         world.run(.seconds(3))
         #expect(!world.hasLeader, "\(world.portrait)")
         world.start(leader)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled && $0.nodes[forgetful].member?.isForgetful == false })
+        #expect(world.run(atMost: .seconds(3)) { $0.isSettled && $0.nodes[forgetful].member?.isRecovering == false })
         #expect(world.violation == nil)
     }
 

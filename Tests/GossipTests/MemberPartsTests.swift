@@ -69,7 +69,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
             let isMissing = fence.isAddressMissing(for: .seconds(3), isMoving: false, now: at(turn * 100))
             #expect(isMissing == (turn == 30), "turn \(turn)")
         }
-        let order = fence.letGo()
+        let order = fence.relinquish()
         #expect(fence.dropped(order: order, trustsStale: false) == true)
         #expect(fence.refusedEnd == nil)
     }

@@ -36,16 +36,16 @@ private func entries(from index: UInt64) -> [Entry] {
     }
 }
 
-private let digest = Digest(
+private let summary = Summary(
     term: 9, role: .preCandidate, leader: MemberID(2), owner: MemberID(1), applied: 77, configuration: .max,
     sections: [1, .max],
-    condition: Digest.Condition(answersClients: true, reachesGateway: false, reach: 2, hasGate: true),
-    isForgetful: true,
+    condition: Summary.Condition(answersClients: true, reachesGateway: false, reach: 2, hasGate: true),
+    isRecovering: true,
     drainedTerm: 8, released: 3, stamp: 12345, echo: 4567, echoAge: .microseconds(890),
     known: [
-        Digest.Known(boot: 1, version: 2, age: nil),
-        Digest.Known(boot: ordinalMax, version: ordinalMax, age: .microseconds(5)),
-        Digest.Known(boot: 0, version: 0, age: .zero),
+        Summary.Known(boot: 1, version: 2, age: nil),
+        Summary.Known(boot: ordinalMax, version: ordinalMax, age: .microseconds(5)),
+        Summary.Known(boot: 0, version: 0, age: .zero),
     ])
 
 private let messages: [Message] = [
@@ -72,7 +72,7 @@ private let messages: [Message] = [
     .offer(Offer(previousIndex: 7, previousTerm: 4, entries: Array(entries(from: 8).prefix(3)))),
     .timeoutNow(term: 300, keepsFlows: true, isAutomatic: false, drained: [0, 299, 7]), .handoverRequest(to: nil),
     .handoverRequest(to: MemberID(1)), .released(term: ordinalMax),
-    .digest(digest),
+    .summary(summary),
     .views(
         ViewDelta(
             origin: MemberID(1), boot: 9, after: 3, upTo: 5,
@@ -144,11 +144,11 @@ private let messages: [Message] = [
                 entry.write(to: &writer)
                 return writer.bytes.count <= entry.size
             })
-        var wide = digest
+        var wide = summary
         wide.known = Array(
-            repeating: Digest.Known(boot: ordinalMax, version: ordinalMax, age: .seconds(1 << 20)),
+            repeating: Summary.Known(boot: ordinalMax, version: ordinalMax, age: .seconds(1 << 20)),
             count: Limits.membersMax)
-        #expect(Message.digest(wide).encode().count <= Envelope.payloadBytesMax)
+        #expect(Message.summary(wide).encode().count <= Envelope.payloadBytesMax)
         let answers = (0..<30).map {
             RecentAnswer(leader: MemberID($0 % 7), term: ordinalMax, isGated: true, age: .seconds(2))
         }

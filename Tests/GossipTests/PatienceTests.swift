@@ -201,20 +201,20 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("versions 1 and 2 read the digest of a node off the link as a follower's") func digestIsReadable() throws {
-        var digest = Digest(
+    @Test("versions 1 and 2 read the summary of a node off the link as a follower's") func summaryIsReadable() throws {
+        var summary = Summary(
             term: 2, role: .follower, leader: nil, owner: nil, applied: 0, configuration: 1, sections: [],
-            condition: Digest.Condition(
+            condition: Summary.Condition(
                 answersClients: true, reachesGateway: true, reach: 0, hasGate: false, isOffLink: true),
-            isForgetful: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero, known: [])
-        let bytes = Message.digest(digest).encode()
-        #expect(Message.decode(bytes) == .digest(digest))
+            isRecovering: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero, known: [])
+        let bytes = Message.summary(summary).encode()
+        #expect(Message.decode(bytes) == .summary(summary))
         // Kind, term, role: what they don't know they take for a follower.
         #expect(bytes[0] == 7 && Role(code: bytes[2]) == nil)
-        digest.role = .leader
-        digest.condition.isOffLink = false
-        var told = digest
+        summary.role = .leader
+        summary.condition.isOffLink = false
+        var told = summary
         told.condition.isOffLink = true
-        #expect(Message.digest(told).encode() == Message.digest(digest).encode(), "a leader must show as one")
+        #expect(Message.summary(told).encode() == Message.summary(summary).encode(), "a leader must show as one")
     }
 }

@@ -83,7 +83,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.elected() == nil, "it campaigned in vain, and was elected later")
     }
 
-    @Test("the old owner knows more of who drains than the last digests") func knowsWhoDrains() {
+    @Test("the old owner knows more of who drains than the last summaries") func knowsWhoDrains() {
         let told = transfer(drained: [0, 0, 3])
         #expect(told.drainedTerm(of: n0, known: 0) == 4, "the old owner itself")
         #expect(told.drainedTerm(of: n2, known: 0) == 3)
@@ -98,7 +98,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         var move = leading()
         move.follow()
         move.strand(for: .seconds(3))
-        move.letGo(keeping: 4)
+        move.relinquish(keeping: 4)
         #expect(move.drainedTerm == 4 && move.keepsFlows && move.deadline == nil)
         #expect(move.endDrain(now: at(60_000)) == false, "the shell says when they are over")
 
@@ -114,7 +114,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
     @Test("who owns the VIP again owns what it drained; to be elected isn't enough") func ownsAgain() {
         var move = leading()
         move.follow()
-        move.letGo(keeping: 4)
+        move.relinquish(keeping: 4)
         move.takeOver(transfer())
         _ = move.elected()
         #expect(move.drainedTerm == 4)
@@ -141,7 +141,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         move.strand(for: .seconds(3))
         move.abandon()
         #expect(!move.isStranded)
-        move.letGo(keeping: 4)
+        move.relinquish(keeping: 4)
         move.abandon()
         #expect(move.drainedTerm == 4)
     }

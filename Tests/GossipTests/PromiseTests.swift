@@ -110,7 +110,7 @@ private final class Voter {
         voter.hear(.voteReply(vote), from: 1)
         #expect(voter.member.role == .leader && voter.member.term == 2)
         voter.pass(.milliseconds(150))
-        voter.hear(.digest(Self.digest), from: 2)
+        voter.hear(.summary(Self.summary), from: 2)
         voter.isTold(ofTerm: 3, by: 2)
         #expect(voter.member.role == .follower && voter.member.term == 3)
         #expect(!voter.votes(for: 2, term: 3))
@@ -119,9 +119,9 @@ private final class Voter {
     }
 
     /// Says nothing; a leader sends a round on it.
-    private static let digest = Digest(
+    private static let summary = Summary(
         term: 2, role: .follower, leader: nil, owner: nil, applied: 0, configuration: 1, sections: [],
-        condition: Digest.Condition(answersClients: true, reachesGateway: true, reach: 0, hasGate: false),
-        isForgetful: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero,
-        known: Array(repeating: Digest.Known(boot: 0, version: 0, age: nil), count: 3))
+        condition: Summary.Condition(answersClients: true, reachesGateway: true, reach: 0, hasGate: false),
+        isRecovering: false, drainedTerm: 0, released: 0, stamp: 1, echo: 0, echoAge: .zero,
+        known: Array(repeating: Summary.Known(boot: 0, version: 0, age: nil), count: 3))
 }

@@ -118,7 +118,7 @@ import Testing
         world.step(0, .forceLeader)
         #expect(world.run(atMost: .seconds(3)) { $0.owners.count == 1 && $0.leader != nil })
         world.heal()
-        #expect(world.run(atMost: .seconds(5)) { $0.isSettled && $0.nodes[2].member?.isForgetful == false })
+        #expect(world.run(atMost: .seconds(5)) { $0.isSettled && $0.nodes[2].member?.isRecovering == false })
         #expect(world.violation == nil)
     }
 

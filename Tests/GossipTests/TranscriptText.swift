@@ -86,13 +86,13 @@ struct TranscriptText {
 
     private func gossip(_ message: Message) -> (String, String)? {
         switch message {
-        case .digest(let body):
+        case .summary(let body):
             let known = body.known.enumerated().map { index, known in
                 "\(name(MemberID(index))) \(known.boot == 0 ? "never" : "view \(known.version)")"
             }
             let leader = body.leader.map { ", I hear leader \(name($0))" } ?? ", I hear no leader"
             return (
-                "digest",
+                "summary",
                 "I applied \(body.applied)\(leader), owner is \(name(body.owner)), I know \(known.joined(separator: ", "))"
             )
         case .views(let body):

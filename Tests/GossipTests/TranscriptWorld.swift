@@ -101,7 +101,7 @@ struct TranscriptWorld {
     var hasGate = false
     var leadership = LeadershipRules()
     var servers: [ServerID] = []
-    var hidden: Set<String> = ["digest"]
+    var hidden: Set<String> = ["summary"]
     var watched: Set<String> = []
     /// Time passes by itself, so lines say when.
     var isTimed = false

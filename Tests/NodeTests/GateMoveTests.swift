@@ -283,7 +283,7 @@ struct GateMoveTests {
         #expect(bench.awaits { $0.inside(node, "nft list ruleset").contains("fwd ip to 10.88.0.12") })
     }
 
-    /// A flow of the third node's reaches it although the first two name each other, as they do until digests tell.
+    /// A flow of the third node's reaches it although the first two name each other, as they do until summaries tell.
     @Test func packetsThatTwoNodesWouldSendEachOtherReachTheThird() throws {
         let bench = try bench(3)
         defer { bench.close() }

@@ -181,7 +181,7 @@ extension ClusterWorld {
             members.allSatisfy({
                 $0.member?.commitIndex == UInt64(checks.committed.count)
                     && $0.member?.log.lastIndex == UInt64(checks.committed.count)
-                    && $0.disk.pendingOperations == 0 && $0.member?.isForgetful == false
+                    && $0.disk.pendingOperations == 0 && $0.member?.isRecovering == false
             })
         else { return }
         tell("n\(node)'s disk is replaced")

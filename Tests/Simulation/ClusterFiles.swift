@@ -119,7 +119,7 @@ extension ClusterWorld {
 
     /// Who votes, as far as the node knows that has committed most.
     var voters: [Int] {
-        let knowing = nodes.indices.filter { nodes[$0].member?.isForgetful == false }.max {
+        let knowing = nodes.indices.filter { nodes[$0].member?.isRecovering == false }.max {
             (nodes[$0].member?.commitIndex ?? 0) < (nodes[$1].member?.commitIndex ?? 0)
         }
         guard let roster = knowing.flatMap({ nodes[$0].roster }) else { return Array(0..<settings.members) }

@@ -115,10 +115,10 @@ struct ClusterLife {
     private func await(_ world: ClusterWorld, within limit: Duration, _ condition: (ClusterWorld) -> Bool) -> Bool {
         let start = world.now
         let campaigns = world.campaigns
-        // On slow and hanging disks a candidate and its voters wait for each other, and notice a cut after three digests. Where disks
+        // On slow and hanging disks a candidate and its voters wait for each other, and notice a cut after three summaries. Where disks
         // fail, the first campaign may begin right after the cut.
         let isWaiting = settings.hasBadDisks || writingTime > .zero && world.isElecting
-        let patience = timing.electionTimeoutMax + writingTime + timing.digest * 3
+        let patience = timing.electionTimeoutMax + writingTime + timing.summary * 3
         let limit = limit + (isWaiting ? patience : .zero)
         while world.violation == nil {
             if condition(world) { return true }
@@ -264,7 +264,7 @@ extension ClusterWorld {
     }
 
     /// Who came back with an empty disk has no vote before it is up to date.
-    private func hasVote(_ node: Int) -> Bool { nodes[node].member?.isForgetful == false }
+    private func hasVote(_ node: Int) -> Bool { nodes[node].member?.isRecovering == false }
 
     var highestTerm: UInt64? { nodes.compactMap { $0.member?.term }.max() }
 

@@ -86,7 +86,7 @@ extension ClusterWorld {
                 checks.promises.answers[from][to] = (reply.term, local(from), checks.promises.asked[from][to])
             }
             checks.noteReleased(from, reply.released)
-        case .digest(let digest): checks.noteReleased(from, digest.released)
+        case .summary(let summary): checks.noteReleased(from, summary.released)
         case .released(let term):
             checks.noteReleased(from, term)
             tell("n\(from) tells n\(to) that it let go, up to term \(term)")
@@ -132,7 +132,7 @@ extension ClusterWorld {
     /// it or that one let go. What it promised itself as a leader doesn't count: a leader that is deposed owes itself
     /// nothing, since its vote tells of its own rounds, and the new leader waits for them.
     func noteVote(_ node: Int, term: UInt64, for candidate: Int) {
-        if nodes[node].disk.wasReplaced, nodes[node].member?.isForgetful == true {
+        if nodes[node].disk.wasReplaced, nodes[node].member?.isRecovering == true {
             checks.fail(
                 "n\(node) votes in term \(term) although its disk is empty and nobody has brought it up to date")
         }
@@ -202,7 +202,7 @@ extension ClusterWorld {
     private func isEnding(_ node: Int) -> Bool { nodes[node].member == nil || nodes[node].fence.isDead }
 
     /// Packets are passed on along `route`: never to the node itself, and in a circle (each hop costs a packet a
-    /// life) only until digests tell.
+    /// life) only until summaries tell.
     func checkForwarding(_ node: Int) {
         if let route = nodes[node].fence.route,
             route.next.index == node || route.detours.contains(where: { $0.to?.index == node })

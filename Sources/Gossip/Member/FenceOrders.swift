@@ -12,7 +12,7 @@ struct FenceOrders: Sendable {
     /// it can answer.
     private(set) var refusedEnd: Instant?
     /// The fence was told to let go, and not to hold since.
-    private(set) var isLettingGo = false
+    private(set) var isRelinquishing = false
     /// The fence says that the address is on this node.
     private(set) var holdsAddress = false
     /// It has said that the kernel's gate enforces its holds.
@@ -29,13 +29,13 @@ struct FenceOrders: Sendable {
 
     mutating func hold(until end: Instant) -> UInt64 {
         (heldUntil, refusedEnd) = (end, nil)
-        isLettingGo = false
+        isRelinquishing = false
         return number()
     }
 
     /// To drop the address, or to yield it and keep the connections.
-    mutating func letGo() -> UInt64 {
-        isLettingGo = true
+    mutating func relinquish() -> UInt64 {
+        isRelinquishing = true
         return number()
     }
 
@@ -60,7 +60,7 @@ struct FenceOrders: Sendable {
     mutating func dropped(order: UInt64, trustsStale: Bool) -> Bool {
         holdsAddress = false
         guard order == last || trustsStale else { return false }
-        (heldUntil, refusedEnd) = (nil, isLettingGo ? nil : heldUntil)
+        (heldUntil, refusedEnd) = (nil, isRelinquishing ? nil : heldUntil)
         return true
     }
 

@@ -8,14 +8,14 @@ struct Fitness: Sendable {
     private(set) var hasLink = true
     /// The VIP's subnet isn't on this node's interface.
     private var isOffVIPLink = false
-    /// Servers that it reaches, as `Digest.Condition.reach`.
+    /// Servers that it reaches, as `Summary.Condition.reach`.
     private var reach = 0
     /// A view, a verdict or the servers changed since they were counted.
     private(set) var isReachStale = true
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
-    func condition(fence: FenceOrders, isGateNeeded: Bool) -> Digest.Condition {
-        Digest.Condition(
+    func condition(fence: FenceOrders, isGateNeeded: Bool) -> Summary.Condition {
+        Summary.Condition(
             answersClients: answersClients && hasLink && !fence.isFailing && (fence.hasGate || !isGateNeeded),
             reachesGateway: reachesGateway, reach: reach, hasGate: fence.hasGate, isOffLink: isOffVIPLink)
     }

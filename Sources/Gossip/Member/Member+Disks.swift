@@ -37,7 +37,7 @@ extension Member {
     /// Members whose disks can't be written, as far as this one knows. A leader other than this member doesn't say.
     public var failingDisks: [MemberID] {
         configuration.roster.voters.filter {
-            $0 == me ? storageFault != nil : peers[$0.index].digest?.condition.canWrite == false
+            $0 == me ? storageFault != nil : peers[$0.index].summary?.condition.canWrite == false
         }
     }
 
@@ -121,10 +121,10 @@ extension Member {
         aloneSince = since
         return !configuration.roster.isMajority { peer in
             if peer == me { return true }
-            guard let digestAt = peers[peer.index].digestAt, digestAt > since else { return false }
+            guard let summaryAt = peers[peer.index].summaryAt, summaryAt > since else { return false }
             // One that has forgotten its vote may have deposed this leader with it.
-            return digestAt.duration(to: now) < timing.digest * 3 && isHearing(peer)
-                && peers[peer.index].digest?.isForgetful == false
+            return summaryAt.duration(to: now) < timing.summary * 3 && isHearing(peer)
+                && peers[peer.index].summary?.isRecovering == false
         }
     }
 }

@@ -17,12 +17,12 @@ extension Member {
     var currentLeader: MemberID? { termLeader?.member }
 
     var mayCampaign: Bool {
-        !move.hasResigned && mayVote && configuration.roster.votes(me) && (!isForgetful || !someoneRemembers)
+        !move.hasResigned && mayVote && configuration.roster.votes(me) && (!isRecovering || !someoneRemembers)
     }
 
     /// Whether or not it is a member by its own log, which may be behind the candidate's.
     private var mayVote: Bool {
-        storageFault == nil && !isMisplaced && (!isForgetful || knowsAll || breaks(.votesForgetful))
+        storageFault == nil && !isMisplaced && (!isRecovering || knowsAll || breaks(.votesForgetful))
     }
 
     /// Who has to be here before anything begins anew: those that vote by the log, if there is one, and those that the file names.
@@ -38,9 +38,9 @@ extension Member {
     /// that these were added to.
     mutating func countMemories(now: Instant) {
         let roster = configuration.roster
-        guard isForgetful, !knowsAll, roster.votes(me), !roster.isMajority(remembers) else { return }
+        guard isRecovering, !knowsAll, roster.votes(me), !roster.isMajority(remembers) else { return }
         let founders = founders
-        let isHere = { (member: MemberID) in member == me || isFresh(peers[member.index].digestAt, now: now) }
+        let isHere = { (member: MemberID) in member == me || isFresh(peers[member.index].summaryAt, now: now) }
         let areAllHere = founders.allSatisfy(isHere) && (someoneRemembers || founders.allSatisfy(hasSameFile))
         guard founders.count(where: remembers) * 2 <= founders.count,
             breaks(.foundsByMajority) ? roster.isMajority(isHere) : areAllHere
@@ -59,15 +59,15 @@ extension Member {
 
     private mutating func trustMemories() {
         knowsAll = true
-        let latest = configuration.roster.voters.compactMap { peers[$0.index].digest?.term }.max() ?? 0
+        let latest = configuration.roster.voters.compactMap { peers[$0.index].summary?.term }.max() ?? 0
         if latest > 1 { votesFromTerm = max(votesFromTerm, latest + 2) }
         takeRoster()
     }
 
     /// A new cluster begins once all its nodes are here: those that haven't been heard. Empty where that isn't what it waits for.
     public func awaitedFounders(now: Instant) -> [MemberID] {
-        guard isForgetful, !knowsAll, !someoneRemembers, configuration.roster.votes(me) else { return [] }
-        return founders.filter { $0 != me && !isFresh(peers[$0.index].digestAt, now: now) }
+        guard isRecovering, !knowsAll, !someoneRemembers, configuration.roster.votes(me) else { return [] }
+        return founders.filter { $0 != me && !isFresh(peers[$0.index].summaryAt, now: now) }
     }
 
     /// By an operator's word it begins without them, here and at all that are here.
@@ -81,7 +81,7 @@ extension Member {
     /// Who has forgotten what it stored leaves the lead to a member that hasn't.
     private var someoneRemembers: Bool { configuration.roster.voters.contains { remembers($0) } }
 
-    private func remembers(_ member: MemberID) -> Bool { peers[member.index].digest?.isForgetful == false }
+    private func remembers(_ member: MemberID) -> Bool { peers[member.index].summary?.isRecovering == false }
 
     /// The next one that this member may campaign in: also its own vote may be in somebody's hands (`votesFromTerm`).
     private var nextTerm: UInt64 { max(term + 1, votesFromTerm) }
@@ -154,7 +154,7 @@ extension Member {
     private mutating func becomeLeader(now: Instant) {
         role = .leader
         electionTimer.endDeferring()
-        if isForgetful { join() }
+        if isRecovering { join() }
         let transfer = move.elected()
         if let transfer { takeOverFlows(by: transfer) } else { expectFlows(now: now) }
         preemption.begin(holdDownUntil: transfer?.isAutomatic ?? false ? now.advanced(by: Self.holdDown) : now)
@@ -208,7 +208,7 @@ extension Member {
         }
         let isCovered =
             log.isCovered(byLastIndex: request.lastIndex, term: request.lastTerm)
-            && (!isForgetful || remembers(candidate) || !someoneRemembers) || breaks(.ignoresLogAge)
+            && (!isRecovering || remembers(candidate) || !someoneRemembers) || breaks(.ignoresLogAge)
         let isBound = !request.isTransfer && (now < promisedUntil || leadsWithQuorum(now: now))
         let isPromised = isBound && !breaks(request.isPreVote ? .preVoteUnsticky : .voteUnsticky)
         let isFree = mayVote && request.term >= votesFromTerm

@@ -13,14 +13,14 @@
 extension Member {
     static var holdDown: Duration { .seconds(10) }
 
-    /// A leader without a link goes on for one digest more: where a whole switch died, the others tell it meanwhile.
+    /// A leader without a link goes on for one summary more: where a whole switch died, the others tell it meanwhile.
     private var hold: Duration {
         fitness.hasLink
-            ? configuration.leadership.fitnessHold : min(timing.digest, configuration.leadership.fitnessHold)
+            ? configuration.leadership.fitnessHold : min(timing.summary, configuration.leadership.fitnessHold)
     }
 
     /// How fit this member is, as it tells its peers.
-    public var condition: Digest.Condition {
+    public var condition: Summary.Condition {
         var condition = fitness.condition(
             fence: fence, isGateNeeded: configuration.hasVIP && configuration.fencing == .gate)
         condition.canWrite = storageFault == nil
@@ -29,7 +29,7 @@ extension Member {
 
     /// The same for peers: who only votes is of no use to clients, which a leader understands whose file doesn't say so, or
     /// whose version doesn't know it.
-    var toldCondition: Digest.Condition {
+    var toldCondition: Summary.Condition {
         var told = condition
         if configuration.isAside(me) { told.answersClients = false }
         return told
@@ -40,16 +40,16 @@ extension Member {
     func successors(to target: MemberID?, now: Instant) -> [MemberID] {
         let heard = configuration.peers.filter {
             isHeard($0, now: now) && (target == nil || $0 == target) && !configuration.isAside($0)
-                && peers[$0.index].digest?.condition.canWrite != false
+                && peers[$0.index].summary?.condition.canWrite != false
         }
-        let near = heard.filter { peers[$0.index].digest?.condition.isOffLink != true }
+        let near = heard.filter { peers[$0.index].summary?.condition.isOffLink != true }
         return near.isEmpty ? heard : near
     }
 
     mutating func linkChanged(_ isUp: Bool, now: Instant) {
         guard fitness.link(isUp: isUp) else { return }
         preemption.linkChanged()
-        nextDigest = now
+        nextSummary = now
     }
 
     /// Own observations against what anyone who is heard from reaches: what a dead member saw last says nothing.
@@ -77,10 +77,10 @@ extension Member {
         // With its own disk in doubt, the others' have to have proved that they work.
         if lacksDisks || storageFault != nil && commitIndex < log.lastIndex { return preemption.end() }
         let mine = toldCondition
-        let followers = successors(to: nil, now: now).filter { peers[$0.index].digest != nil }
-        let fitter = followers.filter { mine < (peers[$0.index].digest?.condition ?? mine) }
+        let followers = successors(to: nil, now: now).filter { peers[$0.index].summary != nil }
+        let fitter = followers.filter { mine < (peers[$0.index].summary?.condition ?? mine) }
         let preferred = followers.filter {
-            !((peers[$0.index].digest?.condition ?? mine) < mine)
+            !((peers[$0.index].summary?.condition ?? mine) < mine)
                 && configuration.leadership.priority($0) > configuration.leadership.priority(me)
         }
         let wait = preferred.map { preemptHold(for: $0, now: now) }.min() ?? configuration.leadership.preemptHold
@@ -121,7 +121,7 @@ extension Member {
         }
     }
 
-    private func patience(_ mine: Digest.Condition, priority: Duration) -> Preemption.Patience {
+    private func patience(_ mine: Summary.Condition, priority: Duration) -> Preemption.Patience {
         // One that only votes hands over at once, but again only after a while if nobody could take over.
         let isAtOnce = configuration.isAside(me) && move.failedTarget == nil
         return Preemption.Patience(
@@ -131,17 +131,17 @@ extension Member {
 
     /// Who should take over first: the fittest, not the one that has just failed to if there is another, the preferred, the
     /// most up to date.
-    func rank(_ member: MemberID) -> (Digest.Condition, Int, Int, UInt64) {
+    func rank(_ member: MemberID) -> (Summary.Condition, Int, Int, UInt64) {
         let condition =
-            peers[member.index].digest?.condition
-            ?? Digest.Condition(answersClients: false, reachesGateway: false, reach: 0, hasGate: false)
+            peers[member.index].summary?.condition
+            ?? Summary.Condition(answersClients: false, reachesGateway: false, reach: 0, hasGate: false)
         return (
             condition, member == move.failedTarget ? 0 : 1, configuration.leadership.priority(member),
             peers[member.index].progress.matchIndex
         )
     }
 
-    private func describe(_ condition: Digest.Condition) -> String {
+    private func describe(_ condition: Summary.Condition) -> String {
         var faults: [String] = []
         if configuration.isAside(me) {
             faults.append(configuration.roster.votes(me) ? "it only votes" : "it is no member any more")

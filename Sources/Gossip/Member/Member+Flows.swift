@@ -3,7 +3,7 @@
 //   n1 leads ──timeoutNow, keepsFlows──▶ n2 campaigns, leads: forwards to n1 what began elsewhere
 //      │ n2's first heartbeat: `.yield`: n1 answers no ARP any more, serves what still reaches it
 //      ▼
-//   n1 drains, says so in its digests (drainedTerm: the term it led) ── `.drained` ──▶ digest says 0, n2 stops
+//   n1 drains, says so in its summaries (drainedTerm: the term it led) ── `.drained` ──▶ summary says 0, n2 stops
 //      │ once everybody must have heard that: what came to n1 meanwhile may have been for an earlier owner
 //      ▼
 //   `.drop`
@@ -17,7 +17,7 @@
 // term passes on what it doesn't know to the one that drains a still earlier term: the owner first, then down the terms.
 // Terms only go down on the way, so no packet goes in circles.
 //
-// A node that comes to own the VIP again is at the head of the chain and, until its next digest, lower down, too: what it
+// A node that comes to own the VIP again is at the head of the chain and, until its next summary, lower down, too: what it
 // owned before, clients send to the node before it until they hear who owns the VIP, and that one must pass it back. So
 // each node looks at who sent a packet. What comes from a node further down goes on below that one, for it has been
 // there; what comes from one further up goes on below this node, past those that have led since: they are further up, too.
@@ -37,7 +37,7 @@ extension Member {
 
     /// It can forward to this member, and this member to it.
     func isGatedNeighbour(_ peer: MemberID) -> Bool {
-        peers[peer.index].digest?.condition.hasGate ?? false && !offLink.contains(peer)
+        peers[peer.index].summary?.condition.hasGate ?? false && !offLink.contains(peer)
     }
 
     /// How long packets still go to a draining member that isn't heard of, and connections are worth keeping for a member
@@ -61,7 +61,7 @@ extension Member {
     }
 
     /// The term whose connections this member is about to keep: deposed, it hasn't heard its successor yet. Were
-    /// it silent about that, a digest of these milliseconds would end the forwarding that has just begun.
+    /// it silent about that, a summary of these milliseconds would end the forwarding that has just begun.
     var yieldingTerm: UInt64 {
         hasGate && move.keepsFlows(of: lastLedTerm, isHolding: fence.heldUntil != nil) ? lastLedTerm : 0
     }
@@ -115,8 +115,8 @@ extension Member {
 
     /// The kept connections are over.
     mutating func drained(now: Instant) {
-        // Three digests: one may be lost.
-        if move.drained(until: now.advanced(by: timing.digest * 3)) { nextDigest = now }
+        // Three summaries: one may be lost.
+        if move.drained(until: now.advanced(by: timing.summary * 3)) { nextSummary = now }
     }
 
     mutating func endDrain(now: Instant) {

@@ -1,8 +1,8 @@
-// Member+Gossip: digests, views, who is alive, verdicts, suspicion.
+// Member+Gossip: summaries, views, who is alive, verdicts, suspicion.
 //
-// A digest goes to each peer every 100 ms (more with slow heartbeats) and says what is known here: each view's
+// A summary goes to each peer every 100 ms (more with slow heartbeats) and says what is known here: each view's
 // version, how long ago each member gave a sign of life, how far the log is applied. Whoever knows more sends it.
-// Changes of the own view are pushed at once; the digests repair what got lost and reach around broken links.
+// Changes of the own view are pushed at once; the summaries repair what got lost and reach around broken links.
 
 extension Member {
     // MARK: Who is there
@@ -34,7 +34,7 @@ extension Member {
         if role != .follower { becomeFollower(term: term, leader: nil, now: now) }
         startedAt = now
         answers = AnswerRecord(start: now, bond: configuration.roster.bond.joined(with: timing.bond))
-        (isForgetful, knowsAll) = (true, false)
+        (isRecovering, knowsAll) = (true, false)
         persist([.forgotten])
     }
 
@@ -62,8 +62,8 @@ extension Member {
         instant.map { $0.duration(to: now) < timing.silence } ?? false
     }
 
-    func freshDigests(now: Instant) -> [Digest] {
-        peers.compactMap { isFresh($0.digestAt, now: now) ? $0.digest : nil }
+    func freshSummaries(now: Instant) -> [Summary] {
+        peers.compactMap { isFresh($0.summaryAt, now: now) ? $0.summary : nil }
     }
 
     /// The leader that this member hears itself.
@@ -91,10 +91,10 @@ extension Member {
         peers[peer.index].losses.note(now: now)
     }
 
-    // MARK: Digests
+    // MARK: Summaries
 
-    mutating func sendDigests(now: Instant) {
-        nextDigest = now.advanced(by: timing.digest)
+    mutating func sendSummaries(now: Instant) {
+        nextSummary = now.advanced(by: timing.summary)
         noteLiveness(now: now)
         countReach()
         if role == .leader {
@@ -105,51 +105,52 @@ extension Member {
         tellWanted(now: now)
         if begins { begin() }
         let known = views.indices.prefix(configuration.roster.count).map { index in
-            Digest.Known(
+            Summary.Known(
                 boot: views[index].boot, version: views[index].version,
                 age: index == me.index ? .zero : peers[index].aliveAt?.duration(to: now))
         }
         for peer in configuration.peers {
             let last = peers[peer.index]
-            let digest = Digest(
+            let summary = Summary(
                 term: term, role: role, leader: heardLeader(now: now), owner: owner(now: now), applied: appliedIndex,
                 configuration: configuration.digest, sections: configuration.sections, condition: toldCondition,
-                isForgetful: isForgetful,
+                isRecovering: isRecovering,
                 drainedTerm: role == .leader ? 0 : max(move.drainedTerm, yieldingTerm),
                 released: released.terms[me.index],
-                stamp: now.nanoseconds / 1000, echo: last.digest?.stamp ?? 0,
-                echoAge: last.digestAt?.duration(to: now) ?? .zero, known: known)
-            send(.digest(digest), to: peer)
+                stamp: now.nanoseconds / 1000, echo: last.summary?.stamp ?? 0,
+                echoAge: last.summaryAt?.duration(to: now) ?? .zero, known: known)
+            send(.summary(summary), to: peer)
         }
     }
 
-    mutating func receive(_ digest: Digest, from peer: MemberID, now: Instant) {
-        guard digest.known.count <= peers.count, isMember(digest.leader), isMember(digest.owner) else { return }
-        peers[peer.index].digest = digest
-        peers[peer.index].digestAt = now
+    mutating func receive(_ summary: Summary, from peer: MemberID, now: Instant) {
+        guard summary.known.count <= peers.count, isMember(summary.leader), isMember(summary.owner) else { return }
+        peers[peer.index].summary = summary
+        peers[peer.index].summaryAt = now
         countMemories(now: now)
-        if digest.echo > 0 {
-            let roundTrip = Int64(bitPattern: now.nanoseconds / 1000 &- digest.echo) - digest.echoAge.nanoseconds / 1000
+        if summary.echo > 0 {
+            let roundTrip =
+                Int64(bitPattern: now.nanoseconds / 1000 &- summary.echo) - summary.echoAge.nanoseconds / 1000
             peers[peer.index].roundTrip = .microseconds(max(0, roundTrip))
         }
-        learnReleased(peer, upTo: digest.released, now: now)
-        peers[peer.index].flows.learn(digest)
-        for (index, known) in digest.known.enumerated() {
+        learnReleased(peer, upTo: summary.released, now: now)
+        peers[peer.index].flows.learn(summary)
+        for (index, known) in summary.known.enumerated() {
             if let age = known.age, index != me.index { noteAlive(MemberID(index), at: now.advanced(by: .zero - age)) }
             sendMissing(of: MemberID(index), known: known, to: peer)
         }
-        if digest.leader == nil, role != .leader { catchUp(peer, from: digest.applied) }
+        if summary.leader == nil, role != .leader { catchUp(peer, from: summary.applied) }
     }
 
     // MARK: Views
 
     private static var viewBytesMax: Int { Limits.datagramBytesMax - 160 }
 
-    private mutating func sendMissing(of origin: MemberID, known: Digest.Known, to peer: MemberID) {
+    private mutating func sendMissing(of origin: MemberID, known: Summary.Known, to peer: MemberID) {
         let view = views[origin.index]
         guard origin != peer, view.boot > 0, known.boot <= view.boot else { return }
         let after = known.boot == view.boot ? known.version : 0
-        // A few at a time; the next digest asks for more.
+        // A few at a time; the next summary asks for more.
         for delta in view.deltas(origin: origin, after: after, bytesMax: Self.viewBytesMax).prefix(4) {
             send(.views(delta), to: peer)
         }

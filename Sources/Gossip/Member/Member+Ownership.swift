@@ -50,12 +50,12 @@ extension Member {
     }
 
     /// The VIP goes now, if it is here; its connections stay, if they may.
-    mutating func letGo() {
+    mutating func relinquish() {
         if let currentLeader, currentLeader != me, !isGatedNeighbour(currentLeader) { move.abandon() }
-        guard fence.heldUntil != nil || move.isStranded, !fence.isLettingGo else { return }
+        guard fence.heldUntil != nil || move.isStranded, !fence.isRelinquishing else { return }
         let kept = yieldingTerm
-        move.letGo(keeping: kept)
-        let order = fence.letGo()
+        move.relinquish(keeping: kept)
+        let order = fence.relinquish()
         emit(kept > 0 ? .yield(order: order) : .drop(order: order))
     }
 
@@ -179,7 +179,7 @@ extension Member {
             forcedHoldAt = nil
             note(.forced, "\(configuration.name(me)) is forced no longer: a majority is in touch again")
             // As leader it goes on with a lease, if it has one.
-            if leaseEnd.map({ now < $0 }) != true { letGo() }
+            if leaseEnd.map({ now < $0 }) != true { relinquish() }
             return
         }
         guard now >= dueAt else { return }
@@ -195,6 +195,6 @@ extension Member {
     public func owner(now: Instant) -> MemberID? {
         if holdsAddress { return me }
         if let termLeader { return termLeader.member != me && termLeader.ownsVIP ? termLeader.member : nil }
-        return freshDigests(now: now).compactMap(\.owner).first
+        return freshSummaries(now: now).compactMap(\.owner).first
     }
 }

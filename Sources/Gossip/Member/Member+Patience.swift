@@ -43,8 +43,9 @@ extension Member {
     /// As candidate: who is writing its vote, perhaps for this member.
     private func votersWriting(now: Instant) -> [MemberID] {
         configuration.peers.filter { peer in
-            guard role == .candidate, ballot.isOpen(peer), let digest = present(peer, now: now) else { return false }
-            return digest.term == term && digest.role == .follower && digest.leader == nil && digest.condition.canWrite
+            guard role == .candidate, ballot.isOpen(peer), let summary = present(peer, now: now) else { return false }
+            return summary.term == term && summary.role == .follower && summary.leader == nil
+                && summary.condition.canWrite
         }
     }
 
@@ -62,10 +63,10 @@ extension Member {
         return isCampaigning(candidate, in: term, now: now) && isHearing(candidate) ? candidate : nil
     }
 
-    /// That member hears this one, by its last digest: otherwise no vote reaches it.
+    /// That member hears this one, by its last summary: otherwise no vote reaches it.
     func isHearing(_ peer: MemberID) -> Bool {
-        guard let digest = peers[peer.index].digest else { return false }
-        return digest.echo > 0 && digest.echoAge < timing.digest * 3
+        guard let summary = peers[peer.index].summary else { return false }
+        return summary.echo > 0 && summary.echoAge < timing.summary * 3
     }
 
     /// Another one's campaign has this member's vote, or will have it once that is written: a third one would only end it.
@@ -79,8 +80,8 @@ extension Member {
     /// As leader: the successor writes the end of the log, or its own vote, or waits for others'.
     func isOnItsWay(_ handover: PlannedMove.Handover, now: Instant) -> Bool {
         let target = peers[handover.target.index]
-        guard isHeard(handover.target, now: now), let digest = target.digest else { return false }
-        if digest.role == .candidate, digest.term > term {
+        guard isHeard(handover.target, now: now), let summary = target.summary else { return false }
+        if summary.role == .candidate, summary.term > term {
             return now < handover.startedAt.advanced(by: Self.writingMax)
         }
         // Operators' changes wait meanwhile, so not for a disk that may never answer.
@@ -89,28 +90,28 @@ extension Member {
 
     /// That member counts votes in that term, as it said last.
     func isCampaigning(_ candidate: MemberID, in term: UInt64, now: Instant) -> Bool {
-        guard let digest = present(candidate, now: now) else { return false }
-        return digest.role == .candidate && digest.term == term
+        guard let summary = present(candidate, now: now) else { return false }
+        return summary.role == .candidate && summary.term == term
     }
 
-    /// What that member says now. Three digests' time: one may be lost, and who has died or was cut off since must not be waited for.
-    private func present(_ member: MemberID, now: Instant) -> Digest? {
+    /// What that member says now. Three summaries' time: one may be lost, and who has died or was cut off since must not be waited for.
+    private func present(_ member: MemberID, now: Instant) -> Summary? {
         let peer = peers[member.index]
-        return peer.digestAt.map { $0.duration(to: now) < timing.digest * 3 } == true ? peer.digest : nil
+        return peer.summaryAt.map { $0.duration(to: now) < timing.summary * 3 } == true ? peer.summary : nil
     }
 
     /// This member can't serve clients as the owner of the VIP, and one that is there can.
     private func hasBetterOwner(now: Instant) -> Bool {
         configuration.hasVIP && !toldCondition.canOwn
             && successors(to: nil, now: now).contains {
-                guard let digest = peers[$0.index].digest else { return false }
+                guard let summary = peers[$0.index].summary else { return false }
                 // Who led until a moment ago is gone, or says soon what it is now.
-                return digest.role != .leader && digest.condition.canOwn && !digest.isForgetful
+                return summary.role != .leader && summary.condition.canOwn && !summary.isRecovering
             }
     }
 }
 
-extension Digest.Condition {
+extension Summary.Condition {
     /// Clients find the VIP there, and are answered.
     fileprivate var canOwn: Bool { answersClients && !isOffLink }
 }

@@ -110,7 +110,7 @@ extension Member {
         electionTimer.endDeferring()
         electionTimer.restart(now: now)
         // The new leader is there: whatever is left of an own lease ends.
-        letGo()
+        relinquish()
         let bond = breaks(.ownTimingBinds) ? timing.bond : append.bond ?? timing.bond
         noteAnswer(to: sender, isGated: append.isGated, bond: bond, now: now)
         let accepted = store(append)
@@ -121,7 +121,7 @@ extension Member {
             let isCurrent = append.commit > 0 && log.term(at: append.commit) == append.term
             // As long as the log doesn't say who the members are, the leader has to mean the same ones.
             let isKnown = log.roster != nil || append.countsAlike
-            if isForgetful, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
+            if isRecovering, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
         }
         let reply = AppendReply(
             term: term, round: isAnswering(now: now) && mayPromise(bond) ? append.round : 0, accepted: accepted,
@@ -132,7 +132,7 @@ extension Member {
 
     /// All that was ever committed is on this disk again.
     mutating func join() {
-        isForgetful = false
+        isRecovering = false
         // In the first term of a new cluster there is nothing to have forgotten, and its first failover should be quick.
         votesFromTerm = term > 1 && role != .leader ? term + 2 : 0
         persist([.joined(votesFromTerm: votesFromTerm)])
@@ -144,7 +144,7 @@ extension Member {
     /// A member that has forgotten whom it voted for must not renew the lease of a leader that its vote deposed: that one
     /// has stepped down by the end of `silence`, or stays silent (`standsAlone`).
     private func isAnswering(now: Instant) -> Bool {
-        !isForgetful || knowsAll || now >= startedAt.advanced(by: timing.silence)
+        !isRecovering || knowsAll || now >= startedAt.advanced(by: timing.silence)
     }
 
     /// Takes over the leader's entries; false when the log doesn't match before them.

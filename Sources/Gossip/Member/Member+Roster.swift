@@ -18,7 +18,7 @@ extension Member {
     mutating func takeRoster() {
         guard !isMisplaced, let latest = log.roster, !breaks(.fileDecides) else { return }
         let before = configuration.roster
-        let guests = isForgetful && !knowsAll || isLost ? configuration.wanted : []
+        let guests = isRecovering && !knowsAll || isLost ? configuration.wanted : []
         guard let roster = latest.with(before.name(me), at: me, guests: guests), !roster.moves(from: before) else {
             isMisplaced = true
             return startAgainIfMisplaced()
@@ -48,7 +48,7 @@ extension Member {
     /// So long nobody of those that it knows has been heard, and they may all have been replaced meanwhile.
     private static var lostAfter: Duration { .seconds(5) }
 
-    /// With each digest: whether this member knows anybody who is there.
+    /// With each summary: whether this member knows anybody who is there.
     mutating func lookAround(now: Instant) {
         guard let roster = log.roster, roster.members.contains(where: { $0 != me }) else { return }
         let since = now.advanced(by: .zero - Self.lostAfter)
@@ -73,13 +73,13 @@ extension Member {
         // Also that it wants no other members any more.
         tell(wanted: nodes)
         // Who has nothing yet knows the members by its file alone, and numbers them for its process's life.
-        if log.roster == nil, isForgetful, !knowsAll, nodes != configuration.roster.nodes { return emit(.startAgain) }
+        if log.roster == nil, isRecovering, !knowsAll, nodes != configuration.roster.nodes { return emit(.startAgain) }
         takeRoster()
     }
 
     /// What this node's file says goes to all as long as it isn't so, or nobody knows better.
     mutating func tellWanted(now: Instant) {
-        if let nodes = wanted(by: me, now: now) ?? (isForgetful ? configuration.wanted : nil) { tell(wanted: nodes) }
+        if let nodes = wanted(by: me, now: now) ?? (isRecovering ? configuration.wanted : nil) { tell(wanted: nodes) }
     }
 
     private mutating func tell(wanted nodes: [Roster.Node]) {
@@ -168,17 +168,17 @@ extension Member {
 
     /// It has all there is, and would vote at once.
     private func isReady(_ member: MemberID, now: Instant) -> Bool {
-        if member == me { return !isForgetful }
+        if member == me { return !isRecovering }
         let peer = peers[member.index]
-        return isHeard(member, now: now) && speaksOfMembers(member) && peer.digest?.isForgetful == false
-            && max(peer.progress.matchIndex, peer.digest?.applied ?? 0) >= log.rosterIndex
+        return isHeard(member, now: now) && speaksOfMembers(member) && peer.summary?.isRecovering == false
+            && max(peer.progress.matchIndex, peer.summary?.applied ?? 0) >= log.rosterIndex
     }
 
     /// It knows that it is no member any more, and serves no connections that others pass on to it; or it isn't there.
     private func isInformed(_ member: MemberID, now: Instant) -> Bool {
         let peer = peers[member.index]
         return !isAlive(member, now: now)
-            || peer.digest?.applied ?? 0 >= log.rosterIndex && peer.flows.drainedTerm == 0
+            || peer.summary?.applied ?? 0 >= log.rosterIndex && peer.flows.drainedTerm == 0
     }
 
     /// Longer ones at once: this leader has no lease before a majority may promise as much. Shorter ones when nothing promised under

@@ -13,7 +13,7 @@ public struct PeerStatus: Equatable, Sendable {
     public let configuration: UInt64?
     /// Digests of its configuration's sections; empty before it said anything.
     public let sections: [UInt32]
-    public let condition: Digest.Condition?
+    public let condition: Summary.Condition?
     /// It still serves connections of a VIP that it gave away.
     public let isDraining: Bool
 }
@@ -22,7 +22,7 @@ extension Member {
     /// The leader as far as this member knows, through a peer if it doesn't hear it itself.
     public func knownLeader(now: Instant) -> MemberID? {
         if let currentLeader { return currentLeader }
-        return freshDigests(now: now).filter { $0.term >= term }.max { $0.term < $1.term }?.leader
+        return freshSummaries(now: now).filter { $0.term >= term }.max { $0.term < $1.term }?.leader
     }
 
     /// A majority backs a leader, as far as this member knows.
@@ -41,16 +41,16 @@ extension Member {
             let peer = peers[member.index]
             return PeerStatus(
                 member: member, isAlive: isAlive(member, now: now),
-                lastHeard: peer.heardAt?.duration(to: now), roundTrip: peer.roundTrip, role: peer.digest?.role,
-                applied: peer.digest?.applied, configuration: peer.digest?.configuration,
-                sections: peer.digest?.sections ?? [], condition: shownCondition(of: member),
+                lastHeard: peer.heardAt?.duration(to: now), roundTrip: peer.roundTrip, role: peer.summary?.role,
+                applied: peer.summary?.applied, configuration: peer.summary?.configuration,
+                sections: peer.summary?.sections ?? [], condition: shownCondition(of: member),
                 isDraining: peer.flows.drainedTerm > 0 && !peer.flows.isExpected)
         }
     }
 
     /// Whether a member that only votes answers clients is nobody's worry: it says no.
-    private func shownCondition(of member: MemberID) -> Digest.Condition? {
-        var condition = peers[member.index].digest?.condition
+    private func shownCondition(of member: MemberID) -> Summary.Condition? {
+        var condition = peers[member.index].summary?.condition
         if configuration.isAside(member) { condition?.answersClients = true }
         return condition
     }
@@ -62,7 +62,7 @@ extension Member {
     public func isEverywhere(_ index: UInt64, now: Instant) -> Bool {
         appliedIndex >= index
             && configuration.peers.allSatisfy {
-                !isAlive($0, now: now) || (peers[$0.index].digest?.applied ?? 0) >= index
+                !isAlive($0, now: now) || (peers[$0.index].summary?.applied ?? 0) >= index
             }
     }
 

@@ -76,6 +76,6 @@ extension Member {
         move.resign()
         forcedHoldAt = nil
         if role != .follower { becomeFollower(term: term, leader: nil, now: now) }
-        letGo()
+        relinquish()
     }
 }

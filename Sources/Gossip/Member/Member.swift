@@ -14,7 +14,7 @@
 //   Member+Ownership.swift    the lease, the fence, released terms, forced ownership             Ownership, FenceOrders
 //   Member+Flows.swift        connections that outlive a move                                    PlannedMove, PeerFlows
 //   Member+Fitness.swift      a leader that should not lead                                      Fitness, Preemption
-//   Member+Gossip.swift       digests, views, liveness, verdicts, suspicion
+//   Member+Gossip.swift       summaries, views, liveness, verdicts, suspicion
 //   Member+Proposals.swift    operators' changes from any node to the leader and back
 //   Member+Roster.swift       who belongs to the cluster, and how that changes                   Roster
 //
@@ -29,15 +29,15 @@ struct Peer: Sendable {
     /// Last sign of life, also through another member.
     var aliveAt: Instant?
     var boot: UInt64 = 0
-    /// The latest digest it sent.
-    var digest: Digest?
-    var digestAt: Instant?
+    /// The latest summary it sent.
+    var summary: Summary?
+    var summaryAt: Instant?
     /// What was last told about it in a note.
     var wasAlive = false
     var flows = PeerFlows()
     /// What it speaks, by its own word in this life.
     var wireVersion: Int?
-    /// Round trip of the last digest exchange.
+    /// Round trip of the last summary exchange.
     var roundTrip: Duration?
     /// The nodes that its file names, if those aren't the members, and when it said so.
     var wanted: (nodes: [Roster.Node], at: Instant)?
@@ -83,7 +83,7 @@ public struct Member: Sendable {
     var move = PlannedMove()
     /// It began with nothing on disk, a new cluster's member or one whose disk was lost and with it what it promised, or its disk
     /// doesn't know of all its lives; and it hasn't been brought up to date since, perhaps not in several lives.
-    public internal(set) var isForgetful: Bool
+    public internal(set) var isRecovering: Bool
     /// After that it votes in no term before this one: somebody it has forgotten may hold its vote for the next term.
     package internal(set) var votesFromTerm: UInt64 = 0
     /// Nobody remembers more than all members together, who were here at once.
@@ -137,7 +137,7 @@ public struct Member: Sendable {
     // Gossip
     var peers: [Peer]
     var views: [View]
-    var nextDigest: Instant
+    var nextSummary: Instant
     var wallClockMs: Int64 = 0
     var suspicions = Suspicions()
     var dueVerdicts = DueVerdicts()
@@ -160,7 +160,7 @@ public struct Member: Sendable {
         startedAt = now
         // An entry's term may be on disk when the term itself isn't yet.
         term = max(recovered.term, recovered.entries.last?.term ?? 0, recovered.snapshot?.lastTerm ?? 0)
-        isForgetful = recovered.votesFromTerm == nil
+        isRecovering = recovered.votesFromTerm == nil
         votesFromTerm = recovered.votesFromTerm ?? 0
         let votedFor = recovered.term == term ? recovered.votedFor : nil
         vote = OwnVote(recovered: votedFor.flatMap { configuration.roster.member(named: $0) })
@@ -191,7 +191,7 @@ public struct Member: Sendable {
         startBond = configuration.roster.bond.joined(with: bond)
         answers = AnswerRecord(start: now, bond: startBond, kept: kept?.answers)
         nextHeartbeat = now
-        nextDigest = now
+        nextSummary = now
         knowsAll = founders == [me]
         takeRoster()
     }
@@ -243,7 +243,7 @@ public struct Member: Sendable {
 
     /// When to step with `.tick` at the latest.
     public var deadline: Instant? {
-        var earliest = min(nextDigest, proposalDeadline ?? nextDigest)
+        var earliest = min(nextSummary, proposalDeadline ?? nextSummary)
         if role == .leader {
             earliest = min(earliest, nextHeartbeat)
             if aloneSince == nil { earliest = min(earliest, quorumDeadline) }
@@ -268,7 +268,7 @@ public struct Member: Sendable {
             // Its disk is empty, and the others are no new cluster any more: voters must not wait for it.
             becomeFollower(term: term, leader: nil, now: now)
         }
-        if now >= nextDigest { sendDigests(now: now) }
+        if now >= nextSummary { sendSummaries(now: now) }
         resendProposals(now: now)
         if !dueVerdicts.isEmpty { decideVerdicts(now: now) }
         endDrain(now: now)
@@ -340,7 +340,7 @@ public struct Member: Sendable {
         case .handoverRequest(let target):
             if isMember(target) { receiveHandoverRequest(to: target, from: sender, now: now) }
         case .released(let term): learnReleased(sender, upTo: term, now: now)
-        case .digest(let body): receive(body, from: sender, now: now)
+        case .summary(let body): receive(body, from: sender, now: now)
         case .views(let body): receive(body, now: now)
         case .suspect(let server): suspect(server, isOwn: false, now: now)
         case .request(let request, let command, let hops):

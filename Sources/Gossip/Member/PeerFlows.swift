@@ -1,6 +1,6 @@
 // PeerFlows: the VIP's connections that a peer may still have from a time in which it led. Pure.
 //
-// What it says itself counts, in its digests. A leader that was lost without a word is expected to have some until it
+// What it says itself counts, in its summaries. A leader that was lost without a word is expected to have some until it
 // says otherwise, or has had the time to.
 
 struct PeerFlows: Sendable {
@@ -31,11 +31,11 @@ struct PeerFlows: Sendable {
         expectedUntil = end
     }
 
-    mutating func learn(_ digest: Digest) {
+    mutating func learn(_ summary: Summary) {
         // No word of the time before it let go. And if it leads again, none before it answers for the VIP: until clients
         // have heard that, packets of connections that are its own again still come here.
-        if digest.drainedTerm > 0 || (digest.term > drainedTerm && digest.owner != nil) {
-            drain(after: digest.drainedTerm)
+        if summary.drainedTerm > 0 || (summary.term > drainedTerm && summary.owner != nil) {
+            drain(after: summary.drainedTerm)
         }
     }
 

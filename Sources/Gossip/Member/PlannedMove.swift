@@ -16,7 +16,7 @@
 //
 // The VIP's connections. They outlive a planned move, and any other loss of the lead as well:
 //
-//             own           strand: it leads no longer      letGo: it hears a successor
+//             own           strand: it leads no longer      relinquish: it hears a successor
 //      none ───────▶ owned ────────────────────▶ stranded ─────────────────────▶ draining
 //                                                    │                               │ drained: none is left
 //                              too late, or the      │                               ▼
@@ -49,7 +49,7 @@ struct PlannedMove: Sendable {
         let drained: [UInt64]
 
         /// The term after which a member drains. The old owner was the head of the chain, and knows more of it than the
-        /// last digests have told.
+        /// last summaries have told.
         /// - Parameter known: by that member's own word.
         func drainedTerm(of member: MemberID, known: UInt64) -> UInt64 {
             guard keepsFlows else { return known }
@@ -190,7 +190,7 @@ struct PlannedMove: Sendable {
     }
 
     /// - Parameter keptTerm: the term whose connections go on here; 0: they end with the VIP.
-    mutating func letGo(keeping keptTerm: UInt64) {
+    mutating func relinquish(keeping keptTerm: UInt64) {
         if keptTerm > 0 { connections = .draining(term: keptTerm) } else { abandon() }
     }
 
@@ -217,7 +217,7 @@ struct PlannedMove: Sendable {
         }
     }
 
-    /// When something is due here. What is stranded needs no time of its own: digests are sent more often than that.
+    /// When something is due here. What is stranded needs no time of its own: summaries are sent more often than that.
     var deadline: Instant? {
         var end: Instant?
         if case .ending(_, let at) = connections { end = at }

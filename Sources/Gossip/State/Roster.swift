@@ -165,13 +165,13 @@ public struct Roster: Equatable, Sendable {
     public static func atStart(
         _ recovered: RecoveredState, of name: String, wanted: [Node], timing: Timing
     ) -> (roster: Roster, me: MemberID) {
-        let isForgetful = recovered.votesFromTerm == nil
+        let isRecovering = recovered.votesFromTerm == nil
         var roster =
-            recovered.roster ?? (isForgetful ? nil : recovered.lastRoster)
+            recovered.roster ?? (isRecovering ? nil : recovered.lastRoster)
             ?? Roster(founding: wanted, bond: timing.bond)
         if recovered.roster == nil { roster.bond = roster.bond.joined(with: timing.bond) }
         let me = roster.member(named: name) ?? MemberID(roster.freeSeat)
-        return (roster.with(name, at: me, guests: isForgetful ? wanted : []) ?? roster, me)
+        return (roster.with(name, at: me, guests: isRecovering ? wanted : []) ?? roster, me)
     }
 
     private var freeSeat: Int { seats.firstIndex { $0.node.name.isEmpty } ?? seats.count }

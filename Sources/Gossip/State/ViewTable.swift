@@ -1,7 +1,7 @@
 // ViewTable: what each member sees of each server, spread by gossip.
 //
 // A member changes only its own view, and numbers each change. Peers learn changes in order: a delta says from
-// after which version up to which it goes, so a lost one is noticed by the next digest and sent again, by whoever
+// after which version up to which it goes, so a lost one is noticed by the next summary and sent again, by whoever
 // has it. Thus a node that can't hear a member still gets its view through another (scuttlebutt reconciliation,
 // van Renesse et al. 2008).
 

@@ -69,7 +69,7 @@ public struct VoteReply: Equatable, Sendable {
 }
 
 /// What a member knows, in summary, so that a peer can send what is missing.
-public struct Digest: Equatable, Sendable {
+public struct Summary: Equatable, Sendable {
     public struct Known: Equatable, Sendable {
         /// Boot of that member, 0 when it was never heard of.
         public var boot: UInt64
@@ -116,7 +116,7 @@ public struct Digest: Equatable, Sendable {
     public var sections: [UInt32]
     public var condition: Condition
     /// It started with an empty disk and hasn't been brought up to date since.
-    public var isForgetful: Bool
+    public var isRecovering: Bool
     /// The sender serves connections of a VIP that it gave away in a planned move, after this term; 0: it doesn't.
     public var drainedTerm: UInt64
     public var released: UInt64
@@ -173,7 +173,7 @@ public enum Message: Equatable, Sendable {
     /// The sender let go of the VIP and will not own it again in this term or an earlier one. Sent by an old leader,
     /// or by its fence when its main process died.
     case released(term: UInt64)
-    case digest(Digest)
+    case summary(Summary)
     case views(ViewDelta)
     /// A connection to this server failed while forwarding: probe it now.
     case suspect(ServerID)
@@ -229,9 +229,9 @@ public enum Message: Equatable, Sendable {
             return .voteReply(body)
         case .timeoutNow(let term, let keepsFlows, let isAutomatic, _):
             return .timeoutNow(term: term, keepsFlows: keepsFlows, isAutomatic: isAutomatic, drained: [])
-        case .digest(var body):
+        case .summary(var body):
             (body.leader, body.owner, body.known) = (nil, nil, [])
-            return .digest(body)
+            return .summary(body)
         case .views, .request, .handoverRequest(to: .some): return nil
         default: return self
         }
@@ -269,7 +269,7 @@ extension Message {
         case .released(let term):
             writer.byte(6)
             writer.varint(term)
-        case .digest(let body):
+        case .summary(let body):
             writer.byte(7)
             body.write(to: &writer)
         case .views(let body):
@@ -321,7 +321,7 @@ extension Message {
                 term: reader.ordinal(), keepsFlows: reader.flag(), isAutomatic: reader.flag(),
                 drained: reader.list { $0.ordinal() })
         case 6: self = .released(term: reader.ordinal())
-        case 7: self = .digest(Digest(from: &reader))
+        case 7: self = .summary(Summary(from: &reader))
         case 8: self = .views(ViewDelta(from: &reader))
         case 9: self = .suspect(ServerID(from: &reader))
         case 10:
@@ -479,7 +479,7 @@ extension VoteReply {
     }
 }
 
-extension Digest {
+extension Summary {
     private static var offLinkBit: UInt8 { 0x10 }
     private static var noDiskBit: UInt8 { 0x20 }
 
@@ -494,7 +494,7 @@ extension Digest {
         writer.fixed64(configuration)
         writer.list(sections) { $0.varint(UInt64(clamping: $1)) }
         condition.write(to: &writer)
-        writer.flag(isForgetful)
+        writer.flag(isRecovering)
         writer.varint(drainedTerm)
         for value in [released, stamp, echo] { writer.varint(value) }
         writer.span(echoAge)
@@ -518,7 +518,7 @@ extension Digest {
         condition = Condition(from: &reader)
         condition.isOffLink = role != .leader && standing & Self.offLinkBit != 0
         condition.canWrite = role == .leader || standing & Self.noDiskBit == 0
-        isForgetful = reader.flag()
+        isRecovering = reader.flag()
         drainedTerm = reader.ordinal()
         released = reader.ordinal()
         stamp = reader.ordinal()
@@ -531,7 +531,7 @@ extension Digest {
     }
 }
 
-extension Digest.Condition {
+extension Summary.Condition {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.flag(answersClients)
         writer.flag(reachesGateway)

@@ -137,7 +137,7 @@ extension FenceState {
         /// A line unanswered for that long: `ip` is stopped, hangs or starves. On a machine that needs longer it gets three times
         /// what it took of late, and never more than the address has left of its second when it is renewed.
         static let stuckHolding: Duration = .milliseconds(50)
-        static let stuckLettingGo: Duration = .milliseconds(10)
+        static let stuckRelinquishing: Duration = .milliseconds(10)
         static let stuckMax: Duration = .milliseconds(400)
         /// Between two tries at the same VIP.
         static let retry: Duration = .milliseconds(20)

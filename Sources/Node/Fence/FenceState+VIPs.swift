@@ -60,7 +60,7 @@ extension FenceState {
             slots[index].isImpossible = new?.impossible.contains(index) ?? false
             slots[index].dueAt = min(slots[index].dueAt, now)
         }
-        if holding, !canHold { letGo(.commanded, now) }
+        if holding, !canHold { relinquish(.commanded, now) }
         recovered(now)
     }
 

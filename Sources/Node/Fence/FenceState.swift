@@ -108,7 +108,7 @@ struct FenceState: Sendable {
             hold(until, term, now)
         case .drop(let order):
             lastOrder = order
-            letGo(.commanded, now)
+            relinquish(.commanded, now)
         case .yield(let order):
             lastOrder = order
             yield(now)
@@ -182,8 +182,8 @@ struct FenceState: Sendable {
     private mutating func hold(_ newUntil: Instant, _ newTerm: UInt64, _ now: Instant) {
         guard leaving == nil else { return }
         // Too late to begin: taken in all the same, and answered, so that nobody waits for the end of it.
-        guard now < newUntil.advanced(by: .zero - Timing.lead), !gate.forbids else { return letGo(.expired, now) }
-        guard canHold else { return letGo(.commanded, now) }
+        guard now < newUntil.advanced(by: .zero - Timing.lead), !gate.forbids else { return relinquish(.expired, now) }
+        guard canHold else { return relinquish(.commanded, now) }
         if until == nil {
             beganWith = lastOrder
             for index in slots.indices {
@@ -202,7 +202,7 @@ struct FenceState: Sendable {
     /// Without a gate that could keep the address silent this is letting go. An address that went with the lease comes
     /// back behind the closed gate.
     private mutating func yield(_ now: Instant) {
-        guard leaving == nil, gate.isUsable else { return letGo(.commanded, now) }
+        guard leaving == nil, gate.isUsable else { return relinquish(.commanded, now) }
         if !yielding, !holding {
             for index in slots.indices {
                 slots[index].confirmed = false
@@ -216,7 +216,7 @@ struct FenceState: Sendable {
         for index in slots.indices { slots[index].announceAt = nil }
     }
 
-    mutating func letGo(_ cause: FenceDropCause, _ now: Instant) {
+    mutating func relinquish(_ cause: FenceDropCause, _ now: Instant) {
         until = nil
         toldHeld = nil
         yielding = false
@@ -230,14 +230,14 @@ struct FenceState: Sendable {
     }
 
     private mutating func expire(_ now: Instant) {
-        if let until, now >= until.advanced(by: .zero - Timing.lead) { letGo(.expired, now) }
+        if let until, now >= until.advanced(by: .zero - Timing.lead) { relinquish(.expired, now) }
     }
 
     private mutating func leave(_ how: Leaving, _ now: Instant) {
         if leaving != nil { return }
         leaving = how
         leaveBy = now.advanced(by: Timing.leaving)
-        letGo(.commanded, now)
+        relinquish(.commanded, now)
     }
 
     // MARK: what the kernel and `ip` say
@@ -383,7 +383,7 @@ struct FenceState: Sendable {
     private var isBare: Bool { yielding && gate.isLost }
 
     private var stuckAfter: Duration {
-        min(max(keeping ? Timing.stuckHolding : Timing.stuckLettingGo, answerTime * 3), Timing.stuckMax)
+        min(max(keeping ? Timing.stuckHolding : Timing.stuckRelinquishing, answerTime * 3), Timing.stuckMax)
     }
 
     private mutating func advance(_ now: Instant) {

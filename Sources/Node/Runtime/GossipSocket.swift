@@ -193,10 +193,10 @@ struct GossipSocket {
 
     private mutating func noteLater(_ boot: UInt64, _ payload: [UInt8]) {
         var age: Duration?
-        if envelope.countsAlike, case .digest(let digest) = Message.decode(payload),
-            digest.known.indices.contains(envelope.me.index)
+        if envelope.countsAlike, case .summary(let summary) = Message.decode(payload),
+            summary.known.indices.contains(envelope.me.index)
         {
-            age = digest.known[envelope.me.index].age
+            age = summary.known[envelope.me.index].age
         }
         twins.note(later: boot, age: age, now: System.bootNanoseconds())
     }

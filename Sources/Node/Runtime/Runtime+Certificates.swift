@@ -42,7 +42,7 @@ extension Runtime {
         if isOfFiles { noteCertificates(fresh.configuration.source.certificateProblem) }
         ConfigurationLoader.discard((configuration, status.tls))
         (configuration, status.tls) = (fresh.configuration, fresh.statusTLS)
-        told.stale = .all
+        published.stale = .all
         log.add(isOfFiles ? .reload : .certificate, news)
         tellConfiguration(now: now)
     }

@@ -56,7 +56,7 @@ extension Runtime {
                 changes.noteReading(after: reloading.count)
                 reloading.trial.waiting = text
                 reload(now: now)
-            case .check: told.stale = .all
+            case .check: published.stale = .all
             case .tell(let text, let isBad): log.add(.reload, text, level: isBad ? .error : .info)
             }
         }

@@ -264,7 +264,7 @@ extension Runtime {
 
     /// In a planned move the VIP stays until no client is connected, for a moment: the lease still runs, and the
     /// successor waits for the word that it is gone. The fence ends it with the lease in any case.
-    func letGo(order: UInt64, now: Instant) {
+    func relinquish(order: UInt64, now: Instant) {
         guard let move = moves.current, !move.keepsFlows else {
             fence?.drop(order: order)
             return

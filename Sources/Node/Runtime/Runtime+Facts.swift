@@ -31,7 +31,7 @@ extension Runtime {
     /// The same with what the reporter needs for the rest.
     func situation(now: Instant) -> Situation {
         var situation = Situation(facts: facts(now: now))
-        situation.held = told.held.byBackend.mapValues { $0.map(\.id) }
+        situation.held = published.held.byBackend.mapValues { $0.map(\.id) }
         situation.heard = configuration.nodes.indices.compactMap { heard(from: MemberID($0), now: now) }
         situation.isCutOff = !core.hasQuorum(now: now) && !isAsked
         // Without a quorum everybody has other worries.
@@ -99,7 +99,7 @@ extension Runtime {
         let slowest = storage.slowestWrite(now: now.nanoseconds)
         if slowest >= configuration.gossip.electionTimeoutMin { fact.slowWriteMs = slowest.wholeMilliseconds }
         fact.data = configuration.data
-        fact.isForgetful = core.isForgetful && peers.contains(where: \.isAlive)
+        fact.isRecovering = core.isRecovering && peers.contains(where: \.isAlive)
         fact.addressProblem = network.hasOwnAddress ? nil : ownAddressProblem
         fact.fenceProblems = fenceNews.problems(now: now)
         fact.contests = fenceNews.contests(now: now)

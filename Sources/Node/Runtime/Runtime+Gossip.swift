@@ -15,7 +15,8 @@ extension Runtime {
             // end too early.
             feed(.message(message, from: sender, boot: boot), now: Self.now())
             // Its figures say it exactly, a second later. A new cluster has to know at once who can't say what its file names.
-            if core.wireVersion(of: sender) == nil, let isNamed = gossip.knowsNames(sender), isNamed || core.isForgetful
+            if core.wireVersion(of: sender) == nil, let isNamed = gossip.knowsNames(sender),
+                isNamed || core.isRecovering
             {
                 let version = isNamed ? WireVersion.members : WireVersion.oldest
                 feed(.speaks(sender, boot: boot, version: version), now: Self.now())

@@ -92,7 +92,7 @@ extension Runtime {
         }
         names.answers = answers
         servers = ServerList(configuration: configuration.located(by: answers), table: core.table)
-        told.stale = .all
+        published.stale = .all
         tellConfiguration(now: now)
         tellPlaces(now: now)
     }

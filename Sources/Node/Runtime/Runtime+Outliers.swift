@@ -24,15 +24,15 @@ extension Runtime {
     /// Backends in which too few servers are up to believe it: an event when that begins and when it ends.
     func tellPanics() {
         for (name, panic) in zip(servers.names, servers.panics) {
-            let was = told.panicking.contains(name)
+            let was = published.panicking.contains(name)
             if let panic, !was {
-                told.panicking.insert(name)
+                published.panicking.insert(name)
                 log.add(.panic, BackendFact.text(of: panic, backend: name), level: .warning)
             } else if panic == nil, was {
-                told.panicking.remove(name)
+                published.panicking.remove(name)
                 log.add(.panicOver, "backend \(name): enough servers are up: the verdicts count again")
             }
         }
-        told.panicking.formIntersection(servers.names)
+        published.panicking.formIntersection(servers.names)
     }
 }

@@ -127,16 +127,16 @@ extension Runtime {
         let before = configuration
         var after = prepared.configuration
         let freshServers = ServerList(configuration: after.located(by: names.answers), table: core.table)
-        let held = told.held
-        told.held.begin(from: before, to: after, table: told.table)
+        let held = published.held
+        published.held.begin(from: before, to: after, table: published.table)
         let table = freshTable(of: freshServers)
         do throws(ProxyProblem) {
             try dataPlane.apply(prepared.proxy, table)
         } catch {
-            told.held = held
+            published.held = held
             return refuseReload("\(error)", now: now)
         }
-        (told.table, servers, told.stale) = (table, freshServers, .all)
+        (published.table, servers, published.stale) = (table, freshServers, .all)
         // What is only tried here changes nothing between the nodes.
         let isTrial = reloading.trial.isOn
         if isTrial { after.keepPart(of: before) } else { rekey(fresh) }

@@ -23,8 +23,8 @@ enum StaleServers: Equatable {
     }
 }
 
-/// What workers and checks were told of servers.
-struct ToldServers {
+/// What has been published of servers to workers and checks.
+struct PublishedServers {
     var table = ServerTable(version: 0, backends: [])
     /// Beside those that the file and the cluster name.
     var held = HeldServers()
@@ -37,32 +37,32 @@ struct ToldServers {
 extension Runtime {
     func serverChanged(_ id: ServerID) {
         guard let (position, isPanicNew) = servers.update(id, core.table[id]) else { return }
-        if isPanicNew { told.stale = .all } else { told.stale.insert(position) }
+        if isPanicNew { published.stale = .all } else { published.stale.insert(position) }
     }
 
     func tellServers(now: Instant) {
-        guard told.stale != .none else { return }
+        guard published.stale != .none else { return }
         // Held servers stand among a backend's own.
-        if case .some(let positions) = told.stale, told.held.byBackend.isEmpty, !reloading.trial.isOn {
-            told.table.version += 1
+        if case .some(let positions) = published.stale, published.held.byBackend.isEmpty, !reloading.trial.isOn {
+            published.table.version += 1
             for position in positions {
-                told.table.backends[position.backend].servers[position.number] = servers.entry(
+                published.table.backends[position.backend].servers[position.number] = servers.entry(
                     at: position, isOutHere: isOutHere)
             }
         } else {
             scout.setTargets(servers.probeTargets(configuration: configuration) + changes.candidates)
-            told.table = freshTable(of: servers)
+            published.table = freshTable(of: servers)
         }
-        told.stale = .none
-        dataPlane.publish(told.table)
+        published.stale = .none
+        dataPlane.publish(published.table)
         tellPanics()
     }
 
     /// What workers are to be told of these servers.
     func freshTable(of servers: ServerList) -> ServerTable {
-        var table = servers.table(version: told.table.version + 1, isOutHere: isOutHere)
+        var table = servers.table(version: published.table.version + 1, isOutHere: isOutHere)
         if reloading.trial.isOn { trustOwnChecks(of: servers, in: &table) }
-        return told.held.complete(table, of: servers)
+        return published.held.complete(table, of: servers)
     }
 
     /// A text that only this node runs by may have servers that the others don't check.

@@ -41,7 +41,7 @@ extension Runtime {
 
     /// Why no server of a backend answers clients. That all fail everybody is known by figures, a second later.
     private var unserved: String? {
-        servers.outage(used: configuration.backendsInUse, held: Set(told.held.byBackend.keys)) ?? overview.unserved
+        servers.outage(used: configuration.backendsInUse, held: Set(published.held.byBackend.keys)) ?? overview.unserved
     }
 
     /// What `ReportDraft` begins with.
@@ -161,7 +161,9 @@ extension Runtime {
         }
     }
 
-    private func gate(_ condition: Digest.Condition?) -> Bool? { configuration.vips.isEmpty ? nil : condition?.hasGate }
+    private func gate(_ condition: Summary.Condition?) -> Bool? {
+        configuration.vips.isEmpty ? nil : condition?.hasGate
+    }
 
     /// `auto` is as good as the weakest of the nodes that are there: any of them may be the next owner.
     private func fencing(now: Instant) -> String? {
@@ -197,7 +199,7 @@ extension Configuration {
     }
 }
 
-extension Digest.Condition {
+extension Summary.Condition {
     /// What is amiss, in the status' words.
     var unfit: [String] {
         (answersClients ? [] : ["clients"]) + (reachesGateway ? [] : ["gateway"]) + (reach < 2 ? ["servers"] : [])

@@ -62,7 +62,7 @@ extension Runtime {
     }
 
     /// What keeps a node from being fit to lead, in the status' words.
-    func unfit(_ member: MemberID, _ condition: Digest.Condition?, now: Instant) -> [String] {
+    func unfit(_ member: MemberID, _ condition: Summary.Condition?, now: Instant) -> [String] {
         let words = condition?.unfit ?? []
         return linkFaults(of: member, now: now) == 0 ? words : ["link"] + words.filter { $0 != "clients" }
     }

@@ -101,7 +101,7 @@ final class Runtime {
     /// Servers in use, as of the core's table.
     var servers: ServerList
     /// What workers and checks know of them.
-    var told = ToldServers()
+    var published = PublishedServers()
     /// By backend: what its load asks for.
     var scaling: [String: ScalingDecision] = [:]
     var shortages = Shortages()
@@ -345,12 +345,12 @@ final class Runtime {
             if tally.timedWrite == nil { tally.timedWrite = (ticket, now) }
             storage.submit(operations, ticket: ticket)
         case .hold(let until, let term, let order): hold(until: until, term: term, order: order, now: now)
-        case .drop(let order): letGo(order: order, now: now)
+        case .drop(let order): relinquish(order: order, now: now)
         case .yield(let order): yield(order: order, now: now)
         case .forward(let route): fence?.forward(to: route)
         case .tableChanged:
             servers = ServerList(configuration: configuration.located(by: names.answers), table: core.table)
-            told.stale = .all
+            published.stale = .all
         case .serverChanged(let id): serverChanged(id)
         case .documentsChanged:
             updateDocuments()
@@ -472,7 +472,9 @@ final class Runtime {
                 Observation(server: $0, health: change.verdict.health, reason: change.reason)
             }
         }
-        for position in observations.compactMap({ servers.position(of: $0.server) }) { told.stale.insert(position) }
+        for position in observations.compactMap({ servers.position(of: $0.server) }) {
+            published.stale.insert(position)
+        }
         feed(.observed(observations), now: now)
     }
 

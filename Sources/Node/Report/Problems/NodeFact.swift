@@ -9,7 +9,7 @@ package struct NodeFact: Fact {
     package var slowWriteMs: Int?
     package var data = ""
     /// Its disk is empty, or doesn't know of all its lives, while others live.
-    package var isForgetful = false
+    package var isRecovering = false
     /// This machine has lost the address that the file gives the node.
     package var addressProblem: String?
     /// What its fence says for as long as it lasts.
@@ -60,7 +60,7 @@ package struct NodeFact: Fact {
                     "this node's disk is slow: a write to \(data) took \(slowWriteMs) ms (fsync); elections and changes wait "
                         + "for a majority's disks"))
         }
-        if isForgetful {
+        if isRecovering {
             problems.append(
                 Problem(
                     .notice,
