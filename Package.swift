@@ -16,11 +16,11 @@ let fast = SwiftSetting.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(co
 // traps in a debug build (overflow, exclusive access, preconditions) traps here, too.
 let quick = SwiftSetting.unsafeFlags(["-O"], .when(configuration: .debug))
 
-// The control thread of a running node always has a little to do, so Node is optimized: file by file, on all cores.
+// Node waits for all its parts, so nothing else is left to compile beside it: its files are shared among the cores.
 let parallel = SwiftSetting.unsafeFlags(
     ["-no-whole-module-optimization", "-enable-batch-mode", "-num-threads", "0"], .when(configuration: .release))
 
-// The other parts are compiled without optimization, which takes a third of the time.
+// No request passes through Node and its parts. They are compiled without optimization, which takes a fifth of the time.
 let plain = SwiftSetting.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))
 
 /// A part of Node: a folder there, and a module of its own, so that all parts are compiled side by side and each uses only those that
@@ -77,7 +77,7 @@ let package = Package(
                 "NodeReport",
             ],
             exclude: nodePages + ["CommandLine"] + parts.map { String($0.name.dropFirst("Node".count)) },
-            swiftSettings: strict + [parallel]),
+            swiftSettings: strict + [plain, parallel]),
         .target(
             name: "NodeCommandLine", dependencies: ["Node"] + partNames, path: "Sources/Node/CommandLine",
             exclude: ["DESIGN.md"], swiftSettings: strict + [plain]),

@@ -98,9 +98,7 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
 
     /// The address without its port: `10.0.0.1` or `2001:db8::1` (RFC 5952 form).
     public var host: String {
-        guard isIPv6 else {
-            return (0..<4).map { String((high >> (56 - 8 * UInt64($0))) & 0xff) }.joined(separator: ".")
-        }
+        guard isIPv6 else { return hostBytes.map { String($0) }.joined(separator: ".") }
         var bytes = in6_addr()
         withUnsafeMutableBytes(of: &bytes) {
             $0.storeBytes(of: high.bigEndian, as: UInt64.self)
@@ -119,9 +117,9 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
 extension SocketAddress {
     /// The host's own bytes, in network order: 4 or 16.
     public var hostBytes: [UInt8] {
-        let all = [high, low].flatMap { half in
-            (0..<8).map { UInt8(truncatingIfNeeded: half >> (56 - 8 * UInt64($0))) }
+        (0..<(isIPv6 ? 16 : 4)).map { (place: Int) -> UInt8 in
+            let shift: Int = 56 - 8 * (place % 8)
+            return UInt8(truncatingIfNeeded: (place < 8 ? high : low) >> shift)
         }
-        return isIPv6 ? all : Array(all.prefix(4))
     }
 }

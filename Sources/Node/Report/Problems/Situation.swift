@@ -39,7 +39,9 @@ package struct Situation: Sendable {
 
     /// What keeps clients from this node, for the others to know.
     func outages(_ certificates: CertificateFact) -> [String] {
-        (facts + [certificates]).filter(\.isOwn).flatMap { $0.problems }.filter { $0.level == .outage }.map(\.text)
+        let all: [any Fact] = facts + [certificates]
+        let problems: [Problem] = all.filter(\.isOwn).flatMap(\.problems)
+        return problems.filter { $0.level == .outage }.map(\.text)
     }
 }
 
