@@ -92,7 +92,7 @@ public struct ClusterConfiguration: Sendable {
     public let timing: Timing
     public let fencing: Fencing
     /// Without a VIP there is a leader, but nothing to own.
-    public let hasVIP: Bool
+    public internal(set) var hasVIP: Bool
     /// Digest of the node's configuration file, told to peers so that drift shows.
     public var digest: UInt64
     /// The same for each section of the file, in an order that all nodes share; tells what differs.

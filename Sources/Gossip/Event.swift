@@ -98,6 +98,8 @@ public enum Event: Sendable {
     case reconfigured(servers: [ServerID], digest: UInt64, sections: [UInt32], leadership: LeadershipRules)
     /// The nodes that it names, sorted by name.
     case wanted([Roster.Node])
+    /// The cluster has got its first VIP, or lost its last one.
+    case vips(hasAny: Bool)
 }
 
 /// How an operator's change ended.

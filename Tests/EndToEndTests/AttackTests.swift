@@ -71,7 +71,8 @@ private struct Forger {
         self.attacker = attacker
         lab = cluster.lab
         switch Configuration.load("\(cluster.directory(lab.nodes[0]))/triad.json5") {
-        case .success(let configuration): tag = configuration.clusterTag
+        case .success(let configuration):
+            tag = configuration.clusterTag(configuration.clusterConfiguration(me: MemberID(0)).roster)
         case .failure(let problems): throw LabProblem("\(problems)")
         }
     }

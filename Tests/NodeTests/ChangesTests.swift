@@ -320,7 +320,8 @@ import Testing
 
     @Test func aNodesOwnMachineIsKnownOverIPv6() throws {
         var stage = try StatusStage()
-        try stage.server.listen([try #require(SocketAddress("[::1]:0"))], reactor: stage.reactor)
+        let both = stage.server.addresses + [try #require(SocketAddress("[::1]:0"))]
+        if let problem = stage.server.listen(at: both, reactor: stage.reactor).first { throw problem }
         let port = try #require(stage.server.ports.last)
         let client = try System.socket(AF_INET6, SOCK_STREAM.rawValue)
         defer { System.close(client) }

@@ -57,15 +57,12 @@ import Testing
             "heartbeat: \"30ms\", lease: \"150ms\", electionTimeout: [\"200ms\"",
             "heartbeat: \"20ms\", lease: \"150ms\", electionTimeout: [\"210ms\"",
             "nothing has changed for this node", fixed: ["gossip.heartbeat", "gossip.electionTimeout"]),
-        Change("priority: 10", "priority: 11", "nothing has changed for this node", fixed: ["nodes[n1]"]),
-        Change(
-            "{ id: \"n3\"", "{ id: \"n4\"", "nothing has changed for this node",
-            fixed: ["nodes (+n4 -n3)"]),
+        Change("priority: 10", "priority: 11", "nodes"), Change("{ id: \"n3\"", "{ id: \"n4\"", "nodes"),
         Change("interface: \"eth0\"", "interface: \"eth1\"", "vip 10.0.0.100: on eth1"),
         Change("10.0.0.100/32", "10.0.0.101/24", "vip 10.0.0.101 added; vip 10.0.0.100 removed"),
+        Change("port: 8084", "port: 8085", "nodes; status"), Change("port: 7946", "port: 7947", "nodes; gossip"),
         Change(
-            "port: 8084", "port: 8085", "nothing has changed for this node",
-            fixed: ["nodes[n1]", "nodes[n2]", "status.port"]),
+            "port: 8084", "address: \"127.0.0.1\"", "nothing has changed for this node", fixed: ["status.address"]),
         Change("retries: 2", "retries: 2", "nothing has changed for this node"),
     ])
     func aChangeIsTakenOverOrWaits(_ change: Change) throws {

@@ -9,6 +9,10 @@ import Testing
 @testable import Node
 @testable import NodeBase
 
+extension GossipSocket {
+    fileprivate var descriptor: Int32 { ports.open[0].descriptor }
+}
+
 @Suite struct GossipSocketTests {
     private static let key = [UInt8](repeating: 1, count: 32)
     private static let members = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
@@ -22,11 +26,14 @@ import Testing
             clusterTag: 1, me: MemberID(me), memberCount: 3, boot: boot, keys: [Self.key], knownBoots: knownBoots)
     }
 
-    private func open(_ members: [String] = members) throws -> (socket: GossipSocket, at: SocketAddress) {
-        let addresses = try members.map { try address($0) }
-        let socket = try GossipSocket(
-            binding: addresses[0], addresses: addresses, envelope: envelope(0, boot: 100))
-        return (socket, try address(members[0], System.localPort(socket.descriptor)))
+    private func named(_ agreed: [String], file: [String]? = nil) throws -> [GossipAddresses.Named] {
+        try zip(agreed, file ?? agreed).map { GossipAddresses.Named(agreed: try address($0), file: try address($1)) }
+    }
+
+    private func open() throws -> (socket: GossipSocket, at: SocketAddress) {
+        var socket = GossipSocket(try named(Self.members), envelope: envelope(0, boot: 100))
+        try #require(socket.listen(reactor: Reactor()).isEmpty)
+        return (socket, try address(Self.members[0], System.localPort(socket.descriptor)))
     }
 
     private func send(_ datagrams: [[UInt8]], from source: String, to target: SocketAddress) throws {
@@ -76,19 +83,24 @@ import Testing
         #expect(clinux_socket_drops(descriptor) == (isHeard ? 0 : 1))
     }
 
-    @Test func aMemberThatMovedIsHeardAtItsNewAddressOnly() throws {
+    @Test func aMemberIsHeardWhereLogOrFileHaveIt() throws {
         var (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var peer = envelope(1, boot: 200, knownBoots: [100])
-        func say(from source: String) throws -> Int {
-            try send([peer.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: source, to: target)
-            return take(&socket).count
+        func areHeard(_ agreed: [String], file: [String]) throws -> [Int] {
+            socket.seat(try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 1))
+            try #require(socket.listen(reactor: Reactor()).isEmpty)
+            return try ["127.0.0.2", "127.0.0.5"].map { source in
+                try send([peer.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: source, to: target)
+                let before = socket.datagramsReceived
+                _ = take(&socket)
+                return Int(socket.datagramsReceived - before)
+            }
         }
-        #expect(try say(from: "127.0.0.2") == 1)
-        #expect(try say(from: "127.0.0.5") == 0)
-        try socket.readdress(["127.0.0.1", "127.0.0.5", "127.0.0.3"].map { try address($0) })
-        #expect(try say(from: "127.0.0.2") == 0)
-        #expect(try say(from: "127.0.0.5") == 1)
+        let moved = ["127.0.0.1", "127.0.0.5", "127.0.0.3"]
+        #expect(try areHeard(Self.members, file: Self.members) == [1, 0])
+        #expect(try areHeard(Self.members, file: moved) == [1, 1])
+        #expect(try areHeard(moved, file: moved) == [0, 1])
     }
 
     /// What a first start gets wrong is remembered by name; what any network does isn't.

@@ -20,5 +20,8 @@ import Testing
         #expect(!learn(false, atSecond: 61), "somebody answered")
         #expect(!learn(true, atSecond: 62) && vips.new == [1])
         #expect(learn(true, atSecond: 64) && vips.new.isEmpty)
+        vips.follow(["10.0.0.100"])
+        vips.follow(["10.0.0.100", "10.0.0.1"])
+        #expect(vips.new == [1], "it was anybody's meanwhile")
     }
 }

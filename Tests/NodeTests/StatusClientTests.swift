@@ -65,7 +65,7 @@ private final class Port: Sendable {
     private func serve(_ access: StatusAccess) throws {
         let reactor = try Reactor()
         var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
-        try server.listen([Self.any], reactor: reactor)
+        if let problem = server.listen(at: [Self.any], reactor: reactor).first { throw problem }
         port.withLock { $0 = server.ports[0] }
         while !stopped.load(ordering: .relaxed) {
             let count = reactor.wait(timeoutMs: 10)

@@ -414,18 +414,10 @@ import Testing
         let port = try #require(stage.server.ports.first)
         var second = StatusServer(listenerKind: 6, connectionKind: 7, access: StatusAccess())
         let taken = try #require(SocketAddress("127.0.0.1:\(port)"))
-        do throws(StatusProblem) {
-            try second.listen([taken], reactor: stage.reactor)
-            Issue.record("the port was taken twice")
-        } catch {
-            #expect(error.description.contains("127.0.0.1:\(port): the port is in use"))
-        }
         let elsewhere = try #require(SocketAddress("192.0.2.1:8084"))
-        do throws(StatusProblem) {
-            try second.listen([elsewhere], reactor: stage.reactor)
-            Issue.record("bound an address that isn't here")
-        } catch {
-            #expect(error.description.contains("doesn't have the address"))
-        }
+        let problems = second.listen(at: [taken, elsewhere], reactor: stage.reactor).map(\.description)
+        try #require(problems.count == 2)
+        #expect(problems[0].contains("127.0.0.1:\(port): the port is in use"))
+        #expect(problems[1].contains("doesn't have the address"))
     }
 }

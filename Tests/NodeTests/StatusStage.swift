@@ -32,7 +32,7 @@ struct StatusStage: ~Copyable {
         let reactor = try Reactor()
         var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
         let any = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
-        try server.listen([any], reactor: reactor)
+        if let problem = server.listen(at: [any], reactor: reactor).first { throw problem }
         self.reactor = reactor
         self.server = server
     }

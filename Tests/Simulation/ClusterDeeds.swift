@@ -236,6 +236,7 @@ extension ClusterWorld {
         after(.milliseconds(1)) { world in
             for node in world.nodes.indices {
                 if world.settings.spares > 0 { world.step(node, .wanted(world.nodes[node].file.nodes)) }
+                if world.settings.spares > 0 { world.step(node, .vips(hasAny: true)) }
                 world.step(node, .fitness(answersClients: true, reachesGateway: true))
                 for server in world.settings.servers { world.observe(server, .up, at: node) }
             }

@@ -1,5 +1,5 @@
-// ClusterFiles: operators change the nodes' files while all else goes on: who belongs to the cluster, where nodes are, how long things
-// take. A new file goes from node to node in any order, with a restart or without one, and perhaps not to all; the next one may come
+// ClusterFiles: operators change the nodes' files while all else goes on: who belongs to the cluster, where nodes are, whether there
+// is a VIP, how long things take. A new file goes from node to node in any order, with a restart or without one, and perhaps not to all; the next one may come
 // before that is done.
 //
 // Drawn apart, so that lives without it stay as they are. What a member's number means depends on whose it is: seats are given to
@@ -134,12 +134,27 @@ extension ClusterWorld {
         let missed: UInt64 = random.happens(300) ? 500 : 0
         let span = random.within(1_000_000...2_500_000_000)
         tell("a new file: \(names.map(\.name).joined(separator: " "))\(timing.map { ", lease \($0.lease)" } ?? "")")
+        if random.happens(250) { removeVIPs(&random) }
         for node in nodes.indices where !random.happens(missed) {
             let file = ClusterFile(nodes: names, timing: timing ?? nodes[node].file.timing)
             let restarts = random.happens(500)
             let down = random.within(1_000_000...60_000_000)
             after(.nanoseconds(Int64(random.below(span)))) { world in
                 if !world.isMended { world.give(file, to: node, restartsFor: restarts ? down : nil) }
+            }
+        }
+    }
+
+    /// The last VIP goes, and one comes again. Each node hears of it in its own time.
+    private func removeVIPs(_ random: inout SplitMix64) {
+        for node in nodes.indices {
+            let goes = random.below(300_000_000)
+            for (at, hasAny) in [(goes, false), (goes + random.below(1_500_000_000), true)] {
+                after(.nanoseconds(Int64(at))) { world in
+                    guard !world.isMended else { return }
+                    world.tell("n\(node) knows of \(hasAny ? "a" : "no") VIP")
+                    world.step(node, .vips(hasAny: hasAny))
+                }
             }
         }
     }

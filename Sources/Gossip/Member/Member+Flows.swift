@@ -69,8 +69,8 @@ extension Member {
     /// Tells the fence where packets go that belong to no connection of this node, when that changes.
     mutating func forwardFlows(now: Instant) {
         for peer in configuration.peers { peers[peer.index].flows.elapse(now: now) }
-        guard hasGate, configuration.hasVIP else { return }
-        let route = flowRoute(now: now)
+        guard hasGate else { return }
+        let route = configuration.hasVIP ? flowRoute(now: now) : nil
         guard route != flowsGo else { return }
         flowsGo = route
         emit(.forward(to: route))
@@ -82,14 +82,14 @@ extension Member {
         let isHead = role == .leader || transfer?.keepsFlows ?? false
         // Deposed in a move, it stays the owner until it hears its successor, and what reaches it goes where it went.
         let below = isHead ? term : max(move.servedTerm, fence.heldUntil == nil ? 0 : lastLedTerm)
-        let chain = configuration.peers
-            .map { peer in
-                let known = peers[peer.index].flows.drainedTerm
-                return (peer: peer, term: transfer?.drainedTerm(of: peer, known: known) ?? known)
-            }
-            .filter { $0.term > 0 && ($0.term < below || breaks(.forwardsUpward)) && mayServe($0.peer, now: now) }
-            .sorted { $0.term > $1.term }
-            .map(\.peer)
+        let drained = configuration.peers.map { peer -> (peer: MemberID, term: UInt64) in
+            let known = peers[peer.index].flows.drainedTerm
+            return (peer, transfer?.drainedTerm(of: peer, known: known) ?? known)
+        }
+        let serving = drained.filter { (peer: MemberID, term: UInt64) in
+            term > 0 && (term < below || breaks(.forwardsUpward)) && mayServe(peer, now: now)
+        }
+        let chain = serving.sorted { $0.term > $1.term }.map(\.peer)
         let led = peers.map(\.flows.ledTerm)
         let hasRisen = { (peer: MemberID) in led[peer.index] > below }
         guard let first = chain.first(where: hasRisen) ?? chain.first else { return nil }

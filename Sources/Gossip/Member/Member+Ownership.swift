@@ -27,9 +27,10 @@ extension Member {
         return answer.bond.lease + (configuration.fencing == .trust ? .zero : Timing.addressLifetime)
     }
 
-    /// As leader: when the VIP is no earlier owner's any more; nil when there is nobody to wait for.
+    /// As leader: when the VIP is no earlier owner's any more; nil when there is nobody to wait for. Also without a VIP:
+    /// an earlier leader may know of one that this member is about to hear of.
     var barrierEnd: Instant? {
-        guard configuration.hasVIP, role == .leader else { return nil }
+        guard role == .leader else { return nil }
         return barrier.end(configuration.roster, released: released) { ownershipTail($0) }
     }
 
@@ -58,6 +59,19 @@ extension Member {
         let order = fence.relinquish()
         emit(kept > 0 ? .yield(order: order) : .drop(order: order))
     }
+
+    /// With the last VIP all that this member holds or keeps ends.
+    mutating func vipsChanged(hasAny: Bool, now: Instant) {
+        configuration.hasVIP = hasAny
+        if hasAny { return }
+        forcedHoldAt = nil
+        move.abandon()
+        relinquish()
+        drained(now: now)
+    }
+
+    /// There is a VIP, or something is left of the last one.
+    public var needsFence: Bool { configuration.hasVIP || !fence.isIdle || keepsFlows }
 
     /// How long a leader that may own the VIP tries to get it before it asks another node to.
     private var vipPatience: Duration { max(.seconds(3), timing.lease * 10) }

@@ -17,6 +17,7 @@
 //   Member+Gossip.swift       summaries, views, liveness, verdicts, suspicion
 //   Member+Proposals.swift    operators' changes from any node to the leader and back
 //   Member+Roster.swift       who belongs to the cluster, and how that changes                   Roster
+//   Member+VIPs.swift         which VIPs the cluster has
 //
 // Raft as in Ongaro's dissertation (2014): ch. 3 with pre-vote (9.6), check-quorum and stickiness (6.2, 6.4.1),
 // leadership transfer (3.10), changes of members (4.3). Deviations: votes carry recent answers (Ownership.swift);
@@ -228,6 +229,7 @@ public struct Member: Sendable {
         case .scale(let backend, let scaling): scale(backend, scaling, now: now)
         case .locate(let places): locate(places, now: now)
         case .wanted(let nodes): fileChanged(nodes, now: now)
+        case .vips(let hasAny): vipsChanged(hasAny: hasAny, now: now)
         case .reconfigured(let servers, let digest, let sections, let leadership):
             configuration.servers = servers.sorted()
             configuration.digest = digest

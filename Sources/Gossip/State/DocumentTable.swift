@@ -60,7 +60,10 @@ public struct DocumentTable: Equatable, Sendable {
     }
 
     /// What somebody is writing, or has never finished.
-    public var unfinished: [String] { staged.map(\.name).filter { $0 != Roster.document } }
+    public var unfinished: [String] { staged.map(\.name).filter { $0 != Roster.document && $0 != Self.vips } }
+
+    /// The cluster's VIPs. Like the members they are never published: earlier versions would want to decrypt them.
+    static let vips = "vips"
 
     func bytes(ofUnfinished name: String) -> [UInt8]? { staged.first { $0.name == name }?.bytes }
 

@@ -49,13 +49,10 @@ extension Changes {
             for index in problems.all.indices { problems.all[index].file = proposal.name }
             findings.objection = problems.description
         case .success(let fresh):
-            var after = scene.configuration.after(fresh, connectionsMax: dataPlane.connectionPlaces)
-            // Others come and go while it runs; its own place it has for life.
-            let own = scene.configuration.nodes[scene.me.index]
-            after.nodes = fresh.nodes.map { $0.id == own.id && $0.place != own.place ? own : $0 }
+            let after = scene.configuration.after(fresh, connectionsMax: dataPlane.connectionPlaces)
             findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
             findings.objection =
-                scene.configuration.objection(to: fresh, node: scene.me)
+                scene.configuration.objection(to: fresh, node: scene.me) ?? scene.ports.problem(in: fresh)
                 ?? scene.configuration.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
                 ?? dataPlane.objection(to: after.proxySettings(workers: dataPlane.workers))?.description ?? ""
             if findings.objection.isEmpty, !proposal.isAtOnce {

@@ -43,6 +43,7 @@ struct Surroundings: Sendable {
     var answers: [HostName: NameAnswer] = [:]
     /// Nodes that may run a version which can't read agreed documents, as long as there is none.
     var unready: [String] = []
+    var ports = OwnPorts()
 
     var living: [Peer] { peers.filter(\.isAlive) }
 

@@ -62,12 +62,11 @@ extension Configuration {
         Key(
             "nodes", \.nodes, Form("[ NODE… ]", digested: { .objects(NodeEntry.keyTable, $0) }),
             "The cluster's machines: 1, 3, 5 or 7.",
-            required: "the machines of the cluster: nodes: [{ id: \"n1\", address: \"10.0.0.11\" }, …]"
-        ).afterRestart(telling: { $0.nodesAwaitingRestart($1) })
+            required: "the machines of the cluster: nodes: [{ id: \"n1\", address: \"10.0.0.11\" }, …]")
         Key(
             "vip", \.vip, Form("VIP | [ VIP… ]", digested: { $0.digested }),
             "The virtual IP that the leader owns. Without it the nodes only balance."
-        ).afterRestart(telling: { $0.vip.awaitingRestart($1.vip) })
+        ).afterRestart(telling: { $0.fencing == $1.fencing ? [] : ["vip.fencing"] })
         Key(
             "gossip", object: \.gossip, GossipSection.keyTable,
             "How the nodes talk to each other. Two nodes or more need a key.", read: { $1.gossip($0) })

@@ -5,7 +5,7 @@ extension Configuration {
     package func changes(to after: Configuration) -> String {
         var parts = Self.parts("frontend", frontends, after.frontends, name: \.name, differences: Frontend.differences)
         parts += Self.parts("backend", backends, after.backends, name: \.name, differences: Backend.differences)
-        parts += vipChanges(to: after)
+        parts += Self.changes(from: vips, to: after.vips)
         // The rest of the sections have their names; what needs no agreement among nodes has no digest.
         let told: Set<Section> = [.frontends, .backends, .vip]
         for (index, section) in Section.allCases.enumerated() where !told.contains(section) {
@@ -103,15 +103,15 @@ extension Configuration {
         return after
     }
 
-    /// For a text that one node only tries: its part in the cluster stays.
-    package mutating func keepPart(of used: Configuration) { (vip, leadership) = (used.vip, used.leadership) }
+    /// Members and VIPs are the cluster's: no file changes them by itself.
+    package mutating func keepAgreed(of used: Configuration) { (nodes, vips) = (used.nodes, used.vips) }
 
     /// Becomes `fresh`, but for what a process has for life: the keys that are `afterRestart`.
     /// - Parameter connectionsMax: what `limits.connections` can grow to.
     package mutating func takeOver(_ fresh: Configuration, connectionsMax: Int) {
         var taken = fresh
         Self.keyTable.keep(self, in: &taken)
-        taken.vip.takeOver(fresh.vip)
+        taken.vips = fresh.vips
         taken.limits.connectionsMax = min(fresh.limits.connectionsMax, connectionsMax)
         taken.agreedCertificates = agreedCertificates
         taken.digest = digest
@@ -124,17 +124,6 @@ extension Configuration {
         let hasFewer = limits.connectionsMax < fresh.limits.connectionsMax
         return Self.keyTable.waiting(self, fresh)
             + (hasFewer ? ["limits.connections (above \(limits.connectionsMax))"] : [])
-    }
-
-    /// The same of the nodes alone.
-    func nodesAwaitingRestart(_ fresh: Configuration) -> [String] {
-        let (old, new) = (nodes.map(\.id), fresh.nodes.map(\.id))
-        guard old == new else {
-            let parts =
-                new.filter { !old.contains($0) }.map { "+\($0)" } + old.filter { !new.contains($0) }.map { "-\($0)" }
-            return ["nodes (\(parts.joined(separator: " ")))"]
-        }
-        return zip(nodes, fresh.nodes).filter { $0 != $1 }.map { "nodes[\($0.0.id)]" }
     }
 
     /// Those that the paths belong to: `limits` for `limits.buffer`.

@@ -166,15 +166,25 @@ extension Configuration {
         setWholeDigest()
     }
 
+    static func digest(ofSection value: DigestValue) -> UInt32 {
+        var writer = ByteWriter()
+        writer.digest(value)
+        return digest(ofSection: writer.bytes)
+    }
+
     private static func digest(ofSection bytes: [UInt8]) -> UInt32 {
         SHA256.digest(bytes).prefix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
     /// A node that reloaded runs by the new file, but for the sections in which something waits for a restart: others must
-    /// see that these differ.
+    /// see that these differ. Its VIPs are proposed at once, whatever becomes of their fencing.
     package mutating func adoptDigests(of fresh: Configuration, without waiting: [Section]) {
-        for (index, section) in Section.allCases.enumerated() where !waiting.contains(section) {
-            sectionDigests[index] = fresh.sectionDigests[index]
+        for (index, section) in Section.allCases.enumerated() {
+            if !waiting.contains(section) {
+                sectionDigests[index] = fresh.sectionDigests[index]
+            } else if section == .vip {
+                sectionDigests[index] = VIPSection(all: fresh.vips, fencing: fencing).digest
+            }
         }
         setWholeDigest()
     }
@@ -182,8 +192,8 @@ extension Configuration {
     private mutating func setWholeDigest() {
         // Earlier versions know nothing of sections that came later: an empty one of those doesn't count.
         let isEmptyACME = sectionDigests.last == Self.digest(ofSection: [])
-        let bytes = sectionDigests.dropLast(isEmptyACME ? 1 : 0).flatMap {
-            [UInt8($0 >> 24), UInt8($0 >> 16 & 255), UInt8($0 >> 8 & 255), UInt8($0 & 255)]
+        let bytes = sectionDigests.dropLast(isEmptyACME ? 1 : 0).flatMap { (word: UInt32) -> [UInt8] in
+            [24, 16, 8, 0].map { (shift: UInt32) in UInt8(truncatingIfNeeded: word >> shift) }
         }
         digest = SHA256.digest(bytes).prefix(8).hexadecimal()
     }

@@ -19,7 +19,7 @@ extension Configuration {
         static let spanMax = Duration.seconds(60)
 
         static let keyTable = KeyTable("gossip", "The nodes' messages to each other.", GossipSection()) {
-            Key("port", \.port, .port, "The UDP port.").afterRestart
+            Key("port", \.port, .port, "The UDP port.")
             Key(
                 "keyFile", \.keys, Form("PATH", digested: { _ in .bytes([]) }),
                 """

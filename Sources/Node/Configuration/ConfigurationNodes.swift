@@ -14,7 +14,7 @@ extension Configuration {
         package var statusPort = StatusSection().port
         /// What this machine calls the VIPs' interfaces, by what `vip.interface` calls them; those that are missing have the
         /// same name.
-        var interfaces: [String: String] = [:]
+        package var interfaces: [String: String] = [:]
         /// It counts for the majority, and never leads.
         package var votesOnly = false
 
@@ -25,6 +25,13 @@ extension Configuration {
         package var place: [UInt8] { Array("\(address) \(gossipPort) \(statusPort)".utf8) }
 
         init() {}
+
+        /// The same node where that one is.
+        package func placed(like other: NodeEntry) -> NodeEntry {
+            var node = self
+            (node.address, node.gossipPort, node.statusPort) = (other.address, other.gossipPort, other.statusPort)
+            return node
+        }
 
         /// A member that this file doesn't name.
         /// - Parameter place: as above; what can't be read leads nowhere.

@@ -18,7 +18,7 @@ extension Configuration {
         var names: [String] = []
 
         static let keyTable = KeyTable("status", "The status port, which speaks HTTP.", StatusSection()) {
-            Key("port", \.port, .port, "The TCP port.").afterRestart
+            Key("port", \.port, .port, "The TCP port.")
             Key(
                 "address", optional: \.address, .listenAddress,
                 "The only address to listen on. By default the node's own address and 127.0.0.1."

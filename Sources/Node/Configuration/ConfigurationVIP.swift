@@ -23,16 +23,14 @@ extension Configuration {
             }
         }
 
-        /// Whether a node has VIPs at all, and how the nodes are fenced, holds for a process's life.
-        mutating func takeOver(_ fresh: VIPSection) { if all.isEmpty == fresh.all.isEmpty { all = fresh.all } }
-
-        func awaitingRestart(_ fresh: VIPSection) -> [String] {
-            if all.isEmpty != fresh.all.isEmpty { return ["vip"] }
-            return fencing == fresh.fencing ? [] : ["vip.fencing"]
-        }
+        var digest: UInt32 { Configuration.digest(ofSection: digested) }
     }
 
-    package var vips: [VIP] { vip.all }
+    /// Those of the file; in a running node, those that the cluster has agreed on.
+    package var vips: [VIP] {
+        get { vip.all }
+        set { vip.all = newValue }
+    }
     package var fencing: Fencing { vip.fencing }
 
     /// One address that the leader owns.
@@ -112,8 +110,8 @@ extension Configuration {
     }
 
     /// What a reload says of them: `vip 10.0.0.101 added`.
-    func vipChanges(to after: Configuration) -> [String] {
-        Self.parts("vip", vips, after.vips, name: \.host) { old, new in
+    package static func changes(from before: [VIP], to after: [VIP]) -> [String] {
+        parts("vip", before, after, name: \.host) { old, new in
             (old.prefix == new.prefix ? [] : ["/\(new.prefix)"])
                 + (old.interface == new.interface ? [] : ["on \(new.interface)"])
                 + (old.routes == new.routes ? [] : ["routes"]) + (old.platform == new.platform ? [] : ["platform"])

@@ -29,8 +29,6 @@ package struct FenceProcess: ~Copyable {
     private var gate: Gate
     private let killTimer: KillTimer
     private var envelope: Envelope
-    private let udp: Int32
-    private let udp6: Int32
     private var link: Int32?
     /// What to tell the peers if the main process is gone.
     private var release: [UInt8] = []
@@ -66,17 +64,9 @@ package struct FenceProcess: ~Copyable {
         try reactor.registerForReading(STDIN_FILENO, Token(kind: Source.link.rawValue, slot: 0))
         try reactor.registerForReading(watch.descriptor, Token(kind: Source.watch.rawValue, slot: 0))
         let killTimer = try KillTimer()
-        let udp = try System.socket(AF_INET, SOCK_DGRAM.rawValue)
         self.settings = settings
         named = settings.vips
         self.killTimer = killTimer
-        self.udp = udp
-        // A machine may have no IPv6 at all; then no member has an IPv6 address either.
-        udp6 = (try? System.socket(AF_INET6, SOCK_DGRAM.rawValue)) ?? -1
-        // The peers receive from the members' addresses only.
-        let own = settings.members[settings.me.index]
-        let anyPort = SocketAddress(high: own.high, low: own.low, port: 0, isIPv6: own.isIPv6)
-        try? System.bind(own.isIPv6 ? udp6 : udp, anyPort)
         link = STDIN_FILENO
         indices = Array(repeating: 0, count: settings.vips.count)
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
@@ -561,10 +551,13 @@ package struct FenceProcess: ~Copyable {
     }
 
     private mutating func tellPeers() {
-        if release.isEmpty { return }
+        let own = settings.members[settings.me.index]
+        guard !release.isEmpty, let udp = try? System.socket(own.family, SOCK_DGRAM.rawValue) else { return }
+        defer { System.close(udp) }
+        // The peers receive from the members' addresses only, and this node's may have changed since the start.
+        try? System.bind(udp, SocketAddress(high: own.high, low: own.low, port: 0, isIPv6: own.isIPv6))
         for (index, address) in settings.members.enumerated() where index != settings.me.index && address != .nowhere {
-            FenceSystem.send(
-                address.isIPv6 ? udp6 : udp, envelope.seal(release, to: MemberID(index)), to: address)
+            FenceSystem.send(udp, envelope.seal(release, to: MemberID(index)), to: address)
         }
     }
 }

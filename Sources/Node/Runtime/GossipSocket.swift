@@ -1,14 +1,11 @@
-// GossipSocket: the UDP socket that the members talk through, with the envelope around each message.
+// GossipSocket: what the members say to each other over UDP, with the envelope around each message.
 // Control thread only; never blocks. A datagram that can't be sent is counted and forgotten: the protocol repeats.
 //
 // Against floods: the kernel drops what isn't from a member's address (PacketFilter); a turn of the loop takes a bounded
 // number of datagrams for a bounded time; replays cost no hashing (Envelope) and few answers (`isWorthAnAnswer`).
 
-import CLinux
-import Glibc
 import Gossip
 import NodeBase
-import NodeFence
 import Proxy
 import NodeReport
 
@@ -19,10 +16,11 @@ struct GossipSocket {
     static let nanosecondsPerTurn: UInt64 = 4_000_000
     /// Between two hellos to a member that all say the same. A recorded datagram replayed would otherwise make us send one.
     static let helloPauseNanoseconds: UInt64 = 5_000_000
-    private static let bufferBytes: Int32 = 1 << 20
 
-    let descriptor: Int32
-    private var addresses: [SocketAddress]
+    private(set) var ports = GossipPorts()
+    private(set) var addresses: GossipAddresses
+    /// Somebody was heard elsewhere than before: `listen` is due.
+    private(set) var hasMoved = false
     private var envelope: Envelope
     private(set) var datagramsSent: UInt64 = 0
     private(set) var bytesSent: UInt64 = 0
@@ -40,44 +38,31 @@ struct GossipSocket {
     private(set) var undecodable: UInt64 = 0
     /// What came beside the messages, for `takeBulletins`; bounded by what one turn takes.
     private var bulletins: [(bulletin: Bulletin, from: MemberID, boot: UInt64)] = []
+    /// The last datagram that counted. Sent to two of this node's addresses it comes again, and shows that the other one works, too.
+    private var last: (datagram: [UInt8], sender: MemberID)?
     /// The last hello to each member: which boot it named, and when.
     private var hellos: [(boot: UInt64, at: UInt64)]
-    /// What the kernel counted when it was last asked, which is too narrow for a long flood.
-    private var kernelDrops: (last: UInt32, sum: UInt64) = (0, 0)
 
-    /// - Parameter addresses: where each member hears gossip, by index.
-    init(binding own: SocketAddress, addresses: [SocketAddress], envelope: Envelope) throws(SystemError) {
-        descriptor = try System.socket(own.family, SOCK_DGRAM.rawValue)
-        do throws(SystemError) {
-            try Self.filter(descriptor, addresses)
-            // Room for a burst while the control thread is busy for a moment; without the privilege the system's limit,
-            // a fifth of that by default, is what we get.
-            do throws(SystemError) {
-                try System.setOption(descriptor, SOL_SOCKET, SO_RCVBUFFORCE, Self.bufferBytes)
-            } catch {
-                try System.setOption(descriptor, SOL_SOCKET, SO_RCVBUF, Self.bufferBytes)
-            }
-            // Ahead of bulk traffic where the network looks at it: DSCP CS6, network control (RFC 4594).
-            if !own.isIPv6 { try System.setOption(descriptor, Int32(IPPROTO_IP), IP_TOS, 0xc0) }
-            try System.bind(descriptor, own)
-        } catch {
-            System.close(descriptor)
-            throw error
-        }
-        self.addresses = addresses
+    /// It has no socket before `listen`.
+    /// - Parameter named: where each member hears gossip, by index.
+    init(_ named: [GossipAddresses.Named], envelope: Envelope) {
+        addresses = GossipAddresses(named, me: envelope.me)
         self.envelope = envelope
-        hellos = Array(repeating: (0, 0), count: addresses.count)
-        faults = GossipFaults(memberCount: addresses.count)
-        twins = Twins(memberCount: addresses.count)
-        sent = Array(repeating: 0, count: addresses.count)
+        hellos = Array(repeating: (0, 0), count: named.count)
+        faults = GossipFaults(memberCount: named.count)
+        twins = Twins(memberCount: named.count)
+        sent = Array(repeating: 0, count: named.count)
         received = sent
     }
 
-    private static func filter(_ descriptor: Int32, _ addresses: [SocketAddress]) throws(SystemError) {
-        let program = PacketFilter.program(accepting: addresses.filter { $0 != .nowhere })
-        if clinux_attach_filter(descriptor, program, UInt16(program.count)) < 0 {
-            throw SystemError(call: "setsockopt", code: clinux_errno())
-        }
+    /// Has the sockets follow the addresses.
+    /// - Returns: those of this node that it can't listen at, and why.
+    mutating func listen(reactor: borrowing Reactor) -> [(address: SocketAddress, error: SystemError)] {
+        hasMoved = false
+        let failures = ports.listen(at: addresses.listening, to: addresses.accepted, reactor: reactor)
+        let before = addresses
+        addresses.settleAlone(listensAt: ports.open.map(\.address))
+        return addresses == before ? failures : listen(reactor: reactor)
     }
 
     var knownBoots: [UInt64] { envelope.knownBoots }
@@ -91,22 +76,16 @@ struct GossipSocket {
         twins.endLater()
     }
 
-    /// Members came, left, or are elsewhere. This node keeps its number and its address.
-    mutating func seat(_ addresses: [SocketAddress], _ naming: Naming) throws(SystemError) {
-        for index in addresses.indices where index != envelope.me.index && naming.name(index) != envelope.name(index) {
+    /// Members came, left, or are elsewhere; `listen` is due. This node keeps its number.
+    mutating func seat(_ named: [GossipAddresses.Named], _ naming: Naming) {
+        let newcomers = named.indices.filter { $0 != envelope.me.index && naming.name($0) != envelope.name($0) }
+        for index in newcomers {
             (hellos[index], sent[index], received[index]) = ((0, 0), 0, 0)
             faults.forget(MemberID(index))
             twins.forget(MemberID(index))
         }
         envelope.name(naming)
-        try readdress(addresses)
-    }
-
-    /// The members' addresses changed; which one is which, and this socket's own, didn't.
-    mutating func readdress(_ addresses: [SocketAddress]) throws(SystemError) {
-        precondition(addresses.count == self.addresses.count)
-        try Self.filter(descriptor, addresses)
-        self.addresses = addresses
+        addresses.name(named, newcomers: newcomers)
     }
 
     /// That member knows what came with wire version 5; nil: it hasn't spoken yet.
@@ -120,12 +99,8 @@ struct GossipSocket {
 
     func drops(_ reason: DropReason) -> UInt64 { envelope.drops(reason) }
 
-    /// What the kernel dropped: not from a member's address, or there was no room. Ask once a day at least.
-    mutating func dropsOfKernel() -> UInt64 {
-        let count = clinux_socket_drops(descriptor)
-        kernelDrops = (count, kernelDrops.sum + UInt64(count &- kernelDrops.last))
-        return kernelDrops.sum
-    }
+    /// See `GossipPorts.dropsOfKernel`.
+    mutating func dropsOfKernel() -> UInt64 { ports.dropsOfKernel() }
 
     mutating func send(_ message: Message, to member: MemberID) {
         let isNamed = envelope.isNamed(member)
@@ -137,8 +112,12 @@ struct GossipSocket {
     }
 
     private mutating func transmit(_ datagram: [UInt8], to member: MemberID) {
-        guard addresses[member.index] != .nowhere else { return }
-        let outcome = System.send(descriptor, datagram, to: addresses[member.index])
+        var best: Transfer?
+        for target in addresses.targets[member.index] {
+            let outcome = ports.send(datagram, from: addresses.sources[member.index], to: target)
+            if best != .moved(datagram.count) { best = outcome ?? best }
+        }
+        guard let outcome = best else { return }
         faults.sent(to: member, outcome, now: System.bootNanoseconds())
         if case .moved = outcome {
             datagramsSent += 1
@@ -156,9 +135,13 @@ struct GossipSocket {
     ) -> (message: Message, from: MemberID, boot: UInt64, isFromFence: Bool)? {
         while budget > 0, System.bootNanoseconds() < end {
             budget -= 1
-            guard let datagram = nextDatagram() else { return nil }
+            guard let (datagram, source, target) = ports.receive() else { return nil }
+            datagramsReceived += 1
+            bytesReceived += UInt64(datagram.count)
             switch envelope.open(datagram) {
             case .message(let sender, let boot, let payload, let isFromFence):
+                if addresses.hear(sender, from: isFromFence ? nil : source, at: target) { hasMoved = true }
+                last = (datagram, sender)
                 faults.understood(sender)
                 twins.heard(sender, now: System.bootNanoseconds())
                 received[sender.index] += 1
@@ -169,11 +152,15 @@ struct GossipSocket {
                 guard let message = envelope.countsAlike ? message : message.withoutNumbers else { continue }
                 return (message, sender, boot, isFromFence)
             case .hello(let sender, let boot):
+                if addresses.hear(sender, from: nil, at: target) { hasMoved = true }
                 faults.greeted(by: sender, now: System.bootNanoseconds())
                 twins.note(datagram, now: System.bootNanoseconds())
                 received[sender.index] += 1
                 if isWorthAnAnswer(sender, boot) { transmit(envelope.hello(to: sender, boot: boot), to: sender) }
             case .dropped(let reason):
+                if let last, last.datagram == datagram, addresses.hear(last.sender, from: nil, at: target) {
+                    hasMoved = true
+                }
                 faults.refused(datagram, reason, now: System.bootNanoseconds())
                 if reason == .oldBoot { twins.note(datagram, now: System.bootNanoseconds()) }
                 if reason.remedy != nil { refusal = (reason, System.bootNanoseconds()) }
@@ -221,23 +208,6 @@ struct GossipSocket {
         guard boot > last.boot || boot == last.boot && now >= last.at + Self.helloPauseNanoseconds else { return false }
         hellos[sender.index] = (boot, now)
         return true
-    }
-
-    private mutating func nextDatagram() -> [UInt8]? {
-        var datagram: [UInt8] = []
-        // An ICMP error of an earlier datagram (a peer is down) is told instead of one: ask again.
-        for _ in 0...addresses.count {
-            // One byte more than allowed, so that a longer datagram shows as one.
-            switch System.receive(descriptor, into: &datagram, atMost: Limits.datagramBytesMax + 1) {
-            case .moved:
-                datagramsReceived += 1
-                bytesReceived += UInt64(datagram.count)
-                return datagram
-            case .failed: continue
-            case .wouldBlock, .ended: return nil
-            }
-        }
-        return nil
     }
 }
 

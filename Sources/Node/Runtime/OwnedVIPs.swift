@@ -5,7 +5,7 @@
 // failover waits for an answer. In a directory without that file a node has worked that knew of no such list: what is configured
 // there counts as the cluster's.
 //
-// Rejected: a list in the agreed state. All nodes hear of an owner anyway, and a node that forgot one asks once more than needed.
+// Rejected: a mark on the agreed VIPs. All nodes hear of an owner anyway, and a node that forgot one asks once more than needed.
 
 import Gossip
 import Proxy
@@ -31,7 +31,9 @@ struct OwnedVIPs {
         path = "\(directory)/vips"
         self.vips = vips
         if let bytes = try? Disk().read(path, limit: Self.fileBytesMax) {
-            known = Set(String(decoding: bytes, as: UTF8.self).split(separator: "\n").map { String($0) })
+            // One that the file has no more may have been given to another machine while the cluster was down.
+            let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
+            known = Set(lines.map { String($0) }).intersection(vips)
         } else {
             known = isFirstLife ? [] : Set(vips)
             save()
@@ -41,12 +43,13 @@ struct OwnedVIPs {
 
     private var places: [Int] { vips.indices.filter { !known.contains(vips[$0]) } }
 
-    /// The file has these now.
+    /// The cluster has these now. One that goes is anybody's.
     mutating func follow(_ vips: [String]) {
         if vips == self.vips { return }
         self.vips = vips
-        new = places
+        known.formIntersection(vips)
         (ownedSince, patience) = (nil, .seconds(2))
+        save()
     }
 
     /// - Parameter hasAll: the owner has them all, as far as is known now.
@@ -68,20 +71,18 @@ struct OwnedVIPs {
 
 extension Runtime {
     /// Before the first turn.
-    func recallVIPs() {
+    func recallVIPs(now: Instant) {
         let former = storage.recovered
         let isFirstLife = former.term == 0 && former.snapshot == nil && former.entries.isEmpty
-        let vips = OwnedVIPs(
-            directory: configuration.data, vips: configuration.vips.map(\.host), isFirstLife: isFirstLife)
-        network.ownedVIPs = vips
-        fence?.inquire(unownedVIPs)
+        network.ownedVIPs = OwnedVIPs(
+            directory: configuration.data, vips: vips.file.map(\.host), isFirstLife: isFirstLife)
+        _ = vips.take(core.agreedVIPs, at: core.lastIndex)
+        followVIPs(now: now)
     }
 
     /// Those to ask the network for, by their places. Where a platform leads a VIP, it answers for all addresses of its network.
     var unownedVIPs: [Int] {
-        // In the middle of a reload there may be fewer than a moment ago.
-        let new = (network.ownedVIPs?.new ?? []).filter(configuration.vips.indices.contains)
-        return new.filter { configuration.vips[$0].platform == nil }
+        (network.ownedVIPs?.new ?? []).filter { configuration.vips[$0].platform == nil }
     }
 
     /// In every turn: a node that has just started hears of the owner before it has to know.
@@ -95,10 +96,9 @@ extension Runtime {
         var hasAll = core.condition.answersClients
         if owner != me {
             let peer = core.peerStatus(now: now).first { $0.member == owner }
-            let sections = peer?.sections ?? []
-            hasAll =
-                peer?.condition?.answersClients == true && !sections.isEmpty
-                && !configuration.sectionsDiffering(from: sections).contains(.vip)
+            let hasSame =
+                vips.agreed == nil ? vips.wanted.isNamed(by: peer?.sections ?? []) : peer?.applied ?? 0 >= vips.index
+            hasAll = hasSame && peer?.condition?.answersClients == true
         }
         let isKnown = network.ownedVIPs?.learn(hasAll, now: now) == true
         // Another owner would answer.

@@ -40,8 +40,7 @@ extension Runtime {
                 .certificate, "agreed certificates can't be used; the old ones stay: \(error)", level: .error)
         }
         if isOfFiles { noteCertificates(fresh.configuration.source.certificateProblem) }
-        ConfigurationLoader.discard((configuration, status.tls))
-        (configuration, status.tls) = (fresh.configuration, fresh.statusTLS)
+        use(fresh.configuration, statusTLS: fresh.statusTLS)
         published.stale = .all
         log.add(isOfFiles ? .reload : .certificate, news)
         tellConfiguration(now: now)

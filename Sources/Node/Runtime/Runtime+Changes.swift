@@ -38,7 +38,7 @@ extension Runtime {
             checks: wantsChecks ? scout.views : nil, table: wantsChecks ? core.table : nil,
             answers: wantsChecks ? names.answers : [:],
             unready: core.wireVersion >= WireVersion.documents
-                ? [] : peers.filter { isUnready($0.id) }.map(\.id))
+                ? [] : peers.filter { isUnready($0.id) }.map(\.id), ports: ownPorts)
     }
 
     /// It isn't known that the node reads agreed documents.

@@ -25,6 +25,8 @@ extension Runtime {
         facts += fitness(peers, now: now) as [any Fact]
         facts += memberFacts(now: now)
         if let fact = membersFact(now: now) { facts.append(fact) }
+        if let fact = vipWishFact(now: now) { facts.append(fact) }
+        if let fact = addressFact(now: now) { facts.append(fact) }
         return facts
     }
 

@@ -22,6 +22,7 @@ extension Runtime {
                 feed(.speaks(sender, boot: boot, version: version), now: Self.now())
             }
         }
+        if gossip.hasMoved { followAddresses() }
         takeBulletins(now: Self.now())
         recallLives(now: Self.now())
     }

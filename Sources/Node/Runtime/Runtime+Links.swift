@@ -27,25 +27,15 @@ struct NetworkView: ~Copyable {
     var processor = ProcessorLimit()
     /// What keeps gossip from being sent, as was told.
     var sendProblems: [String] = []
+    /// Where this node should listen and can't.
+    var portProblems: [String] = []
 }
 
 extension Runtime {
     /// Has the kernel's announcements wake the loop. Before the first turn.
     func hearLinks() {
-        recallVIPs()
         guard let descriptor = network.vipLinks.descriptor else { return }
         try? reactor.registerForReading(descriptor, Token(kind: ControlToken.links, slot: 0))
-    }
-
-    /// After a reload: the VIPs may be others, or be elsewhere on this machine.
-    func followVIPs(now: Instant) {
-        let addresses = configuration.fenceAddresses(on: me)
-        network.vipLinks.follow(addresses.map(\.interface))
-        lookAtLinks(now: now)
-        network.ownedVIPs?.follow(configuration.vips.map(\.host))
-        // Another owner would answer.
-        let isAsking = core.owner(now: now).map { $0 == me } ?? true
-        fence?.use(addresses, new: isAsking ? unownedVIPs : [])
     }
 
     /// An interface changed, perhaps one that gets a VIP.
@@ -54,7 +44,7 @@ extension Runtime {
         lookAtLinks(now: now)
     }
 
-    private func lookAtLinks(now: Instant) {
+    func lookAtLinks(now: Instant) {
         for (name, fault) in network.vipLinks.look(now: now) {
             log.add(
                 .network,
@@ -85,6 +75,7 @@ extension Runtime {
     func checkWays(now: Instant) {
         network.processor.look()
         lookAtLinks(now: now)
+        if !network.portProblems.isEmpty { followAddresses() }
         checkOwnAddress()
         tellSendProblems(now: now)
         checkNeighbours(now: now)
@@ -164,15 +155,5 @@ extension LinkFault {
         case .noCarrier: "\(interface) has no carrier (its cable, the switch's port)"
         case .unproven: "\(interface) lost its link a moment ago, and must keep it for a while first"
         }
-    }
-}
-
-extension Configuration {
-    /// Why this node can't have VIPs that a file has and the one in use hasn't; nil: it can.
-    func vipProblem(in fresh: Configuration, on me: MemberID) -> String? {
-        guard let place = fresh.index(of: nodes[me.index].id) else { return nil }
-        let known = fenceAddresses(on: me)
-        let new = fresh.fenceAddresses(on: MemberID(place)).filter { !known.contains($0) }
-        return FencePreflight.problems(of: new).first(where: \.isFatal)?.text
     }
 }

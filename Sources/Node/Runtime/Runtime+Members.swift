@@ -14,18 +14,11 @@ import Proxy
 extension Runtime {
     /// Somebody came, left, or is reached elsewhere.
     func takeMembers(now: Instant) {
-        configuration.nodes = reloading.nodes.seated(core.configuration.roster)
-        do throws(SystemError) {
-            try gossip.seat(configuration.gossipAddresses, configuration.naming(core.configuration.roster))
-        } catch {
-            log.log(.error, "gossip can't be heard from all members: \(error)")
-        }
-        fence?.reconfigure(
-            members: configuration.gossipAddresses, naming: configuration.naming(core.configuration.roster),
-            keys: configuration.gossip.keys)
+        let roster = core.configuration.roster
+        gossip.seat(reloading.nodes.gossipAddresses(roster), configuration.naming(roster))
+        followAddresses()
         // Priorities are by number, too.
         tellConfiguration(now: now)
-        page.isStale = true
     }
 
     /// From now on the log says who they are.
@@ -73,6 +66,20 @@ extension [Configuration.NodeEntry] {
             return first { $0.id == name } ?? Element(id: name, place: roster.address(member))
         }
     }
+
+    /// The same, each where the cluster has agreed that it is.
+    func agreed(_ roster: Roster) -> Self {
+        seated(roster).enumerated().map { index, node in
+            let agreed = Element(id: node.id, place: roster.address(MemberID(index)))
+            return agreed.address.isEmpty ? node : node.placed(like: agreed)
+        }
+    }
+
+    func gossipAddresses(_ roster: Roster) -> [GossipAddresses.Named] {
+        zip(agreed(roster), seated(roster)).map {
+            GossipAddresses.Named(agreed: $0.gossipAddress ?? .nowhere, file: $1.gossipAddress ?? .nowhere)
+        }
+    }
 }
 
 extension Configuration {
@@ -91,6 +98,7 @@ extension Configuration {
     var gossipAddresses: [SocketAddress] { nodes.map { $0.gossipAddress ?? .nowhere } }
 
     func naming(_ roster: Roster) -> Naming {
-        Naming(cluster: cluster, members: nodes.map(\.id), formerTag: roster.isPlain ? clusterTag : nil)
+        let names = (0..<Limits.seatsMax).map { roster.name(MemberID($0)) }
+        return Naming(cluster: cluster, members: names, formerTag: roster.isPlain ? clusterTag(roster) : nil)
     }
 }

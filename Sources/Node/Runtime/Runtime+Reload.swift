@@ -123,8 +123,11 @@ extension Runtime {
     }
 
     private func apply(_ fresh: Configuration, _ prepared: PreparedConfiguration, now: Instant) {
-        if let problem = configuration.vipProblem(in: fresh, on: me) { return refuseReload(problem, now: now) }
-        let before = configuration
+        if let problem = configuration.vipProblem(in: fresh, on: me) ?? ownPorts.problem(in: fresh) {
+            return refuseReload(problem, now: now)
+        }
+        var before = configuration
+        before.vips = vips.file
         var after = prepared.configuration
         let freshServers = ServerList(configuration: after.located(by: names.answers), table: core.table)
         let held = published.held
@@ -139,22 +142,15 @@ extension Runtime {
         (published.table, servers, published.stale) = (table, freshServers, .all)
         // What is only tried here changes nothing between the nodes.
         let isTrial = reloading.trial.isOn
-        if isTrial { after.keepPart(of: before) } else { rekey(fresh) }
-        after.nodes = ownPlace(in: fresh)
+        if isTrial { after.leadership = before.leadership } else { propose(fresh) }
         after.gossip.keys = configuration.gossip.keys
         reloading.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
-        // A file that leaves this node out says nothing of where it is.
-        let own = configuration.nodes[me.index]
-        if !isTrial { reloading.nodes = after.nodes + (after.nodes.contains { $0.id == own.id } ? [] : [own]) }
-        after.nodes = configuration.nodes
         reloading.problem = nil
         noteCertificates(after.source.certificateProblem)
         certificateWatch.watch(fresh.source.files)
         var shown = after
         shown.adoptDigests(of: fresh, without: Configuration.sections(named: reloading.awaitsRestart))
-        if !isTrial { after = shown }
-        ConfigurationLoader.discard((before, status.tls))
-        (configuration, status.tls) = (after, prepared.statusTLS)
+        use(isTrial ? after : shown, statusTLS: prepared.statusTLS)
         if after.hasPrivateKeys { System.forbidCoreDumps() }
         takeMembers(now: now)
         followVIPs(now: now)
@@ -163,13 +159,31 @@ extension Runtime {
         tryEchoes()
         watchNames()
         log.adopt(after.log)
-        status.access = after.statusAccess
+        status.access = configuration.statusAccess
         let rest =
             reloading.awaitsRestart.isEmpty
             ? "" : "; changed too, but only after a restart: \(reloading.awaitsRestart.joined(separator: ", "))"
-        reloading.loader.describe { [shown] in
-            (isTrial ? "tried before the cluster decides: " : "") + before.changes(to: shown) + rest
+        let proposal = vips.differs && fresh.nodes.count > 1 ? "; the VIPs change once most nodes have this file" : ""
+        reloading.loader.describe { [before, shown] in
+            (isTrial ? "tried before the cluster decides: " : "") + before.changes(to: shown) + rest + proposal
         }
+    }
+
+    /// Puts in use what the loader has made. The cluster may have agreed on other members and VIPs since it began.
+    func use(_ fresh: Configuration, statusTLS: TLSServer?) {
+        var fresh = fresh
+        fresh.keepAgreed(of: configuration)
+        ConfigurationLoader.discard((configuration, status.tls))
+        (configuration, status.tls) = (fresh, statusTLS)
+    }
+
+    /// What concerns the other nodes, too.
+    private func propose(_ fresh: Configuration) {
+        rekey(fresh)
+        // A file that leaves this node out says nothing of where it is.
+        let own = configuration.nodes[me.index]
+        reloading.nodes = fresh.nodes + (fresh.index(of: own.id) == nil ? [own] : [])
+        vips.file = fresh.vips
     }
 
     /// Tells the core what it has to know of the file, and through it the other nodes.
@@ -190,19 +204,5 @@ extension Runtime {
         gossip.use(keys: keys)
         updateDocuments()
         log.add(.reload, "gossip is signed with the first of \(keys.count) keys now")
-    }
-
-    /// The file's nodes, but for the place of this one, which it has for life: its sockets and interfaces. Where another node has moved
-    /// to another machine, gossip goes there and is heard from there: that it is the same node, its id and the key tell.
-    private func ownPlace(in fresh: Configuration) -> [Configuration.NodeEntry] {
-        let own = configuration.nodes[me.index]
-        return fresh.nodes.map { $0.id == own.id && !$0.isPlaced(like: own) ? own : $0 }
-    }
-}
-
-extension Configuration.NodeEntry {
-    /// The same sockets: what the cluster thinks of the node may differ, and where its VIPs are.
-    fileprivate func isPlaced(like other: Self) -> Bool {
-        (address, gossipPort, statusPort) == (other.address, other.gossipPort, other.statusPort)
     }
 }

@@ -1,8 +1,7 @@
 // Runtime+Start: from a checked configuration to a running node, or the reason why not.
 //
 // The order: what needs no undoing first (checks of the machine), then whatever another process might hold (data
-// directory, ports), then the fence, then threads. The control thread raises its own priority last, so that no thread
-// or child inherits it.
+// directory, ports), then threads. The control thread raises its own priority last, so that no thread inherits it.
 
 import CLinux
 import Glibc
@@ -25,7 +24,6 @@ struct RuntimeParts: ~Copyable {
     let core: Member
     let gossip: GossipSocket
     let storage: Storage
-    let fence: FenceLink?
     let status: StatusServer
     let dataPlane: DataPlane
     let signals: Int32
@@ -94,15 +92,14 @@ extension Runtime {
 
         let (roster, me) = seat(node, file, storage.recovered)
         configuration.nodes = file.nodes.seated(roster)
-        let naming = configuration.naming(roster)
-        let gossip = try openGossip(configuration, me: me, naming, boot: storage.boot)
-        try reactor.registerForReading(gossip.descriptor, Token(kind: ControlToken.gossip, slot: 0))
+        let gossip = try openGossip(file, roster, me: me, boot: storage.boot, reactor: reactor)
 
         var status = StatusServer(
             listenerKind: ControlToken.statusListener, connectionKind: ControlToken.statusConnection,
             access: configuration.statusAccess)
         status.tls = configuration.statusTLS
-        try status.listen(configuration.statusAddresses(of: me), reactor: reactor)
+        let own = configuration.nodes[me.index].statusAddresses(host: configuration.status.address)
+        if let problem = status.listen(at: own, reactor: reactor).first { throw problem }
 
         let workers = configuration.workers ?? max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         let dataPlane = try DataPlane(configuration.proxySettings(workers: workers))
@@ -112,7 +109,6 @@ extension Runtime {
         try reactor.registerForReading(changes.descriptor, Token(kind: ControlToken.changes, slot: 0))
 
         former?.endFence()
-        let fence = startFence(configuration, me: me, naming, boot: storage.boot, reactor: reactor, now: now)
         try dataPlane.start()
         try reporter.start(nodeCount: Limits.seatsMax, dataPlane: dataPlane)
         _ = clinux_raise_priority()
@@ -128,7 +124,7 @@ extension Runtime {
         return Runtime(
             parts: RuntimeParts(
                 configuration: configuration, fileNodes: file.nodes, me: me, boot: storage.boot, now: now, core: core,
-                gossip: gossip, storage: storage, fence: fence, status: status, dataPlane: dataPlane, signals: signals,
+                gossip: gossip, storage: storage, status: status, dataPlane: dataPlane, signals: signals,
                 loader: loader, certificateWatch: certificateWatch, certificates: certificates,
                 changes: changes, reporter: reporter, log: log, reactor: reactor))
     }
@@ -149,46 +145,19 @@ extension Runtime {
         return (roster, me)
     }
 
+    /// The file's address has to work; the cluster's may be another one that doesn't (`AddressFact`).
     private static func openGossip(
-        _ configuration: Configuration, me: MemberID, _ naming: Naming, boot: UInt64
+        _ file: Configuration, _ roster: Roster, me: MemberID, boot: UInt64, reactor: borrowing Reactor
     ) throws(RuntimeProblem) -> GossipSocket {
-        let addresses = configuration.gossipAddresses
-        let own = addresses[me.index]
+        let named = file.nodes.gossipAddresses(roster)
         var envelope = Envelope(
-            clusterTag: configuration.clusterTag, me: me, memberCount: addresses.count, boot: boot,
-            keys: configuration.gossip.keys)
-        envelope.name(naming)
-        do {
-            return try GossipSocket(binding: own, addresses: addresses, envelope: envelope)
-        } catch {
-            let id = configuration.nodes[me.index].id
-            let text =
-                switch error.code {
-                case EADDRINUSE:
-                    "another process uses it, perhaps another triad; stop that one or set gossip.port"
-                case EADDRNOTAVAIL:
-                    "this machine doesn't have the address of node \(id); is --node right, and the address in the file?"
-                default: "\(error)"
-                }
-            throw RuntimeProblem(description: "gossip (UDP) \(own): \(text)")
+            clusterTag: file.clusterTag(roster), me: me, memberCount: named.count, boot: boot, keys: file.gossip.keys)
+        envelope.name(file.naming(roster))
+        var gossip = GossipSocket(named, envelope: envelope)
+        for (address, error) in gossip.listen(reactor: reactor) where address == named[me.index].file {
+            throw RuntimeProblem(description: gossipProblem(error, at: address))
         }
-    }
-
-    private static func startFence(
-        _ configuration: Configuration, me: MemberID, _ naming: Naming, boot: UInt64, reactor: borrowing Reactor,
-        now: Instant
-    ) -> FenceLink? {
-        guard !configuration.vips.isEmpty else { return nil }
-        var settings = FenceSettings(
-            vips: configuration.fenceAddresses(on: me), members: configuration.gossipAddresses, me: me,
-            clusterTag: configuration.clusterTag, boot: boot, keys: configuration.gossip.keys,
-            gate: configuration.gateUse,
-            gateTable: GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id),
-            lineGrace: configuration.gossip.electionTimeoutMin / 5)
-        settings.naming = naming
-        var fence = FenceLink(settings: settings, token: Token(kind: ControlToken.fence, slot: 0))
-        fence.start(on: reactor, now: now)
-        return fence
+        return gossip
     }
 }
 
@@ -226,17 +195,10 @@ extension Configuration {
         }
     }
 
-    var clusterTag: UInt64 {
+    func clusterTag(_ roster: Roster) -> UInt64 {
         Gossip.clusterTag(
-            name: cluster, members: members.map { nodes[$0.index].id }, lease: gossip.lease,
+            name: cluster, members: roster.members.map(roster.name), lease: gossip.lease,
             electionTimeoutMin: gossip.electionTimeoutMin)
-    }
-
-    /// Where the status port listens: `status.address`, or the node's own address and 127.0.0.1.
-    func statusAddresses(of me: MemberID) -> [SocketAddress] {
-        let port = nodes[me.index].statusPort
-        let hosts = status.address.map { [$0] } ?? [nodes[me.index].address, "127.0.0.1"]
-        return hosts.compactMap { SocketAddress(address: $0, port: port) }
     }
 
     var timing: Timing {

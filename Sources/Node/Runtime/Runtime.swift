@@ -9,6 +9,8 @@
 //   Runtime+Gossip.swift   datagrams
 //   Runtime+Control.swift  operators' requests, signals, hand-over, stop
 //   Runtime+Reload.swift   the file has changed
+//   Runtime+Members.swift  who belongs to the cluster, and where they are reached
+//   Runtime+VIPs.swift     which VIPs the cluster has
 //   Runtime+Status.swift   what the status port shows, as far as it doesn't grow with the servers (the rest: Reporter)
 //   Runtime+Listeners.swift whether every frontend accepts clients
 //   Runtime+Links.swift    whether clients, the others and the gateway can be reached
@@ -78,6 +80,7 @@ final class Runtime {
     let storage: Storage
     var fence: FenceLink?
     var fenceNews = FenceNews()
+    var vips: AgreedVIPs
     /// The configuration file, read again.
     var reloading: Reloading
     /// The machine's links and routes.
@@ -143,7 +146,7 @@ final class Runtime {
         core = parts.core
         gossip = parts.gossip
         storage = parts.storage
-        fence = parts.fence
+        vips = AgreedVIPs(file: parts.configuration.vips)
         dataPlane = parts.dataPlane
         signals = parts.signals
         reloading = Reloading(loader: parts.loader, nodes: parts.fileNodes)
@@ -164,7 +167,9 @@ final class Runtime {
         certificates = parts.certificates
         changes = parts.changes
         status = parts.status
+        followAddresses()
         hearLinks()
+        recallVIPs(now: parts.now)
         openGateway(now: parts.now)
         tryEchoes()
         watchNames()
@@ -281,6 +286,7 @@ final class Runtime {
             tellOrders(now: now)
             tellChanges(now: now)
             forgetFormerMembers()
+            endIdleFence(now: now)
             tellCommandProblems()
             service.tell(serviceStatus(now: now))
         }
@@ -300,6 +306,7 @@ final class Runtime {
 
     /// What the turn's events led to, done once for all of them.
     private func settle(now: Instant) {
+        agreeOnVIPs(now: now)
         tellLinks(now: now)
         watchTenure(now: now)
         followPlatforms(now: now)

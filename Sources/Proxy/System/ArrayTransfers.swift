@@ -27,6 +27,13 @@ extension System {
     /// Receives one datagram, cut to `bytesMax`, in place of what `bytes` held.
     public static func receive(_ descriptor: Int32, into bytes: inout [UInt8], atMost bytesMax: Int) -> Transfer {
         var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
+        return receive(descriptor, into: &bytes, atMost: bytesMax, from: &peer)
+    }
+
+    /// The same, and who sent it.
+    public static func receive(
+        _ descriptor: Int32, into bytes: inout [UInt8], atMost bytesMax: Int, from peer: inout SocketAddress
+    ) -> Transfer {
         var transfer = Transfer.wouldBlock
         bytes = [UInt8](unsafeUninitializedCapacity: bytesMax) { buffer, count in
             transfer = receive(descriptor, into: UnsafeMutableRawBufferPointer(buffer), from: &peer)

@@ -77,6 +77,9 @@ enum ConfigurationFuzz {
         try require(again == configuration, "its digests change when they are made again")
         try require(configuration.gossipAddresses.count == configuration.nodes.count, "a node without an address")
         try require(configuration.fenceAddresses.count == configuration.vips.count, "a VIP that is no address")
+        let vips = VIPList(configuration.vips)
+        try require(VIPList(bytes: vips.bytes) == vips, "its VIPs are others in the log")
+        try require(vips.isNamed(by: configuration.sectionDigests), "it doesn't name its own VIPs")
         let settings = configuration.proxySettings(workers: configuration.workers ?? 1)
         try require(settings.frontends.count == configuration.frontends.count, "a frontend without an address")
         let servers = ServerList(configuration: configuration, table: BackendTable())
@@ -88,7 +91,8 @@ enum ConfigurationFuzz {
         _ = servers.table(version: 1) { _ in false }
         for place in configuration.nodes.indices {
             let me = MemberID(place)
-            try require(!configuration.statusAddresses(of: me).isEmpty, "a node without a status port")
+            let status = configuration.nodes[place].statusAddresses(host: configuration.status.address)
+            try require(!status.isEmpty, "a node without a status port")
             let member = Member(
                 configuration.clusterConfiguration(me: me), recovered: RecoveredState(), boot: 1, seed: 1,
                 now: Instant(nanoseconds: 0))

@@ -1,12 +1,12 @@
 // StatusProblem: why the status port can't be opened, with what helps.
 
 import Glibc
-import Proxy
+package import Proxy
 
 package struct StatusProblem: Error, Equatable, CustomStringConvertible {
     package let description: String
 
-    init(_ error: SystemError, _ address: SocketAddress) {
+    package init(_ error: SystemError, _ address: SocketAddress) {
         let place = "status port \(address)"
         description =
             switch error.code {

@@ -70,7 +70,7 @@ package struct StatusServer: ~Copyable {
     private var handshakes = 0
     private let listenerKind: UInt8
     private let connectionKind: UInt8
-    private var listeners: [Int32] = []
+    private var listeners: [(address: SocketAddress, descriptor: Int32)] = []
     private var pausedUntilNs: UInt64?
     private var connections: [StatusConnection] = []
     private var guesses = StatusGuesses()
@@ -91,33 +91,53 @@ package struct StatusServer: ~Copyable {
     }
 
     deinit {
-        for listener in listeners { System.close(listener) }
+        for listener in listeners { System.close(listener.descriptor) }
         for connection in connections where connection.isOpen { connection.channel.close() }
     }
 
-    /// Opens listeners at these addresses, each once. Port 0 takes any free port.
-    /// - Throws: a sentence that names the address and what is wrong with it.
-    package mutating func listen(_ addresses: [SocketAddress], reactor: borrowing Reactor) throws(StatusProblem) {
-        for (index, address) in addresses.enumerated() where !addresses[..<index].contains(address) {
-            do throws(SystemError) {
-                let descriptor = try System.socket(address.family, SOCK_STREAM.rawValue)
-                listeners.append(descriptor)
-                try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1)
-                try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-                // Connections inherit it.
-                try System.setOption(descriptor, SOL_SOCKET, SO_SNDBUF, Limit.socketBytes)
-                if address.isIPv6 { try System.setOption(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
-                try System.bind(descriptor, address)
-                try System.listen(descriptor, backlog: Limit.backlog)
-                try reactor.registerForReading(descriptor, Token(kind: listenerKind, slot: listeners.count - 1))
-            } catch {
-                throw StatusProblem(error, address)
+    /// Listens at these addresses and no others; open connections go on. Port 0 takes any free port.
+    /// - Returns: for each that it can't have, a sentence that names it and what is wrong.
+    package mutating func listen(at wanted: [SocketAddress], reactor: borrowing Reactor) -> [StatusProblem] {
+        for listener in listeners where !wanted.contains(listener.address) {
+            reactor.unregister(listener.descriptor)
+            System.close(listener.descriptor)
+        }
+        listeners.removeAll { !wanted.contains($0.address) }
+        var problems: [StatusProblem] = []
+        for (index, address) in wanted.enumerated()
+        where !addresses.contains(address) && !wanted[..<index].contains(address) {
+            do throws(SystemError) { try open(address, reactor: reactor) } catch {
+                problems.append(StatusProblem(error, address))
             }
         }
+        return problems
     }
 
+    private mutating func open(_ address: SocketAddress, reactor: borrowing Reactor) throws(SystemError) {
+        let descriptor = try System.socket(address.family, SOCK_STREAM.rawValue)
+        do throws(SystemError) {
+            try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1)
+            try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
+            // Connections inherit it.
+            try System.setOption(descriptor, SOL_SOCKET, SO_SNDBUF, Limit.socketBytes)
+            if address.isIPv6 { try System.setOption(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
+            try System.bind(descriptor, address)
+            try System.listen(descriptor, backlog: Limit.backlog)
+            if pausedUntilNs == nil { try reactor.registerForReading(descriptor, token(of: descriptor)) }
+        } catch {
+            System.close(descriptor)
+            throw error
+        }
+        listeners.append((address, descriptor))
+    }
+
+    private func token(of listener: Int32) -> Token { Token(kind: listenerKind, slot: Int(listener)) }
+
+    /// Where it listens.
+    package var addresses: [SocketAddress] { listeners.map(\.address) }
+
     /// The listeners' ports: for tests, which bind port 0.
-    var ports: [UInt16] { listeners.map { System.localPort($0) } }
+    var ports: [UInt16] { listeners.map { System.localPort($0.descriptor) } }
 
     // MARK: - Events from the reactor and the clock
 
@@ -141,9 +161,9 @@ package struct StatusServer: ~Copyable {
         }
         if let until = pausedUntilNs, until <= now {
             pausedUntilNs = nil
-            for (index, listener) in listeners.enumerated() {
+            for (_, listener) in listeners {
                 // A failure here would be a lost listener; the next pause's end tries again.
-                do { try reactor.registerForReading(listener, Token(kind: listenerKind, slot: index)) } catch {
+                do { try reactor.registerForReading(listener, token(of: listener)) } catch {
                     pausedUntilNs = now + Limit.pauseNs
                 }
             }
@@ -172,7 +192,7 @@ package struct StatusServer: ~Copyable {
     /// An event of the listeners' or the connections' token kind; stale ones are recognised.
     package mutating func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
         if token.kind == listenerKind {
-            accept(token.slot, now: now, reactor: reactor)
+            accept(Int32(token.slot), now: now, reactor: reactor)
             return
         }
         let slot = token.slot
@@ -280,12 +300,12 @@ package struct StatusServer: ~Copyable {
 
     // MARK: - Connections
 
-    private mutating func accept(_ listener: Int, now: UInt64, reactor: borrowing Reactor) {
+    private mutating func accept(_ listener: Int32, now: UInt64, reactor: borrowing Reactor) {
         // A few at a time: the listener is level-triggered, and heartbeats must not wait behind a flood.
         for _ in 0..<8 {
-            guard listener < listeners.count else { return }
+            guard listeners.contains(where: { $0.descriptor == listener }) else { return }
             var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
-            let (accepted, code) = System.accept(listeners[listener], &peer)
+            let (accepted, code) = System.accept(listener, &peer)
             guard let descriptor = accepted else {
                 if code == EMFILE || code == ENFILE || code == ENOMEM || code == ENOBUFS {
                     pause(now: now, reactor: reactor)
@@ -314,7 +334,7 @@ package struct StatusServer: ~Copyable {
 
     private mutating func pause(now: UInt64, reactor: borrowing Reactor) {
         pausedUntilNs = now + Limit.pauseNs
-        for listener in listeners { reactor.unregister(listener) }
+        for listener in listeners { reactor.unregister(listener.descriptor) }
     }
 
     private static var full: StatusResponse { StatusResponse(503, "too many connections to the status port") }

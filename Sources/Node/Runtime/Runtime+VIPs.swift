@@ -1,0 +1,97 @@
+// Runtime+VIPs: proposes the file's VIPs, and has core, fence and the watch of links go by those that were agreed on (`AgreedVIPs`).
+
+import Gossip
+import NodeConfiguration
+import NodeFence
+import NodeReport
+import Proxy
+
+extension Runtime {
+    /// In every turn.
+    func agreeOnVIPs(now: Instant) {
+        if vips.take(core.agreedVIPs, at: core.lastIndex) {
+            let before = configuration.vips
+            followVIPs(now: now)
+            let changes = Configuration.changes(from: before, to: configuration.vips)
+            if !changes.isEmpty { log.add(.reload, "the nodes have agreed: \(changes.joined(separator: "; "))") }
+        }
+        guard vips.isProposing, core.wireVersion >= WireVersion.documents else { return }
+        let wanting = nodesWantingOwnVIPs(now: now)
+        let isMajority = core.configuration.roster.isMajority(wanting.contains) && core.hasQuorum(now: now)
+        guard vips.isDue(rank: isMajority ? wanting.count { $0 < me } : nil, now: now) else { return }
+        for command in Command.vips(vips.wanted.bytes, upload: .random(in: 1...UInt64.max)) {
+            feed(.propose(command, nextRequest()), now: now)
+        }
+    }
+
+    /// Those whose files name the same as this one's, by what they have said since the last change: an older word would undo it.
+    private func nodesWantingOwnVIPs(now: Instant) -> [MemberID] {
+        let peers = core.peerStatus(now: now).filter {
+            $0.isAlive && $0.applied ?? 0 >= vips.index && vips.wanted.isNamed(by: $0.sections)
+        }
+        return peers.map(\.member) + [me]
+    }
+
+    /// The VIPs may be others, or be elsewhere on this machine.
+    func followVIPs(now: Instant) {
+        configuration.vips = vips.inUse(interfaces: configuration.nodes[me.index].interfaces)
+        let addresses = configuration.fenceAddresses(on: me)
+        network.vipLinks.follow(addresses.map(\.interface))
+        lookAtLinks(now: now)
+        network.ownedVIPs?.follow(configuration.vips.map(\.host))
+        page.isStale = true
+        if !addresses.isEmpty {
+            if fence == nil { startFence(addresses, now: now) }
+            // Another owner would answer.
+            let isAsking = core.owner(now: now).map { $0 == me } ?? true
+            fence?.use(addresses, new: isAsking ? unownedVIPs : [])
+        }
+        feed(.vips(hasAny: !addresses.isEmpty), now: now)
+    }
+
+    private func startFence(_ addresses: [FenceAddress], now: Instant) {
+        var settings = FenceSettings(
+            vips: addresses, members: configuration.gossipAddresses, me: me,
+            clusterTag: configuration.clusterTag(core.configuration.roster),
+            boot: boot, keys: configuration.gossip.keys, gate: configuration.gateUse,
+            gateTable: GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id),
+            lineGrace: configuration.gossip.electionTimeoutMin / 5)
+        settings.naming = configuration.naming(core.configuration.roster)
+        fence = FenceLink(settings: settings, token: Token(kind: ControlToken.fence, slot: 0))
+        fence?.start(on: reactor, now: now)
+        fence?.inquire(unownedVIPs)
+    }
+
+    /// Once a second: a fence would keep the last VIP from whoever is to have it on this machine.
+    func endIdleFence(now: Instant) {
+        guard fence != nil, !core.needsFence else { return }
+        fence?.finish()
+        fence = nil
+        fenceNews = FenceNews()
+        feed(.fence(.gate(isUsable: false)), now: now)
+        feed(.fence(.recovered), now: now)
+    }
+
+    /// nil: this node's file names the cluster's VIPs.
+    func vipWishFact(now: Instant) -> VIPWishFact? {
+        guard vips.differs, let agreed = vips.agreed else { return nil }
+        let (roster, wanting) = (core.configuration.roster, nodesWantingOwnVIPs(now: now))
+        return VIPWishFact(
+            node: roster.name(me), agreed: agreed.all.map(\.host),
+            changes: Configuration.changes(from: agreed.all, to: vips.wanted.all),
+            awaited: roster.isMajority(wanting.contains)
+                ? [] : roster.voters.filter { !wanting.contains($0) }.map(roster.name))
+    }
+}
+
+extension Configuration {
+    /// Why this node can't have VIPs that a file has and the one in use hasn't; nil: it can.
+    func vipProblem(in fresh: Configuration, on me: MemberID) -> String? {
+        guard let place = fresh.index(of: nodes[me.index].id) else { return nil }
+        let known = fenceAddresses(on: me)
+        let new = fresh.fenceAddresses(on: MemberID(place)).filter { !known.contains($0) }
+        // The first one needs capabilities and programs, too.
+        let problems = known.isEmpty ? FencePreflight.check(vips: new, gate: gateUse) : FencePreflight.problems(of: new)
+        return problems.first(where: \.isFatal)?.text
+    }
+}
