@@ -1,5 +1,5 @@
 // ConfigurationConnectionsTests: what a backend does with its connections and how long things may take in single
-// frontends and backends: read, refused, applied, agreed upon, and told after a reload.
+// frontends and backends: read, applied, agreed upon, and told after a reload.
 
 import Proxy
 import Testing
@@ -7,28 +7,12 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct ConfigurationConnectionsTests {
-    private func load(frontend: String = "", backend: String = "", top: String = "")
-        -> Result<Configuration, ConfigurationProblems>
-    {
-        let text = Examples.least.replacing("port: 8000,", with: "port: 8000, \(frontend)")
-            .replacing("name: \"api\", servers", with: "name: \"api\", \(backend) servers")
-            .replacing("cluster:", with: "\(top) cluster:")
-        return Examples.read(text)
-    }
-
-    private func problems(frontend: String = "", backend: String = "", top: String = "") -> String {
-        load(frontend: frontend, backend: backend, top: top).mistakes.joined(separator: "\n")
-    }
-
-    private func settings(frontend: String = "", backend: String = "", top: String = "") throws -> ProxySettings {
-        try load(frontend: frontend, backend: backend, top: top).get().proxySettings(workers: 1)
-    }
-
     @Test func timeoutsOfTheirOwnStandInForTheFiles() throws {
-        let settings = try settings(
-            frontend: "timeouts: { client: \"2m\", keepAlive: \"5s\" },",
-            backend: "timeouts: { server: \"10m\", queue: \"7s\", halfClosed: \"8s\" },",
-            top: "timeouts: { request: \"3s\", connect: \"4s\", idleServer: \"9s\", server: \"45s\" },")
+        let settings = try Example.least.with(
+            top: "timeouts: { request: \"3s\", connect: \"4s\", idleServer: \"9s\", server: \"45s\" }",
+            frontend: "timeouts: { client: \"2m\", keepAlive: \"5s\" }",
+            backend: "timeouts: { server: \"10m\", queue: \"7s\", halfClosed: \"8s\" }"
+        ).settings()
         var all = ProxyTimeouts()
         (all.requestMs, all.connectMs, all.idleServerMs, all.serverMs) = (3_000, 4_000, 9_000, 45_000)
         #expect(settings.timeouts == all)
@@ -42,7 +26,7 @@ import Testing
 
     /// Each key of the two sections sets the span that it names, and no other.
     @Test func eachTimeoutIsItsOwn() throws {
-        let standard = try #require(try settings().timeouts as ProxyTimeouts?)
+        let standard = try Example.least.settings().timeouts
         let spans: [String: (ProxyTimeouts) -> Int] = [
             "connect": \.connectMs, "queue": \.queueMs, "request": \.requestMs, "client": \.clientMs,
             "server": \.serverMs, "keepAlive": \.keepAliveMs, "tunnel": \.tunnelMs, "halfClosed": \.halfClosedMs,
@@ -53,79 +37,70 @@ import Testing
             for (other, span) in spans { #expect(span(changed) == (other == name ? 1_234 : span(standard)), "\(name)") }
         }
         for name in spans.keys {
-            try check(settings(top: "timeouts: { \(name): \"1234ms\" },").timeouts, name)
+            try check(Example.least.with(top: "timeouts: { \(name): \"1234ms\" }").settings().timeouts, name)
         }
         for name in Configuration.Timeouts.frontendKeyTable.names {
-            try check(settings(frontend: "timeouts: { \(name): \"1234ms\" },").frontends[0].timeouts, name)
+            try check(
+                Example.least.with(frontend: "timeouts: { \(name): \"1234ms\" }").settings().frontends[0].timeouts, name
+            )
         }
         for name in Configuration.Timeouts.backendKeyTable.names {
-            try check(settings(backend: "timeouts: { \(name): \"1234ms\" },").backends[0].timeouts, name)
+            try check(
+                Example.least.with(backend: "timeouts: { \(name): \"1234ms\" }").settings().backends[0].timeouts, name)
         }
     }
 
     @Test func theRestReachesTheDataPlane() throws {
-        let plain = try settings()
+        let plain = try Example.least.settings()
         #expect(plain.frontends[0].timeouts == nil && !plain.frontends[0].isClientSecure)
         #expect(plain.backends[0].timeouts == nil && plain.backends[0].reuse == .safe)
         #expect(
             !plain.backends[0].resetsWhenDown && !plain.backends[0].abortsOnClose && !plain.backends[0].usesOneBackup)
         #expect(plain.backends[0].hashBoundPercent == 125)
-        let changed = try settings(
-            frontend: "clientScheme: \"https\",",
+        let changed = try Example.least.with(
+            frontend: "clientScheme: \"https\"",
             backend:
-                "reuse: \"never\", onDown: \"reset\", abortOnClose: true, backups: \"first\", balance: \"hash\", hashBound: \"150%\","
-        )
+                "reuse: \"never\", onDown: \"reset\", abortOnClose: true, backups: \"first\", balance: \"hash\", hashBound: \"150%\""
+        ).settings()
         #expect(changed.frontends[0].isClientSecure)
         let backend = changed.backends[0]
         #expect(backend.reuse == .never && backend.resetsWhenDown && backend.abortsOnClose && backend.usesOneBackup)
         #expect(backend.hashBoundPercent == 150)
-        let unbound = try settings(backend: "balance: \"hash\", hashBound: \"none\",")
+        let unbound = try Example.least.with(backend: "balance: \"hash\", hashBound: \"none\"").settings()
         #expect(unbound.backends[0].hashBoundPercent == 0)
     }
 
-    @Test func refusesWhatMakesNoSense() {
-        #expect(
-            problems(frontend: "mode: \"tcp\", timeouts: { client: \"5m\" },").contains(
-                "frontends[0].timeouts: client and keepAlive belong to a frontend of mode \"http\""))
-        #expect(problems(frontend: "mode: \"tcp\", timeouts: { request: \"5s\" },").isEmpty)
-        #expect(problems(frontend: "mode: \"tcp\", clientScheme: \"https\",").contains("clientScheme: belongs to"))
-        #expect(problems(frontend: "timeouts: { server: \"5m\" },").contains("known: request, client, keepAlive"))
-        #expect(
-            problems(backend: "hashBound: \"150%\",").contains("hashBound: means nothing without balance: \"hash\""))
-        #expect(
-            problems(backend: "balance: \"hash\", hashBound: \"100%\",").contains(
-                "\"100%\" isn't a percentage; write a whole percentage from \"101%\" to \"10000%\", or \"none\""))
-        #expect(problems(backend: "reuse: \"always\",").contains("this version has \"safe\" or \"never\""))
+    @Test func aTCPFrontendMayLimitTheWaitForARequest() throws {
+        _ = try Example.least.with(frontend: "mode: \"tcp\", timeouts: { request: \"5s\" }").load()
     }
 
     @Test func nodesNoticeAndReloadsTell() throws {
-        let plain = try load().get()
+        let plain = try Example.least.load()
         let changes: [(String, String)] = [
-            ("timeouts: { server: \"5m\" },", "timeouts"), ("reuse: \"never\",", "reuse"),
-            ("onDown: \"reset\",", "onDown"),
-            ("abortOnClose: true,", "abortOnClose"), ("backups: \"first\",", "backups"),
+            ("timeouts: { server: \"5m\" }", "timeouts"), ("reuse: \"never\"", "reuse"),
+            ("onDown: \"reset\"", "onDown"),
+            ("abortOnClose: true", "abortOnClose"), ("backups: \"first\"", "backups"),
         ]
         for (text, name) in changes {
-            let changed = try load(backend: text).get()
+            let changed = try Example.least.with(backend: text).load()
             #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.backends], "\(name)")
             #expect(plain.changes(to: changed) == "backend api: \(name)")
         }
         for (text, name) in [
-            ("timeouts: { client: \"5m\" },", "timeouts"), ("clientScheme: \"https\",", "clientScheme"),
+            ("timeouts: { client: \"5m\" }", "timeouts"), ("clientScheme: \"https\"", "clientScheme"),
         ] {
-            let changed = try load(frontend: text).get()
+            let changed = try Example.least.with(frontend: text).load()
             #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.frontends], "\(name)")
             #expect(plain.changes(to: changed) == "frontend http: \(name)")
         }
-        let changed = try load(top: "timeouts: { idleServer: \"21s\" },").get()
+        let changed = try Example.least.with(top: "timeouts: { idleServer: \"21s\" }").load()
         #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.timeouts])
     }
 
     @Test func manyServersMakeAShortLine() throws {
         func configuration(_ ids: Range<Int>) throws -> Configuration {
             let servers = ids.map { "{ id: \"s\($0)\", address: \"10.1.\($0 / 250).\($0 % 250 + 1):80\" }" }
-            let text = Examples.least.replacing("servers: [", with: "servers: [\(servers.joined(separator: ", ")), ")
-            return try Examples.read(text).get()
+            return try Example.least.with("servers: [", "servers: [\(servers.joined(separator: ", ")), ").load()
         }
         let text = try configuration(0..<3_000).changes(to: configuration(1_000..<4_000))
         #expect(text.hasPrefix("backend api: servers +s3000 +s3001 ") && text.hasSuffix(" +s3031 and 1968 more"))

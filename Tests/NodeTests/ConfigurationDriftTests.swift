@@ -5,89 +5,73 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct ConfigurationDriftTests {
-    private func load(_ text: String) throws -> Configuration {
-        try Examples.read(text, environment: Examples.secrets).get()
-    }
-
-    struct Change: Sendable, CustomTestStringConvertible {
-        let old: String
-        let new: String
-        let section: Configuration.Section
-        init(_ old: String, _ new: String, _ section: Configuration.Section) {
-            (self.old, self.new, self.section) = (old, new, section)
-        }
-        var testDescription: String { "\(section): \(new)" }
-    }
-
     @Test(arguments: [
-        Change("\"web\"", "\"web2\"", .cluster),
-        Change("10.0.0.13", "10.0.0.14", .nodes), Change("priority: 10", "priority: 11", .nodes),
-        Change("7950", "7951", .nodes), Change("8090", "8091", .nodes),
-        Change("\"wait\"", "\"trust\"", .vip), Change("eth0", "eth1", .vip), Change("100/32", "100/24", .vip),
-        Change("lease: \"150ms\"", "lease: \"140ms\"", .gossip), Change("\"30ms\"", "\"31ms\"", .gossip),
-        Change("[\"200ms\"", "[\"201ms\"", .gossip), Change("\"300ms\"]", "\"301ms\"]", .gossip),
-        Change("tokenFile", "address: \"0.0.0.0\", tokenFile", .status),
-        Change("port: 80,", "port: 81,", .frontends), Change("name: \"http\"", "name: \"web\"", .frontends),
-        Change("roundrobin", "leastconn", .backends), Change("/health", "/healthz", .backends),
-        Change("expect: 200", "expect: 204", .backends), Change("rise: 2", "rise: 3", .backends),
-        Change("weight: 3", "weight: 4", .backends), Change("api_2", "api_3", .backends),
-        Change("22:8080", "23:8080", .backends), Change("interval: \"1s\"", "interval: \"2s\"", .backends),
-        Change("fitnessHold: \"2s\"", "fitnessHold: \"3s\"", .leadership),
-        Change("preemptHold: \"10s\"", "preemptHold: \"11s\"", .leadership),
-        Change("gateway: \"10.0.0.1\"", "gateway: \"10.0.0.2\"", .leadership),
-        Change("keepAlive: \"1m\"", "keepAlive: \"2m\"", .timeouts),
-        Change("drain: \"5s\"", "drain: \"6s\"", .timeouts),
-        Change("retries: 2", "retries: 1", .limits), Change("headers: 100", "headers: 101", .limits),
+        ("\"web\"", "\"web2\"", Configuration.Section.cluster),
+        ("10.0.0.13", "10.0.0.14", .nodes), ("priority: 10", "priority: 11", .nodes),
+        ("7950", "7951", .nodes), ("8090", "8091", .nodes),
+        ("\"wait\"", "\"trust\"", .vip), ("eth0", "eth1", .vip), ("100/32", "100/24", .vip),
+        ("lease: \"150ms\"", "lease: \"140ms\"", .gossip), ("\"30ms\"", "\"31ms\"", .gossip),
+        ("[\"200ms\"", "[\"201ms\"", .gossip), ("\"300ms\"]", "\"301ms\"]", .gossip),
+        ("tokenFile", "address: \"0.0.0.0\", tokenFile", .status),
+        ("port: 80,", "port: 81,", .frontends), ("name: \"http\"", "name: \"web\"", .frontends),
+        ("roundrobin", "leastconn", .backends), ("/health", "/healthz", .backends),
+        ("expect: 200", "expect: 204", .backends), ("rise: 2", "rise: 3", .backends),
+        ("weight: 3", "weight: 4", .backends), ("api_2", "api_3", .backends),
+        ("22:8080", "23:8080", .backends), ("interval: \"1s\"", "interval: \"2s\"", .backends),
+        ("fitnessHold: \"2s\"", "fitnessHold: \"3s\"", .leadership),
+        ("preemptHold: \"10s\"", "preemptHold: \"11s\"", .leadership),
+        ("gateway: \"10.0.0.1\"", "gateway: \"10.0.0.2\"", .leadership),
+        ("keepAlive: \"1m\"", "keepAlive: \"2m\"", .timeouts),
+        ("drain: \"5s\"", "drain: \"6s\"", .timeouts),
+        ("retries: 2", "retries: 1", .limits), ("headers: 100", "headers: 101", .limits),
     ])
-    func aChangeShowsInItsSectionAndInTheWhole(_ change: Change) throws {
-        #expect(Examples.full.contains(change.old))
-        let (one, other) = (try load(Examples.full), try load(Examples.full.replacing(change.old, with: change.new)))
-        #expect(one.sectionsDiffering(from: other.sectionDigests) == [change.section])
-        #expect(other.sectionsDiffering(from: one.sectionDigests) == [change.section])
+    func aChangeShowsInItsSectionAndInTheWhole(_ old: String, _ new: String, _ section: Configuration.Section) throws {
+        let (one, other) = (try Example.full.load(), try Example.full.with(old, new).load())
+        #expect(one.sectionsDiffering(from: other.sectionDigests) == [section])
+        #expect(other.sectionsDiffering(from: one.sectionDigests) == [section])
         #expect(one.digest != other.digest)
     }
 
     @Test func severalAreNamedInTheOrderOfTheFile() throws {
-        let other = Examples.full.replacing("retries: 2", with: "retries: 1").replacing("\"wait\"", with: "\"auto\"")
-            .replacing("weight: 3", with: "weight: 4")
-        let differing = try load(Examples.full).sectionsDiffering(from: load(other).sectionDigests)
+        let other = Example.full.with("retries: 2", "retries: 1").with("\"wait\"", "\"auto\"")
+            .with("weight: 3", "weight: 4")
+        let differing = try Example.full.load().sectionsDiffering(from: other.load().sectionDigests)
         #expect(differing.map(\.rawValue) == ["vip", "backends", "limits"])
     }
 
     @Test func whatBelongsToOneMachineMakesNoDifference() throws {
-        let other = Examples.full.replacing("workers: 2", with: "workers: 3").replacing("\"info\"", with: "\"debug\"")
-            .replacing("/var/lib/triad", with: "/elsewhere")
-        let (one, two) = (try load(Examples.full), try load(other))
+        let other = Example.full.with("workers: 2", "workers: 3").with("\"info\"", "\"debug\"")
+            .with("/var/lib/triad", "/elsewhere")
+        let (one, two) = (try Example.full.load(), try other.load())
         #expect(one.sectionsDiffering(from: two.sectionDigests).isEmpty && one.digest == two.digest)
     }
 
     @Test func aNodeThatSaidNothingOrKnowsFewerSectionsIsComparedAsFarAsItGoes() throws {
-        let one = try load(Examples.full)
-        let two = try load(
-            Examples.full.replacing("\"web\"", with: "\"web2\"").replacing("retries: 2", with: "retries: 1"))
+        let one = try Example.full.load()
+        let two = try Example.full.with("\"web\"", "\"web2\"").with("retries: 2", "retries: 1").load()
         #expect(one.sectionsDiffering(from: []).isEmpty)
         #expect(one.sectionsDiffering(from: Array(two.sectionDigests.prefix(3))) == [.cluster])
         #expect(one.sectionsDiffering(from: two.sectionDigests + [7]) == [.cluster, .limits])
     }
 
     @Test func whatWaitsForARestartStillDiffers() throws {
-        var running = try load(Examples.full)
+        var running = try Example.full.load()
         let before = running.digest
-        let file = try load(Examples.full.replacing("retries: 2", with: "retries: 1").replacing("api_2", with: "api_3"))
+        let file = try Example.full.with("retries: 2", "retries: 1").with("api_2", "api_3").load()
         running.adoptDigests(of: file, without: [.limits])
         #expect(running.sectionsDiffering(from: file.sectionDigests) == [.limits])
-        #expect(running.sectionsDiffering(from: try load(Examples.full).sectionDigests) == [.backends])
+        #expect(running.sectionsDiffering(from: try Example.full.load().sectionDigests) == [.backends])
         #expect(running.digest != before && running.digest != file.digest)
         running.adoptDigests(of: file, without: [])
         #expect(running.digest == file.digest)
-        running.adoptDigests(of: try load(Examples.full), without: [])
+        running.adoptDigests(of: try Example.full.load(), without: [])
         #expect(running.digest == before)
     }
 
     /// The digests that nodes of the first version have for these files: in an upgrade nobody's file differs.
     @Test func filesWithoutLaterKeysKeepTheirDigest() throws {
-        #expect(try load(Examples.full).digest == "ad93a0c4e1a5a305")
-        #expect(try load(Examples.least).digest == "538724f3bedc4769")
+        #expect(try Example.full.load().digest == "ad93a0c4e1a5a305")
+        #expect(try Example.least.load().digest == "538724f3bedc4769")
         let rich = """
             {
               cluster: "web", nodes: [{ id: "n1", address: "127.0.0.1" }],
@@ -105,7 +89,7 @@ import Testing
               timeouts: { tunnel: "2h" }, notify: { command: ["/bin/true"] },
             }
             """
-        #expect(try load(rich).digest == "c3810d6f1d0534a4")
+        #expect(try Example(text: rich, environment: Examples.secrets).load().digest == "c3810d6f1d0534a4")
     }
 
     /// Those of files with later keys, as the first versions that had them wrote them.
@@ -143,7 +127,7 @@ import Testing
               notify: { command: ["/bin/true", ""], events: ["vip-acquired"], timeout: "1s" },
             }
             """
-        #expect(try load(text).digest == "09a4e3cc52f9011d")
+        #expect(try Example(text: text, environment: Examples.secrets).load().digest == "09a4e3cc52f9011d")
     }
 
     @Test func aSectionIsWhatNodesMustAgreeOn() {
@@ -153,7 +137,7 @@ import Testing
 
     /// What nodes send each other is short, and fits what the rest of a digest leaves of a datagram.
     @Test func aSectionCostsFourBytes() throws {
-        #expect(try load(Examples.full).sectionDigests.count == Configuration.Section.allCases.count)
+        #expect(try Example.full.load().sectionDigests.count == Configuration.Section.allCases.count)
         #expect(Configuration.Section.allCases.count <= 16)
     }
 }

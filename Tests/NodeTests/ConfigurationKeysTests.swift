@@ -1,6 +1,5 @@
 // ConfigurationKeysTests: what the manual page triad.json5(5) says of the file is what its reader does.
 
-import Foundation
 import Testing
 
 @testable import NodeConfiguration
@@ -65,7 +64,7 @@ import Testing
     /// - Parameter hasKey: a key stands in for `gossip.keyFile`.
     private func read(_ text: String, hasKey: Bool = true) throws -> Configuration {
         let environment = hasKey ? ["TRIAD_GOSSIP_KEY": Examples.key] : [:]
-        var configuration = try Examples.read(text, file: "/etc/triad.json5", environment: environment).get()
+        var configuration = try Example(text: text, file: "/etc/triad.json5", environment: environment).load()
         // The settings count, not what they were written in.
         configuration.source = ConfigurationSource()
         return configuration
@@ -104,11 +103,7 @@ import Testing
     }
 
     @Test func theDocumentsNameThemAll() throws {
-        let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-            .deletingLastPathComponent()
-        let texts = try ["README.md", "cluster/CONFIGURATION.md"].map {
-            try String(contentsOf: root.appending(path: $0), encoding: .utf8)
-        }
+        let texts = try ["README.md", "cluster/CONFIGURATION.md"].map(Project.text)
         let words = Set(texts.joined(separator: "\n").split { !$0.isLetter && !$0.isNumber }.map(String.init))
         for section in ConfigurationManual.sections {
             for key in section.keys { #expect(words.contains(key.name), "no document has \(section.path).\(key.name)") }

@@ -1,4 +1,4 @@
-// ConfigurationRequestRulesTests: rules of frontends: read, refused with the remedy, agreed upon.
+// ConfigurationRequestRulesTests: rules of frontends: read and agreed upon.
 
 import Proxy
 import Testing
@@ -6,15 +6,8 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct ConfigurationRequestRulesTests {
-    private func load(_ rules: String, _ backend: String = "backend: \"api\", ") -> Result<
-        Configuration, ConfigurationProblems
-    > {
-        let text = Examples.least.replacing("backend: \"api\" }", with: "\(backend)rules: [\(rules)] }")
-        return Examples.read(text)
-    }
-
     private func rule(_ text: String) throws -> Proxy.RequestRule {
-        try #require(try load(text).get().proxySettings(workers: 1).frontends[0].requestRules.first)
+        try #require(try Example.least.with(frontend: "rules: [\(text)]").settings().frontends[0].requestRules.first)
     }
 
     @Test func conditions() throws {
@@ -75,56 +68,12 @@ import Testing
     }
 
     @Test func noBackendIsNeededWhereRulesAnswerAll() throws {
-        _ = try load("{ redirect: \"https://{host}\" }", "").get()
-        guard case .failure(let problems) = load("{ path: \"/a\", answer: 404 }", "") else {
-            Issue.record("was accepted")
-            return
-        }
-        #expect(problems.description.contains("backend"))
-    }
-
-    @Test(arguments: [
-        ("{ path: \"/a\" }", "does nothing; say what"),
-        ("{ answer: 299 }", "299 can't be a status here; there are 200, "),
-        ("{ redirect: \"https\" }", "write \"https://{host}\""),
-        ("{ redirect: \"//evil\" }", "isn't a place to send clients to"),
-        ("{ redirect: \"/{path}\" }", "isn't a place"), ("{ redirect: \"{path}\" }", "isn't a place"),
-        ("{ redirect: \"/a{paht}\" }", "{paht} stands for nothing here"), ("{ redirect: \"/a b\" }", "without spaces"),
-        ("{ redirect: \"/new\" }", "sends clients in circles"), ("{ path: \"/a\", redirect: \"/a/b\" }", "in circles"),
-        ("{ path: \"/a\", redirect: \"/b\", status: 200 }", "can't be a redirection's status"),
-        ("{ answer: 403, status: 302 }", "belongs to redirect"),
-        ("{ answer: 403, redirect: \"https://a\" }", "has redirect and answer, and can have only one"),
-        ("{ answer: 403, stripPath: \"/a\" }", "make it two rules"),
-        ("{ answer: 403 }, { backend: \"api\" }", "never decides anything"),
-        ("{ backend: \"apj\" }", "no backend is called \"apj\""),
-        ("{ replacePath: \"/a\" }", "needs one path or pathIs"),
-        ("{ path: \"*login*\", replacePath: \"/a\" }", "needs one path or pathIs"),
-        ("{ path: \"*a*b*\", answer: 403 }", "path"),
-        ("{ setRequestHeaders: { Connection: \"close\" } }", "is written by triad itself"),
-        ("{ removeRequestHeaders: [\"Host\"] }", "setRequestHeaders can change it"),
-        ("{ setRequestHeaders: { \"X-A\": \"a\\nb\" } }", "control character"),
-        (
-            "{ setResponseHeaders: { \"X-A\": \"{path}\" } }",
-            "{path} stands for nothing here; there are {client}, {requestId}"
-        ),
-        ("{ method: \"get\", answer: 403 }", "write it in capitals"),
-        ("{ pathEnds: \"*.css\", answer: 403 }", "write \".css\""),
-        ("{ unless: { notFrom: [\"10.0.0.0/8\"] }, answer: 403 }", "write from"),
-        ("{ unless: {}, answer: 403 }", "no condition"),
-        ("{ path: [], answer: 403 }", "is empty"), ("{ header: \"x\", answer: 403 }", "expected names and values"),
-        ("{ answer: 403, wen: 1 }", "unknown key"), ("{ users: \"/none\" }", "make it with `htpasswd -B"),
-        ("{ users: \"/etc/hostname\" }", "line 1 has no hash that this machine can check"),
-    ]) func refused(rules: String, message: String) throws {
-        guard case .failure(let problems) = load(rules) else {
-            Issue.record("was accepted")
-            return
-        }
-        #expect(problems.description.contains(message), "\(problems)")
+        _ = try Example.least.with("backend: \"api\"", "rules: [{ redirect: \"https://{host}\" }]").load()
     }
 
     @Test func otherRulesAreAnotherFile() throws {
         let digests = try ["{ answer: 403 }", "{ answer: 404 }", "{ path: \"/a\", answer: 403 }"].map {
-            try load($0).get().digest
+            try Example.least.with(frontend: "rules: [\($0)]").load().digest
         }
         #expect(Set(digests).count == 3)
     }

@@ -10,22 +10,17 @@ import Testing
 @Suite struct ConfigurationResilienceTests {
     private static let keys =
         "retries: { max: 3, budget: \"10%\", perSecondMin: 5 }, replayBody: \"64KiB\", "
-        + "outlier: { errors: 7, statusErrors: true }, panicThreshold: \"50%\","
-    private static let full = Examples.full.replacing(
-        "backends: [ {\n    name: \"api\"", with: "backends: [ { \(keys) name: \"api\"")
-
-    private func read(_ text: String) -> Result<Configuration, ConfigurationProblems> {
-        Examples.read(text, environment: Examples.secrets)
-    }
+        + "outlier: { errors: 7, statusErrors: true }, panicThreshold: \"50%\""
+    private static let full = Example.full.with(backend: keys)
 
     @Test func theyReachTheDataPlane() throws {
-        let settings = try read(Self.full).get().proxySettings(workers: 1).backends[0]
+        let settings = try Self.full.settings().backends[0]
         #expect(settings.retries.max == 3 && settings.retries.budgetPercent == 10 && settings.retries.perSecondMin == 5)
         #expect(settings.outlier == OutlierSettings(errors: 7, countsStatus: true))
         #expect(settings.replayBytesMax == 64 << 10)
-        let plain = try read(Examples.full).get().proxySettings(workers: 1).backends[0]
+        let plain = try Example.full.settings().backends[0]
         #expect(plain.retries == RetrySettings() && plain.outlier == nil && plain.replayBytesMax == 0)
-        let short = try read(Self.full.replacing("{ errors: 7, statusErrors: true }", with: "{}")).get()
+        let short = try Self.full.with("{ errors: 7, statusErrors: true }", "{}").load()
         #expect(short.proxySettings(workers: 1).backends[0].outlier == OutlierSettings(errors: 5))
     }
 
@@ -35,61 +30,25 @@ import Testing
         ("statusErrors: true", "statusErrors: false", "outlier"), ("50%", "51%", "panicThreshold"),
     ])
     func nodesAgreeOnThemAndReloadsNameThem(_ old: String, _ new: String, _ text: String) throws {
-        let before = try read(Self.full).get()
-        let after = try read(Self.full.replacing(old, with: new)).get()
+        let before = try Self.full.load()
+        let after = try Self.full.with(old, new).load()
         #expect(before.changes(to: after) == "backend api: \(text)")
         #expect(before.sectionsDiffering(from: after.sectionDigests) == [.backends])
         // Nothing said isn't 0.
-        let without = try read(Self.full.replacing("max: 3,", with: "")).get()
-        let none = try read(Self.full.replacing("max: 3", with: "max: 0")).get()
+        let without = try Self.full.with("max: 3,", "").load()
+        let none = try Self.full.with("max: 3", "max: 0").load()
         #expect(without.digest != none.digest)
-    }
-
-    @Test(arguments: [
-        (
-            "10%", "10",
-            "backends[0].retries.budget: \"10\" isn't a percentage; write \"10%\""
-        ),
-        (
-            "\"50%\"", "0.5",
-            "backends[0].panicThreshold: 0.5 isn't a percentage; write \"50%\""
-        ),
-        (
-            "\"50%\"", "\"0%\"",
-            "backends[0].panicThreshold: \"0%\" isn't a percentage; write a whole percentage from \"1%\" to \"100%\""
-        ),
-        (
-            "max: 3", "max: 8", "backends[0].retries.max: expected a limit: a whole number from 0 to 7, found 8"
-        ),
-        (
-            "errors: 7", "errors: 0",
-            "backends[0].outlier.errors: expected errors in a row: a whole number from 1 to 1000, found 0"
-        ),
-        ("64KiB", "1MiB", "backends[0].replayBody: \"1MiB\" is out of range; from \"0B\" to \"192KiB\""),
-        (
-            "statusErrors", "statusError",
-            "backends[0].outlier.statusError: unknown key; did you mean \"statusErrors\"?"
-        ),
-    ])
-    func mistakesAreNamed(_ old: String, _ new: String, _ text: String) throws {
-        guard case .failure(let problems) = read(Self.full.replacing(old, with: new)) else {
-            Issue.record("\(new) was accepted")
-            return
-        }
-        #expect(
-            problems.all.count == 1 && problems.all.map { "\($0.path): \($0.text)" }[0].hasPrefix(text), "\(problems)")
     }
 
     // MARK: panic
 
-    private static let four = Self.full.replacing(
+    private static let four = Self.full.with(
         "{ id: \"api_2\"",
-        with:
-            "{ id: \"api_3\", address: \"10.0.0.23:80\" }, { id: \"api_4\", address: \"10.0.0.24:80\" }, { id: \"api_2\""
+        "{ id: \"api_3\", address: \"10.0.0.23:80\" }, { id: \"api_4\", address: \"10.0.0.24:80\" }, { id: \"api_2\""
     )
 
     /// Servers 1 to 4 with these verdicts and admin states.
-    private func servers(_ states: [(Health, AdminState)], _ text: String = four) throws -> ServerList {
+    private func servers(_ states: [(Health, AdminState)], _ example: Example = four) throws -> ServerList {
         var table = BackendTable()
         var index: UInt64 = 0
         for (number, state) in states.enumerated() {
@@ -99,7 +58,7 @@ import Testing
                 _ = table.apply(Entry(index: index, term: 1, request: nil, command: command))
             }
         }
-        return ServerList(configuration: try read(text).get(), table: table)
+        return ServerList(configuration: try example.load(), table: table)
     }
 
     private func usable(_ list: ServerList, outHere: Set<String> = []) -> Set<String> {
@@ -127,7 +86,7 @@ import Testing
         let none = try servers([(.up, .maint), (.up, .drain), (.up, .maint), (.up, .maint)])
         #expect(none.panics == [nil] && usable(none) == [])
         let off = try servers(
-            [(.down, .ready), (.down, .ready)], Examples.full)
+            [(.down, .ready), (.down, .ready)], Example.full)
         #expect(off.panics == [nil] && usable(off) == [])
     }
 

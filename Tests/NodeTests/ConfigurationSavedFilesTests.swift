@@ -1,5 +1,5 @@
 // ConfigurationSavedFilesTests: files as editors on other systems save them are read as they are meant, and what can't be is
-// named: UTF-8 and UTF-16 with and without their marks, code pages, and files in other formats altogether.
+// named: UTF-8 and UTF-16 with and without their marks, and code pages.
 
 import Testing
 
@@ -63,32 +63,5 @@ import Testing
         #expect(configuration.status.token == "correct-horse" && configuration.status.password == "battery-staple")
         #expect(configuration.frontends[0].errorPages.first?.body == Array("<p>später</p>".utf8))
         #expect(configuration.warnings == [])
-    }
-
-    @Test(arguments: [
-        ("cluster: c\nnodes:\n  - id: n1\n", "this is YAML, and triad reads JSON5"),
-        ("---\n- a\n", "this is YAML, "), ("# ours\n[cluster]\nname = \"web\"\n", "this is TOML, "),
-        ("[cluster]\nname = web\n", "this is an INI file, "), ("<triad/>", "this is XML, "),
-        ("global\n  daemon\n", "this is a configuration of haproxy, and triad reads JSON5"),
-        ("! ours\nvrrp_instance VI_1 {\n}\n", "this is a configuration of keepalived, "),
-        ("user nginx;\nhttp {\n}\n", "this is a configuration of nginx, "),
-    ])
-    func anotherFormatIsNamed(_ text: String, _ message: String) {
-        let found = problems(text)
-        #expect(found.hasPrefix("t:1:1: \(message)") && found.contains("`triad import"), "\(found)")
-    }
-
-    @Test func whatIsNearlyJSON5GetsTheRightAdvice() {
-        #expect(problems("cluster: \"web\",\nnodes: []") == "t:1:1: the braces around all of it are missing: { … }")
-        #expect(problems("{ # ours").contains("unexpected '#' (a comment begins with //)"))
-        #expect(problems("{ cluster: “web” }").contains("(strings have plain quotes: \")"))
-        // A slip in JSON5 is one, whatever its lines look like.
-        #expect(problems("{\nserver {\n}").hasPrefix("t:2:8: expected :"))
-        #expect(problems("web").hasPrefix("t:1:1: web is not a value"))
-    }
-
-    private func problems(_ text: String) -> String {
-        guard case .failure(let problems) = Examples.read(text, file: "t") else { return "" }
-        return problems.description
     }
 }

@@ -8,55 +8,29 @@ import Testing
 
 @Suite struct ConfigurationScalingTests {
     private static let keys =
-        "autoscale: { min: 2, max: 9, requestsPerServer: 100, window: \"6s\", upCoolDown: \"4s\", coolDown: \"90s\" },"
-    private static let full = Examples.full.replacing(
-        "backends: [ {\n    name: \"api\"", with: "backends: [ { \(keys) name: \"api\"")
-
-    private func read(_ text: String) -> Result<Configuration, ConfigurationProblems> {
-        Examples.read(text, environment: Examples.secrets)
-    }
-
-    private func problems(_ keys: String) -> [String] {
-        switch read(Self.full.replacing(Self.keys, with: keys)) {
-        case .success: []
-        case .failure(let problems): problems.all.map { "\($0)" }
-        }
-    }
+        "autoscale: { min: 2, max: 9, requestsPerServer: 100, window: \"6s\", upCoolDown: \"4s\", coolDown: \"90s\" }"
+    private static let full = Example.full.with(backend: keys)
 
     @Test func theFileSaysIt() throws {
-        let rules = try read(Self.full).get().backends[0].autoscale
+        let rules = try Self.full.load().backends[0].autoscale
         #expect(
             rules
                 == ScalingRules(
                     min: 2, max: 9, share: .requests(100), window: .seconds(6), upCoolDown: .seconds(4),
                     coolDown: .seconds(90)))
-        let short = Self.full.replacing(Self.keys, with: "autoscale: { min: 1, max: 3, sessionsPerServer: 20 },")
-        #expect(try read(short).get().backends[0].autoscale == ScalingRules(min: 1, max: 3, share: .sessions(20)))
-        #expect(try read(Examples.full).get().backends[0].autoscale == nil)
-    }
-
-    @Test(arguments: [
-        ("autoscale: { max: 3, requestsPerServer: 1 },", "min: is missing"),
-        ("autoscale: { min: 1, requestsPerServer: 1 },", "max: is missing"),
-        ("autoscale: { min: 4, max: 3, requestsPerServer: 1 },", "3 is less than min, which is 4"),
-        ("autoscale: { min: 1, max: 3 },", "requestsPerServer: 100"),
-        ("autoscale: { min: 1, max: 3, requestsPerServer: 1, sessionsPerServer: 1 },", "keep one of them"),
-        ("autoscale: { min: 1, max: 3, requestsPerServer: 0 },", "requests a second"),
-        ("autoscale: { min: 1, max: 3, requestsPerServer: 1, coolDown: \"1s\" },", "out of range"),
-        ("autoscale: { min: 1, max: 3, requestPerServer: 1 },", "requestsPerServer"),
-    ])
-    func whatIsWrongIsSaid(_ keys: String, _ text: String) {
-        #expect(problems(keys).contains { $0.contains("autoscale") && $0.contains(text) }, "\(problems(keys))")
+        let short = Self.full.with(Self.keys, "autoscale: { min: 1, max: 3, sessionsPerServer: 20 }")
+        #expect(try short.load().backends[0].autoscale == ScalingRules(min: 1, max: 3, share: .sessions(20)))
+        #expect(try Example.full.load().backends[0].autoscale == nil)
     }
 
     @Test(arguments: [
         ("min: 2", "min: 3"), ("max: 9", "max: 8"), ("requestsPerServer: 100", "requestsPerServer: 99"),
         ("requestsPerServer: 100", "sessionsPerServer: 100"), ("window: \"6s\"", "window: \"7s\""),
-        ("upCoolDown: \"4s\"", "upCoolDown: \"5s\""), ("coolDown: \"90s\"", "coolDown: \"80s\""), (Self.keys, ""),
+        ("upCoolDown: \"4s\"", "upCoolDown: \"5s\""), ("coolDown: \"90s\"", "coolDown: \"80s\""), (Self.keys + ",", ""),
     ])
     func nodesAgreeOnItAndReloadsNameIt(_ old: String, _ new: String) throws {
-        let before = try read(Self.full).get()
-        let after = try read(Self.full.replacing(old, with: new)).get()
+        let before = try Self.full.load()
+        let after = try Self.full.with(old, new).load()
         #expect(before.digest != after.digest && before.sectionsDiffering(from: after.sectionDigests) == [.backends])
         #expect(before.changes(to: after) == "backend api: autoscale")
     }

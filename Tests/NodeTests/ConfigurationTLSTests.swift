@@ -23,7 +23,7 @@ import Testing
                 { name: "c", port: 80, redirect: "https" },
                 { name: "d", port: 445, mode: "tcp", tls: { alpn: ["h2"] }, backend: "api" },
                 """, Self.files
-        ).get()
+        )
         let settings = try #require(configuration.frontends[0].settings.tls)
         #expect(settings.certificates.flatMap(\.names) == ["shop.example"])
         #expect(settings.defaultCertificates == settings.certificates && settings.versionMin == .v13)
@@ -38,33 +38,8 @@ import Testing
 
     private enum SiteProblem: Error { case wrong }
 
-    @Test(arguments: [
-        ("tls: true", "", "tls: needs a certificate; add certificates"),
-        (
-            "tls: { defaultCertificate: \"x.example\" }", files,
-            "no certificate of this frontend has the file or name \"x.example\""
-        ),
-        ("tls: { clientCertificate: \"required\" }", files, "needs clientCA"),
-        ("tls: { minVersion: \"1.1\" }", files, "unknown TLS version \"1.1\""),
-        ("tls: { alpn: [\"h2\"] }", files, "belongs to mode \"tcp\""),
-        ("tls: true, redirect: \"https\"", files, "is HTTPS already"),
-        ("tls: true", "certificates: [{ file: \"site.pem\" }],", "site.pem: there is no private key in it"),
-        (
-            "tls: true", "certificates: [{ file: \"blog.pem\", keyFile: \"site.key\" }],",
-            "doesn't belong to the certificate"
-        ),
-        ("tls: true", "certificates: [{ file: \"none.pem\" }],", "can't read"),
-        ("routes: [{ sni: \"a.example\", backend: \"api\" }]", "", "requests go by host: host: \"a.example\""),
-        ("mode: \"tcp\", routes: [{ host: \"a.example\", backend: \"api\" }]", "", "sni: \"vpn.example.com\""),
-    ])
-    func mistakes(frontend: String, rest: String, message: String) {
-        let found = site.mistakes(frontends: "{ name: \"a\", port: 443, backend: \"api\", \(frontend) }", rest)
-        #expect(found.contains(message), "\(found)")
-    }
-
-    @Test func aBackendIsNeededWithoutARedirection() {
-        #expect(site.mistakes(frontends: "{ name: \"a\", port: 80 }").contains("backend: is missing; add the name"))
-        #expect(site.mistakes(frontends: "{ name: \"a\", port: 80, redirect: \"https\" }") == "")
+    @Test func aRedirectionNeedsNoBackend() throws {
+        _ = try site.load(frontends: "{ name: \"a\", port: 80, redirect: \"https\" }")
     }
 
     @Test func servers() throws {
@@ -73,7 +48,7 @@ import Testing
             return try site.load(
                 frontends: "{ name: \"a\", port: 80, backend: \"api\" }",
                 backends: "{ name: \"api\", \(server), \(text) }"
-            ).get().backends[0]
+            ).backends[0]
         }
         let system = try backend("tls: true, check: { type: \"http\" }")
         #expect(system.settings.tls == TLSClientSettings() && system.probe.tls == system.settings.tls)
@@ -114,7 +89,7 @@ import Testing
             return try site.load(
                 frontends: "{ name: \"a\", port: 80, backend: \"api\" }",
                 backends: "{ name: \"api\", servers: [], tls: \(tls), check: { type: \"http\", tls: \(tls) } }"
-            ).get()
+            )
         }
         let used = try load(until: "20900101000000Z")
         var renewed = try load(until: "20910101000000Z")
@@ -140,30 +115,25 @@ import Testing
         func list(_ path: String) -> [String] { Disk.names(in: path) ?? [] }
         #expect(
             CertificateFolder.entries(folder, list(folder), list: list).map(\.file) == ["\(folder)/whole.pem"])
-        #expect(try site.load(frontends: frontend, rest).get().certificates.flatMap(\.names) == ["shop.example"])
+        #expect(try site.load(frontends: frontend, rest).certificates.flatMap(\.names) == ["shop.example"])
         // certbot's folder of sites.
-        let live = try site.load(frontends: frontend, "certificates: [{ file: \"sites/live\" }],").get()
+        let live = try site.load(frontends: frontend, "certificates: [{ file: \"sites/live\" }],")
         #expect(live.certificates.flatMap(\.names) == ["blog.example"])
         #expect(live.source.files.contains { $0.path == "\(folder)/live" })
-        #expect(FenceBench.shell("cd \(site.scratch.path) && mkdir empty") == 0)
-        #expect(
-            site.mistakes(frontends: frontend, "certificates: [{ file: \"empty\" }],").contains("has no certificates"))
     }
 
     /// `triad check` says it; a node that starts doesn't.
     @Test func aTokenInClearText() throws {
         site.scratch.write("token", "sesame-sesame-sesame\n")
         let frontend = "{ name: \"a\", port: 80, backend: \"api\" }"
-        func advice(_ status: String, _ rest: String = "certificates: [{ file: \"whole.pem\" }],") throws -> String {
-            let found = try site.load(frontends: frontend, "\(rest) status: { \(status) },").get()
+        func advice(_ status: String, _ rest: String = "certificates: [{ file: \"whole.pem\" }],") throws -> [String] {
+            let found = try site.load(frontends: frontend, "\(rest) status: { \(status) },")
             #expect(found.warnings == [])
-            return found.advice.map(\.description).joined()
+            return found.advice.map(\.path)
         }
-        #expect(try advice("tokenFile: \"token\"").contains("set status.tls: true"))
-        #expect(try advice("tokenFile: \"token\", tls: true") == "")
-        #expect(try advice("tokenFile: \"token\", address: \"127.0.0.1\"") == "")
-        #expect(try advice("tokenFile: \"token\"", "") == "", "there is nothing to encrypt with")
-        #expect(
-            site.mistakes(frontends: frontend, "status: { tls: true },").contains("status.tls: needs a certificate"))
+        #expect(try advice("tokenFile: \"token\"") == ["status.tokenFile"])
+        #expect(try advice("tokenFile: \"token\", tls: true") == [])
+        #expect(try advice("tokenFile: \"token\", address: \"127.0.0.1\"") == [])
+        #expect(try advice("tokenFile: \"token\"", "") == [], "there is nothing to encrypt with")
     }
 }

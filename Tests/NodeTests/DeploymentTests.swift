@@ -1,6 +1,5 @@
 // DeploymentTests: the configuration that compose.yaml gives its nodes names the services and addresses of compose.yaml.
 
-import Foundation
 import Testing
 
 @testable import NodeBase
@@ -8,25 +7,10 @@ import Testing
 
 @Suite("Deployment")
 struct DeploymentTests {
-    private static let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent()
-
-    private func text(_ path: String) throws -> String {
-        try String(contentsOf: Self.root.appending(path: path), encoding: .utf8)
-    }
-
-    private func configuration(_ text: String, _ file: String) throws -> Configuration {
-        switch Examples.read(text, file: file, environment: Examples.secrets) {
-        case .success(let configuration): return configuration
-        case .failure(let problems):
-            for problem in problems.all { Issue.record("\(problem)") }
-            throw problems
-        }
-    }
-
     @Test("the configuration of the compose deployment fits compose.yaml") func compose() throws {
-        let configuration = try configuration(try text("cluster/triad.json5"), "cluster/triad.json5")
-        let lines = try text("compose.yaml").split(separator: "\n")
+        let file = "cluster/triad.json5"
+        let configuration = try Example(text: Project.text(file), file: file, environment: Examples.secrets).load()
+        let lines = try Project.text("compose.yaml").split(separator: "\n")
         var addresses: [String: String] = [:]
         var services: Set<String> = []
         var service = ""

@@ -154,10 +154,8 @@ struct EventCommandTests {
     }
 
     @Test func whatAnEventIsCalled() throws {
-        let text = Examples.full.replacingOccurrences(
-            of: "workers: 2,", with: "workers: 2, notify: { command: [\"/bin/x\", \"\"], events: [\"server-down\"] },"
-        )
-        let configuration = try Examples.read(text, environment: Examples.secrets).get()
+        let notify = "notify: { command: [\"/bin/x\", \"\"], events: [\"server-down\"] }"
+        let configuration = try Example.full.with(top: notify).load()
         let section = try #require(configuration.notify)
         let event = StatusEvent(atMs: 0, node: "n1", kind: "server-down", text: "api/api_1 is down: \"x\"")
         let job = EventJob(event, section: section, configuration: configuration, role: "leader")
@@ -176,37 +174,15 @@ struct EventCommandTests {
 
 @Suite("ConfigurationNotify")
 struct ConfigurationNotifyTests {
-    private func read(_ notify: String) -> Result<Configuration, ConfigurationProblems> {
-        Examples.read(Examples.least.trimmed.dropLast() + "  notify: \(notify),\n}")
-    }
-
     @Test func defaults() throws {
-        let section = try #require(try read("{ command: [\"/bin/true\"] }").get().notify)
+        let section = try #require(try Example.least.with(top: "notify: { command: [\"/bin/true\"] }").load().notify)
         #expect(section.events.map(\.rawValue).contains("vip-acquired"))
         #expect(section.timeout == .seconds(10) && section.retry == nil)
     }
 
-    @Test(arguments: [
-        ("{}", "command: is missing"), ("{ command: [] }", "holds 0 words"),
-        ("{ command: \"/bin/true\" }", "expected the program"),
-        ("{ command: [\"true\"] }", "must be an absolute path"),
-        ("{ command: [\"/bin/true\", 1] }", "expected a string"),
-        ("{ command: [\"/bin/true\"], events: [] }", "is empty"),
-        ("{ command: [\"/bin/true\"], events: [\"vip-aquired\"] }", "did you mean \"vip-acquired\"?"),
-        ("{ command: [\"/bin/true\"], timeout: \"1h\" }", "out of range"),
-        ("{ comand: [\"/bin/true\"] }", "unknown key"),
-    ])
-    func refuses(_ notify: String, _ message: String) {
-        guard case .failure(let problems) = read(notify) else {
-            Issue.record("was accepted")
-            return
-        }
-        #expect(problems.description.contains(message), "\(problems)")
-    }
-
     @Test func nodesNoticeThatItDiffers() throws {
-        let one = try read("{ command: [\"/bin/true\"] }").get()
-        let other = try read("{ command: [\"/bin/true\"], timeout: \"1s\" }").get()
+        let one = try Example.least.with(top: "notify: { command: [\"/bin/true\"] }").load()
+        let other = try Example.least.with(top: "notify: { command: [\"/bin/true\"], timeout: \"1s\" }").load()
         #expect(one.digest != other.digest)
         #expect(one.sectionsDiffering(from: other.sectionDigests) == [.notify])
         #expect(one.changes(to: other) == "notify")

@@ -10,11 +10,8 @@ import Testing
 @testable import NodeReport
 
 @Suite struct EventKindTests {
-    private static let guide = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent().appending(path: "cluster/OPERATIONS.md")
-
     @Test func theOperationsGuideExplainsEachOnce() throws {
-        let text = try String(contentsOf: Self.guide, encoding: .utf8)
+        let text = try Project.text("cluster/OPERATIONS.md")
         let chapter = try #require(text.components(separatedBy: "\n## The events\n").last).components(
             separatedBy: "\n## ")[0]
         let rows = chapter.split(separator: "\n").filter { $0.hasPrefix("| `") }
@@ -60,7 +57,7 @@ import Testing
         for kind in EventKind.allCases {
             let notify =
                 "notify: { command: [\"/bin/true\"], events: [\"\(kind.rawValue)\"] }, log: { format: \"json\" }"
-            let configuration = try Examples.read(Examples.least.trimmed.dropLast() + notify + "}").get()
+            let configuration = try Example.least.with(top: notify).load()
             #expect(configuration.notify?.events == [kind] && configuration.log.format == .json)
         }
     }

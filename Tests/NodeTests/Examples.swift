@@ -1,4 +1,7 @@
-// Examples: configurations as a user would write them.
+// Examples: configurations as a user would write them, and the way to change and load one.
+
+import Proxy
+import Testing
 
 @testable import NodeConfiguration
 
@@ -56,6 +59,60 @@ enum Examples {
           backends: [{ name: "api", servers: [{ id: "api_1", address: "127.0.0.1:9001" }] }],
         }
         """
+}
+
+/// A configuration with its file's name and its environment: `Example.least.with(backend: "queue: 5").load()`.
+struct Example {
+    static let least = Example(text: Examples.least)
+    static let full = Example(text: Examples.full, environment: Examples.secrets)
+
+    var text: String
+    var file = "triad.json5"
+    var environment: [String: String] = [:]
+
+    /// With `new` in place of each `old`. The test fails if there is none.
+    func with(_ old: String, _ new: String, at place: SourceLocation = #_sourceLocation) -> Example {
+        #expect(text.contains(old), sourceLocation: place)
+        return Example(text: text.replacing(old, with: new), file: file, environment: environment)
+    }
+
+    /// With more keys in the file itself, and in its first frontend, backend and server.
+    func with(top: String = "", frontend: String = "", backend: String = "", server: String = "") -> Example {
+        adding(server, to: "servers").adding(backend, to: "backends").adding(frontend, to: "frontends")
+            .adding(top, to: "top")
+    }
+
+    /// With more keys in the first object behind `section:`; "top" is the file itself.
+    func adding(_ keys: String, to section: String, at place: SourceLocation = #_sourceLocation) -> Example {
+        guard !keys.isEmpty else { return self }
+        var changed = self
+        let start = section == "top" ? text.startIndex : text.firstRange(of: "\(section):")?.upperBound
+        if let start, let brace = text[start...].firstIndex(of: "{") {
+            changed.text.insert(contentsOf: " \(keys),", at: text.index(after: brace))
+        } else {
+            Issue.record("the example has no \(section)", sourceLocation: place)
+        }
+        return changed
+    }
+
+    /// The files that it names are looked for in `folder`.
+    func placed(in folder: Scratch) -> Example {
+        Example(text: text, file: folder.file("triad.json5"), environment: environment)
+    }
+
+    func read() -> Result<Configuration, ConfigurationProblems> {
+        Examples.read(text, file: file, environment: environment)
+    }
+
+    func load() throws -> Configuration { try read().get() }
+
+    /// What the data plane gets.
+    func settings() throws -> ProxySettings { try load().proxySettings(workers: 1) }
+
+    /// For their places and keys; the sentences are in Fixtures/messages.txt.
+    var problems: ConfigurationProblems? {
+        if case .failure(let problems) = read() { problems } else { nil }
+    }
 }
 
 extension Result<Configuration, ConfigurationProblems> {

@@ -13,7 +13,7 @@ import Testing
               backends: [ { name: "first", servers: [ { id: "a", address: "10.0.0.1:80" } ] },
                 { name: "api", servers: [ { id: "a", address: "10.0.0.1:80" } ] } ] }
             """
-        let configuration = try Examples.read(text).get()
+        let configuration = try Example(text: text).load()
         let (rules, rest) = configuration.rules(of: configuration.frontends[0])
         return (rules + [rest]).map { "\($0.asked) | \($0.outcome) | \($0.backend ?? "-")" }
     }

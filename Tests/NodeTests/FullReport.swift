@@ -3,6 +3,7 @@
 
 import Gossip
 import Proxy
+import Testing
 
 @testable import Node
 @testable import NodeConfiguration
@@ -17,11 +18,11 @@ struct FullReport {
     init() throws {
         let frontend = "{ name: \"http\", port: 80, mode: \"http\", backend: \"api\" }"
         let route = "routes: [{ host: \"static.example\", path: \"/a\", backend: \"api\" }]"
-        let text = Examples.full.replacing(
+        let example = Example.full.with(
             frontend,
-            with: "{ name: \"http\", port: 80, backend: \"api\", maxConnections: 900, \(route) }, "
+            "{ name: \"http\", port: 80, backend: \"api\", maxConnections: 900, \(route) }, "
                 + "{ name: \"other\", port: 81, backend: \"api\" }")
-        configuration = try Examples.read(text, environment: Examples.secrets).get()
+        configuration = try example.load()
         core = Member(
             configuration.clusterConfiguration(me: MemberID(0)), recovered: RecoveredState(), boot: 1, seed: 1, now: now
         )

@@ -106,10 +106,8 @@ import Testing
         var file = FirstFile.example
         for servers in [file.servers, []] {
             file.servers = servers
-            var reader = ConfigurationReader(file: "triad.json5") {
-                ["TRIAD_GOSSIP_KEY": Examples.key, "TRIAD_TOKEN": "a-test-token-of-some-length"][$0]
-            }
-            let configuration = try reader.read(Array(file.text.utf8)).get()
+            let environment = ["TRIAD_GOSSIP_KEY": Examples.key, "TRIAD_TOKEN": "a-test-token-of-some-length"]
+            let configuration = try Example(text: file.text, environment: environment).load()
             #expect(configuration.warnings.isEmpty && configuration.advice.isEmpty)
             #expect(configuration.nodes.map(\.id) == ["n1", "n2", "n3"])
             #expect(configuration.backends[0].servers.count == servers.count)

@@ -16,8 +16,7 @@ import Testing
 
     /// What `nft list ruleset` printed beside the program of that name, with no port open but SSH's and what the tests name.
     private func recorded(_ program: String) throws -> String {
-        let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Fixtures")
-        return try String(contentsOf: folder.appending(path: "\(program).nft"), encoding: .utf8)
+        try Project.text("Tests/NodeTests/Fixtures/\(program).nft")
     }
 
     private func warnings(_ rules: String, _ doors: FirewallRules.Door...) -> [String] {
@@ -128,7 +127,7 @@ import Testing
               backends: [{ name: "a", servers: [{ id: "a", address: "10.0.0.21:80" }] }] }
             """
         func shown(_ text: String, _ node: Int) throws -> [String] {
-            let configuration = try Examples.read(text, file: "t", environment: Examples.secrets).get()
+            let configuration = try Example(text: text, environment: Examples.secrets).load()
             return LocalFirewall.ports(of: node, on: "eth0", configuration).map {
                 "\($0.purpose) \($0.door.transport) \($0.door.port) \($0.door.interface)"
             }

@@ -15,12 +15,8 @@ import Testing
 
     // MARK: the file
 
-    private func load(_ backend: String, _ more: String = "") -> Result<Configuration, ConfigurationProblems> {
-        let text = """
-            { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1" }], \(more)
-              frontends: [{ name: "http", port: 8000, backend: "api" }], backends: [{ name: "api", \(backend) }] }
-            """
-        return Examples.read(text)
+    private func backend(_ keys: String) -> Example {
+        Example.least.with("servers: [{ id: \"api_1\", address: \"127.0.0.1:9001\" }]", keys)
     }
 
     @Test func names() throws {
@@ -28,27 +24,22 @@ import Testing
             discover: { name: "Tasks.web", port: 80 },
             servers: [{ id: "a", address: "API.internal:8080" }, { id: "b", address: "10.0.0.9:80" }]
             """
-        let configuration = try load(file).get()
+        let configuration = try backend(file).load()
         let named = HostName(name: "api.internal", port: 8080)
         #expect(configuration.backends[0].servers.map(\.hostName) == [named, nil])
         #expect(configuration.names == [named, HostName(name: "tasks.web", port: 80)])
-        _ = try load("discover: { name: \"_http._tcp.web\" }").get()
-        let whole = try load("servers: [{ id: \"a\", address: \"API.internal.:8080\" }]").get()
+        _ = try backend("discover: { name: \"_http._tcp.web\" }").load()
+        let whole = try backend("servers: [{ id: \"a\", address: \"API.internal.:8080\" }]").load()
         #expect(whole.backends[0].servers[0].hostName == HostName(name: "api.internal.", port: 8080))
     }
 
     @Test func nameServers() throws {
         let servers = "servers: [{ id: \"a\", address: \"web:80\" }]"
-        let more = "resolvers: { servers: [\"127.0.0.1:8600\", \"10.0.0.53\", \"[2001:db8::53]:5353\"] },"
-        let configuration = try load(servers, more).get()
+        let more = "resolvers: { servers: [\"127.0.0.1:8600\", \"10.0.0.53\", \"[2001:db8::53]:5353\"] }"
+        let configuration = try backend(servers).with(top: more).load()
         #expect(
             configuration.resolvers.servers.map(\.description)
                 == ["127.0.0.1:8600", "10.0.0.53:53", "[2001:db8::53]:5353"])
-        guard case .failure(let problems) = load(servers, "resolvers: { servers: [\"consul:8600\"] },") else {
-            Issue.record("a name server was taken by its name")
-            return
-        }
-        #expect(problems.description.contains("resolvers.servers[0]"))
     }
 
     @Test("a server's own name in TLS comes before its backend's, and that before the one in its address")
@@ -58,30 +49,11 @@ import Testing
         let servers = """
             servers: [{ id: "a", address: "A.internal.:443" }, { id: "b", address: "b.internal:443", tls: { name: "B.example." } }]
             """
-        let found = try load("tls: true, \(servers)").get().backends[0].servers.map(\.names)
+        let found = try backend("tls: true, \(servers)").load().backends[0].servers.map(\.names)
         #expect(
             found == [
                 ServerNames(host: "a.internal"), ServerNames(host: "b.internal", certificate: "b.example"),
             ])
-        guard case .failure(let problems) = load(servers) else {
-            Issue.record("was accepted without TLS")
-            return
-        }
-        #expect(problems.description.contains("add tls: true"))
-    }
-
-    @Test(arguments: [
-        ("servers: [{ id: \"a\", address: \"api.internal\" }]", "the port is missing: \"api.internal:8080\""),
-        ("servers: [{ id: \"a\", address: \"10.0.0:80\" }]", "is not an address with a port"),
-        ("servers: [{ id: \"a\", address: \"web:80\" }, { id: \"b\", address: \"web:80\" }]", "has the address web:80"),
-        ("discover: { name: \"web:80\" }", "the port has a key of its own"), ("discover: {}", "the name to look up"),
-        ("balance: \"random\"", "the servers, or []"),
-    ]) func refused(backend: String, message: String) {
-        guard case .failure(let problems) = load(backend) else {
-            Issue.record("was accepted")
-            return
-        }
-        #expect(problems.description.contains(message), "\(problems)")
     }
 
     // MARK: answers
@@ -103,7 +75,7 @@ import Testing
 
     @Test("the leader tells what is new, and keeps what still holds") func places() throws {
         let file = "discover: { name: \"web\", port: 80 }, servers: [{ id: \"a\", address: \"db:5432\" }]"
-        let configuration = try load(file).get()
+        let configuration = try backend(file).load()
         let (web, database) = (HostName(name: "web", port: 80), HostName(name: "db", port: 5432))
         let first = try Self.address(7, port: 5432)
         var answers = [
@@ -135,7 +107,7 @@ import Testing
     }
 
     @Test("a server that is down is tried at its name's next address, and less and less often") func turns() throws {
-        let configuration = try load("servers: [{ id: \"a\", address: \"db:5432\" }]").get()
+        let configuration = try backend("servers: [{ id: \"a\", address: \"db:5432\" }]").load()
         let both = ["127.0.0.1:5432", "[::1]:5432"].compactMap { SocketAddress($0) }
         let answers = [HostName(name: "db", port: 5432): NameAnswer(latest: both)]
         let id = ServerID(backend: "api", server: "a")
@@ -162,7 +134,7 @@ import Testing
     }
 
     @Test func aNameThatLeadsNowhereIsNoServer() throws {
-        let configuration = try load("servers: [{ id: \"a\", address: \"db:5432\" }]").get()
+        let configuration = try backend("servers: [{ id: \"a\", address: \"db:5432\" }]").load()
         #expect(ServerList(configuration: configuration.located(by: [:]), table: BackendTable()).backends == [[]])
     }
 

@@ -17,7 +17,7 @@ import Testing
                   { id: "a", address: "10.0.0.1:80" }, { id: "b", address: "10.0.0.2:80" }, { id: "c", address: "10.0.0.3:80" } ] },
                 { name: "unused", servers: [ { id: "a", address: "10.0.0.1:80" } ] } ] }
             """
-        return try Examples.read(text).get()
+        return try Example(text: text).load()
     }
 
     private func outage(_ commands: [Command], _ extra: String = "") throws -> String? {

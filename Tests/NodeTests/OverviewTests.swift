@@ -124,9 +124,8 @@ import Testing
     }
 
     @Test func aSecondsWorkIsToldAndAddedUp() throws {
-        let text = Examples.least.replacing(
-            "name: \"api\",", with: "name: \"api\", autoscale: { min: 1, max: 3, requestsPerServer: 100 },")
-        let configuration = try Examples.read(text, file: "f").get()
+        let autoscale = "autoscale: { min: 1, max: 3, requestsPerServer: 100 }"
+        let configuration = try Example.least.with(backend: autoscale).load()
         let servers = ServerList(configuration: configuration, table: BackendTable())
         var ledger = ServerLedger(nodeCount: 2)
         func second(_ number: Int, own: Int, other: UInt64) -> (payloads: [[UInt8]], load: Double?) {

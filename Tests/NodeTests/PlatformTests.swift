@@ -51,13 +51,12 @@ import Testing
     }
 
     @Test func isToldWhatItNeedsAndNoSecret() throws {
-        let text = Examples.least.replacing(
-            "frontends:",
-            with: """
-                vip: [{ address: "10.0.0.9/32", interface: "eth0", platform: "/opt/move" }, { address: "10.0.0.8", interface: "eth1" }],
-                  frontends:
+        var example = Example.least.with(
+            top: """
+                vip: [{ address: "10.0.0.9/32", interface: "eth0", platform: "/opt/move" }, { address: "10.0.0.8", interface: "eth1" }]
                 """)
-        let configuration = try Examples.read(text, file: "/etc/triad/triad.json5").get()
+        example.file = "/etc/triad/triad.json5"
+        let configuration = try example.load()
         let inherited = ["HOME=/root", "TRIAD_GOSSIP_KEY=secret", "AWS_ENDPOINT_URL=http://127.0.0.1:1"]
         let programs = configuration.platformPrograms(on: 0, inherited: inherited)
         #expect(programs.count == 2 && programs[1] == nil)
@@ -74,9 +73,7 @@ import Testing
     /// Nodes may have their programs in different places, and a reload changes them.
     @Test func eachNodeHasItsOwnProgram() throws {
         func read(_ platform: String) throws -> Configuration {
-            let text = Examples.least.replacing(
-                "frontends:", with: "vip: { address: \"10.0.0.9\", interface: \"eth0\"\(platform) }, frontends:")
-            return try Examples.read(text, file: "f").get()
+            try Example.least.with(top: "vip: { address: \"10.0.0.9\", interface: \"eth0\"\(platform) }").load()
         }
         let (none, one) = (try read(""), try read(", platform: \"/opt/move\""))
         #expect(none.digest == one.digest && none.hasPlatform == false && one.hasPlatform)

@@ -6,14 +6,8 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct ServerListTests {
-    private func read(_ text: String) throws -> Configuration {
-        try Examples.read(text, environment: Examples.secrets).get()
-    }
-
     @Test func aChangeInPlaceIsAsGoodAsAFreshList() throws {
-        let configuration = try read(
-            Examples.full.replacing(
-                "backends: [ {\n    name: \"api\"", with: "backends: [ { panicThreshold: \"50%\", name: \"api\""))
+        let configuration = try Example.full.with(backend: "panicThreshold: \"50%\"").load()
         var table = BackendTable()
         var index: UInt64 = 0
         func apply(_ command: Command) {
@@ -52,9 +46,7 @@ import Testing
     /// Its sessions may be ended, so it takes the cluster's word, and not in a panic, when the word isn't believed.
     @Test func aServerIsDownByTheAgreedVerdictAlone() throws {
         func down(_ threshold: String, _ commands: [Command], isOutHere: Bool = false) throws -> [Bool] {
-            let configuration = try read(
-                Examples.full.replacing(
-                    "backends: [ {\n    name: \"api\"", with: "backends: [ { \(threshold) name: \"api\""))
+            let configuration = try Example.full.with(backend: threshold).load()
             var table = BackendTable()
             for (number, command) in commands.enumerated() {
                 _ = table.apply(Entry(index: UInt64(number + 1), term: 1, request: nil, command: command))
@@ -70,7 +62,7 @@ import Testing
         #expect(try down("", verdicts, isOutHere: true) == [true, false])
         #expect(try down("", verdicts + [.setAdmin(one, .drain), .setAdmin(two, .maint)]) == [true, false])
         #expect(try down("", [.verdict(one, .drain, reason: "", atMs: 1)]) == [false, false])
-        #expect(try down("panicThreshold: \"60%\",", verdicts) == [false, false])
+        #expect(try down("panicThreshold: \"60%\"", verdicts) == [false, false])
     }
 
     @Test func theSetOfServersIsMergedInOrder() {

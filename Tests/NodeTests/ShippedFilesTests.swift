@@ -9,28 +9,25 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct ShippedFilesTests {
-    private static let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent()
-
-    private func load(_ text: String, file: String) -> Result<Configuration, ConfigurationProblems> {
-        Examples.read(text, file: file, environment: Examples.secrets)
-    }
-
     @Test func theDeploymentsFile() throws {
-        let file = Self.root.appending(path: "cluster/triad.json5")
-        let configuration = try load(String(contentsOf: file, encoding: .utf8), file: file.path).get()
+        let file = "cluster/triad.json5"
+        let configuration = try Example(
+            text: Project.text(file), file: Project.file(file), environment: Examples.secrets
+        ).load()
         #expect(configuration.nodes.count == 3)
         #expect(configuration.vips.count == 1)
     }
 
     @Test func theDocumentsExample() throws {
-        let file = Self.root.appending(path: "cluster/CONFIGURATION.md")
-        let text = try String(contentsOf: file, encoding: .utf8)
+        let file = "cluster/CONFIGURATION.md"
+        let text = try Project.text(file)
         let blocks = text.components(separatedBy: "```json5\n").dropFirst().compactMap {
             $0.components(separatedBy: "```").first
         }
         #expect(!blocks.isEmpty)
-        for block in blocks { _ = try load(block, file: file.path).get() }
+        for block in blocks {
+            _ = try Example(text: block, file: Project.file(file), environment: Examples.secrets).load()
+        }
     }
 
     /// The lines of the documents that begin with `triad`, without what stands behind them: a comment, `> file`, `| man -l -`.
@@ -45,7 +42,7 @@ import Testing
                 "cluster/\($0).md"
             }
         for page in pages {
-            let text = try String(contentsOf: Self.root.appending(path: page), encoding: .utf8)
+            let text = try Project.text(page)
             for line in text.split(separator: "\n") where line.hasPrefix("    ") {
                 let command = line.drop { $0 == " " }
                 guard command.hasPrefix("triad ") else { continue }

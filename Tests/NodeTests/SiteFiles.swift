@@ -23,23 +23,11 @@ final class SiteFiles: Sendable {
     /// Reads a configuration whose frontends, backends and other sections are these.
     func load(
         frontends: String, backends: String = "{ name: \"api\", servers: [] }", _ rest: String = ""
-    ) -> Result<Configuration, ConfigurationProblems> {
-        scratch.write(
-            "triad.json5",
-            """
+    ) throws -> Configuration {
+        let text = """
             { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1" }], \(rest)
               frontends: [\(frontends)], backends: [\(backends)] }
-            """)
-        return Configuration.load(scratch.file("triad.json5")) { _ in nil }
-    }
-
-    /// All that is wrong, in one text.
-    func mistakes(
-        frontends: String, backends: String = "{ name: \"api\", servers: [] }", _ rest: String = ""
-    ) -> String {
-        switch load(frontends: frontends, backends: backends, rest) {
-        case .success: ""
-        case .failure(let problems): problems.description
-        }
+            """
+        return try Example(text: text).placed(in: scratch).load()
     }
 }

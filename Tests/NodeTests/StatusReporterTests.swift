@@ -15,9 +15,8 @@ import Testing
     /// One node with as many servers as there may be.
     private func configuration() throws -> Configuration {
         let servers = (1...Limits.serversMax).map { "{ id: \"s\($0)\", address: \"127.0.0.1:\($0)\" }" }
-        let text = Examples.least.replacing(
-            "{ id: \"api_1\", address: \"127.0.0.1:9001\" }", with: servers.joined(separator: ", "))
-        return try Examples.read(text, file: "f").get()
+        let only = "{ id: \"api_1\", address: \"127.0.0.1:9001\" }"
+        return try Example.least.with(only, servers.joined(separator: ", ")).load()
     }
 
     private func draft(_ configuration: Configuration) -> ReportDraft {

@@ -171,10 +171,8 @@ extension Judge.Verdict {
     }
 
     @Test func whatClientsAskForIsAskedAtTheVIP() throws {
-        let vip = "cluster: \"web\", vip: { address: \"10.0.0.100/32\", interface: \"eth0\" },"
-        var reader = ConfigurationReader(file: "triad.json5", environment: { _ in nil })
-        let text = Examples.least.replacing("cluster: \"web\",", with: vip)
-        let configuration = try reader.read(Array(text.utf8)).get()
+        let vip = "vip: { address: \"10.0.0.100/32\", interface: \"eth0\" }"
+        let configuration = try Example.least.with(top: vip).load()
         let name = try #require(configuration.frontends.first?.name)
         let usual = [
             (request: UsualRequest(frontend: name, host: "shop.example", path: "/a"), count: 7),
