@@ -204,6 +204,23 @@ import Testing
         }
     }
 
+    /// The link never listens, so by its clock no scout speaks.
+    @Test func aSlowMachineGetsMoreTimeToStartAScout() throws {
+        let bench = try Bench()
+        var (now, lives) = (System.bootNanoseconds(), [UInt64]())
+        while lives.count < 3 {
+            bench.link.tick(now: now, reactor: bench.reactor)
+            var lived: UInt64 = 0
+            while bench.link.process != nil {
+                (now, lived) = (now + 1_000_000_000, lived + 1)
+                bench.link.tick(now: now, reactor: bench.reactor)
+            }
+            if lived > 0 { lives.append(lived) }
+            now += 1_000_000_000
+        }
+        #expect(lives == [5, 9, 17])
+    }
+
     @Test func itIsToldHowAScoutEnded() throws {
         let bench = try Bench()
         // On a busy machine one may take longer to be gone than the link waits.

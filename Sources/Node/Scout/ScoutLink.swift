@@ -23,6 +23,8 @@ struct ScoutLink: ~Copyable {
         /// have stood still itself.
         static let silenceNs: UInt64 = 4_000_000_000
         static let doubtNs: UInt64 = 1_000_000_000
+        /// For its first word a slow machine may need longer: each scout that never spoke gives the next one twice the time, up to this.
+        static let firstWordNsMax: UInt64 = 64_000_000_000
         /// Between two tries to tell a scout what it has no room for.
         static let retryNs: UInt64 = 5_000_000
     }
@@ -49,6 +51,8 @@ struct ScoutLink: ~Copyable {
     private var retryAt: UInt64 = 0
     private var silentAt: UInt64 = 0
     private var isDoubted = false
+    private var firstWordNs = Limit.silenceNs
+    private var hasSpoken = false
     /// What it hasn't been told yet.
     private var stale: Parts = []
     /// Nor what an earlier one found out.
@@ -212,7 +216,10 @@ struct ScoutLink: ~Copyable {
         tell()
         retryAt = now + Limit.retryNs
         guard now >= silentAt else { return }
-        if isDoubted { return end("\(Self.name) hung, and is started again", now: now) }
+        if isDoubted {
+            if !hasSpoken { firstWordNs = min(firstWordNs * 2, Limit.firstWordNsMax) }
+            return end("\(Self.name) hung, and is started again", now: now)
+        }
         (isDoubted, silentAt) = (true, now + Limit.doubtNs)
     }
 
@@ -232,13 +239,13 @@ struct ScoutLink: ~Copyable {
             case nil: return died(now: now)
             }
         }
-        (isDoubted, silentAt) = (false, now + Limit.silenceNs)
+        (hasSpoken, isDoubted, silentAt) = (true, false, now + Limit.silenceNs)
     }
 
     private mutating func put(_ command: ScoutCommand) { child?.stream.put(command.encoded()) }
 
     private mutating func start(now: UInt64, reactor: borrowing Reactor) {
-        (startedAt, isDoubted, silentAt) = (now, false, now + Limit.silenceNs)
+        (startedAt, hasSpoken, isDoubted, silentAt) = (now, false, false, now + firstWordNs)
         let file = clinux_faults_file()
         do throws(SystemError) {
             let process = try FenceSystem.spawnScout(program: program, environment: environment, keep: file)
