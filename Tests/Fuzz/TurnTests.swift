@@ -1,8 +1,8 @@
 // TurnTests: nothing that comes from outside takes the control thread long, since heartbeats wait for it.
 //
 // Measured is the processor time of the thread, which a busy machine lengthens little; and the shortest of many runs counts, since only
-// what always takes long does so because of the input. Modules that aren't optimized here are slower than in a release: what
-// passes here, passes there.
+// what always takes long does so because of the input. No module is faster here than in a release. On a slow machine the limit grows with
+// what a piece of ordinary work takes there.
 
 import Foundation
 import Testing
@@ -12,6 +12,19 @@ import Testing
 @Suite("Fuzz corpora on the control thread") struct TurnTests {
     private static let limit: UInt64 = 15_000_000
     private static let attempts = 30
+
+    /// Processor time, in nanoseconds.
+    private static func time(_ work: () -> Void) -> UInt64 {
+        let begin = TurnMeter.processorTime()
+        work()
+        return TurnMeter.processorTime() - begin
+    }
+
+    /// The same on a machine that spells 10,000 numbers in 2.5 ms, or faster.
+    private static func scaledTime(_ work: () -> Void) -> UInt64 {
+        let yardstick = time { _ = (0..<10_000).map { "\($0)" }.joined() }
+        return time(work) * 2_500_000 / max(2_500_000, yardstick)
+    }
 
     /// What of a target's work is the control thread's; nil: nothing.
     private static func work(_ target: FuzzTarget) -> (([UInt8]) throws -> Void)? {
@@ -36,9 +49,7 @@ import Testing
             for bytes in [input, Array(flood.prefix(FuzzTarget.inputBytesMax))] {
                 var shortest = UInt64.max
                 for _ in 0..<Self.attempts where shortest > Self.limit {
-                    let begin = TurnMeter.processorTime()
-                    try? work(bytes)
-                    shortest = min(shortest, TurnMeter.processorTime() - begin)
+                    shortest = min(shortest, Self.scaledTime { try? work(bytes) })
                 }
                 #expect(shortest <= Self.limit, "\(name), \(bytes.count) bytes: \(shortest / 1_000) µs")
             }
