@@ -32,6 +32,9 @@ import Testing
         live(seed: seed, members: members, seconds: seconds, hasSlowDisks: true)
     }
 
+    @Test("a node whose file doesn't name the leader doesn't keep the members from being agreed on")
+    func holdsNowWithFiles() { live(seed: 508, members: 5, seconds: 10, hasSlowDisks: true, hasFiles: true) }
+
     @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4)
     func mixedVersions(_ number: Int) {
         for seed in (number * 8)..<((number + 1) * 8) {

@@ -16,7 +16,7 @@ extension ClusterLife {
         while at < schedule.trouble {
             let span = min(random.within(50_000_000...7_000_000_000), schedule.trouble - at)
             let isHanging = random.happens(500)
-            for node in Self.drawIll(&random, members: settings.members) {
+            for node in Self.drawIll(&random, of: Array(world.nodes.indices)) {
                 let deed: Deed =
                     isHanging ? .hangingDisk(.node(node), span: span) : .fullDisk(.node(node), span: span)
                 world.after(.nanoseconds(Int64(at))) { if !$0.isMended { $0.perform(deed) } }
@@ -25,10 +25,10 @@ extension ClusterLife {
         }
     }
 
-    private static func drawIll(_ random: inout SplitMix64, members: Int) -> [Int] {
+    private static func drawIll(_ random: inout SplitMix64, of nodes: [Int]) -> [Int] {
         let areAll = random.happens(500)
-        let ill = (0..<members).filter { _ in random.happens(500) }
-        return areAll || ill.isEmpty ? Array(0..<members) : ill
+        let ill = nodes.filter { _ in random.happens(500) }
+        return areAll || ill.isEmpty ? nodes : ill
     }
 
     /// Nothing else is wrong.
@@ -38,21 +38,22 @@ extension ClusterLife {
         // Who came back with an empty disk in this term has no vote in the next one: then a move costs an election.
         guard world.nodes.allSatisfy({ $0.member?.votesFromTerm ?? 0 <= term + 1 }) else { return nil }
         var random = SplitMix64(state: seed &* 49_979_687 &+ world.now)
-        let ill = Self.drawIll(&random, members: settings.members)
+        let voters = world.voters
+        let ill = Self.drawIll(&random, of: voters)
         let isHanging = random.happens(500)
         // Nobody can be elected.
-        let isFixed = settings.members - ill.count <= settings.members / 2
+        let isFixed = voters.count - ill.count <= voters.count / 2
         world.tell("the disks of \(ill.map { "n\($0)" }) \(isHanging ? "hang" : "are full")")
         for node in ill { (world.nodes[node].disk.hangs, world.nodes[node].disk.refuses) = (isHanging, !isHanging) }
         defer {
             world.tell("disks work again")
             for node in ill { (world.nodes[node].disk.hangs, world.nodes[node].disk.refuses) = (false, false) }
         }
-        world.propose(.setWeight(settings.servers[0], weight: 5), at: Int(random.below(UInt64(settings.members))))
+        world.propose(.setWeight(settings.servers[0], weight: 5), at: voters[Int(random.below(UInt64(voters.count)))])
         // Until every node knows of its disk.
         if let failure = serve(world, for: .seconds(isHanging ? 7 : 3), by: isFixed ? owner : nil) { return failure }
         if let failure = judge(world, .down, owner: isFixed ? owner : nil) { return failure }
-        if isFixed, settings.members > 1 {
+        if isFixed, voters.count > 1 {
             for node in world.nodes.indices { world.isolate(node) }
             world.run(.milliseconds(Int(random.within(50...1500))))
             world.heal()

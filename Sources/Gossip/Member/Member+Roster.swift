@@ -142,8 +142,10 @@ extension Member {
     }
 
     /// Nobody knows what a node speaks that hasn't been heard since this process began. It may be dead, and has to be replaceable then.
+    /// Or only others hear it, because its file doesn't name this leader: it learns of the leader by the first entry.
     private func replacesTheDead(now: Instant) -> Bool {
-        wantedByMajority(now: now) != nil && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) }
+        wantedByMajority(now: now) != nil
+            && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) || !isHeard($0, now: now) }
     }
 
     private mutating func advance(_ roster: inout Roster, now: Instant) {
