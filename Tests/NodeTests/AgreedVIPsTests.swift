@@ -32,6 +32,8 @@ import Testing
         var vips = AgreedVIPs(file: own.vips)
         _ = vips.take(VIPList(try Self.file(Self.routed).vips).bytes, at: 1)
         #expect(vips.inUse(interfaces: [:]).map(\.platform) == ["/bin/true", "/bin/true"])
+        vips.file = []
+        #expect(vips.inUse(interfaces: [:]).map(\.platform) == ["/bin/true", "/bin/true"], "it still has to own them")
     }
 
     @Test func theLogsLastWordCounts() throws {
@@ -47,16 +49,20 @@ import Testing
         #expect(!vips.isProposing)
     }
 
-    @Test(arguments: [
-        ("lo", [:], "lo"), ("lo", ["new": "own"], "new"), ("gone0", [:], "new"), ("gone0", ["gone0": "own"], "gone0"),
-    ])
-    func anInterfaceIsTheFilesWhereTheClustersMeansNothing(_ agreed: String, _ names: [String: String], _ used: String)
-        throws
-    {
+    @Test func aVIPStaysOnItsInterfaceUntilTheClusterMovesIt() throws {
         let on = { (name: String) in try Self.file("{ address: \"10.0.0.100\", interface: \"\(name)\" }").vips }
-        var vips = AgreedVIPs(file: try on("new"))
-        _ = vips.take(VIPList(try on(agreed)).bytes, at: 1)
-        #expect(vips.inUse(interfaces: names).map(\.interface) == [used])
+        var vips = AgreedVIPs(file: try on("own"))
+        func interface(file: String?, agreed: String, names: [String: String] = [:]) throws -> String? {
+            vips.file = try file.map(on) ?? []
+            _ = vips.take(VIPList(try on(agreed)).bytes, at: 1)
+            return vips.inUse(interfaces: names).first.map { names[$0.interface] ?? $0.interface }
+        }
+        #expect(try interface(file: "own", agreed: "a") == "own", "files of earlier versions could differ so")
+        #expect(try interface(file: "a", agreed: "a", names: ["a": "ens3"]) == "ens3")
+        #expect(try interface(file: "wrong", agreed: "a") == "ens3")
+        #expect(try interface(file: nil, agreed: "a") == "ens3")
+        #expect(try interface(file: "a", agreed: "b") == "b")
+        #expect(try interface(file: "a", agreed: "b") == "b")
     }
 
     @Test func nodesOfAMajorityProposeOneAfterTheOther() {
@@ -66,6 +72,8 @@ import Testing
         }
         #expect(!isDue(nil, atMs: 0) && !isDue(1, atMs: 1000) && isDue(1, atMs: 1300))
         #expect(!isDue(1, atMs: 4000) && isDue(1, atMs: 4300), "it was refused")
+        _ = vips.take(Array("[{".utf8), at: 1)
+        #expect(!isDue(0, atMs: 4350), "its first piece is there")
         #expect(!isDue(nil, atMs: 4400) && isDue(0, atMs: 4500))
     }
 }

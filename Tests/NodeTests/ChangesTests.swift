@@ -320,9 +320,9 @@ import Testing
 
     @Test func aNodesOwnMachineIsKnownOverIPv6() throws {
         var stage = try StatusStage()
-        let both = stage.server.addresses + [try #require(SocketAddress("[::1]:0"))]
-        if let problem = stage.server.listen(at: both, reactor: stage.reactor).first { throw problem }
-        let port = try #require(stage.server.ports.last)
+        let both = stage.server.listeners.addresses + [try #require(SocketAddress("[::1]:0"))]
+        if let problem = stage.server.listeners.listen(at: both, reactor: stage.reactor).first { throw problem }
+        let port = try #require(stage.server.listeners.ports.last)
         let client = try System.socket(AF_INET6, SOCK_STREAM.rawValue)
         defer { System.close(client) }
         #expect(System.connect(client, try #require(SocketAddress(address: "::1", port: port))) == 0)

@@ -65,8 +65,8 @@ private final class Port: Sendable {
     private func serve(_ access: StatusAccess) throws {
         let reactor = try Reactor()
         var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
-        if let problem = server.listen(at: [Self.any], reactor: reactor).first { throw problem }
-        port.withLock { $0 = server.ports[0] }
+        if let problem = server.listeners.listen(at: [Self.any], reactor: reactor).first { throw problem }
+        port.withLock { $0 = server.listeners.ports[0] }
         while !stopped.load(ordering: .relaxed) {
             let count = reactor.wait(timeoutMs: 10)
             let now = System.bootNanoseconds()

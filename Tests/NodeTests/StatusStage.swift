@@ -32,7 +32,7 @@ struct StatusStage: ~Copyable {
         let reactor = try Reactor()
         var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
         let any = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
-        if let problem = server.listen(at: [any], reactor: reactor).first { throw problem }
+        if let problem = server.listeners.listen(at: [any], reactor: reactor).first { throw problem }
         self.reactor = reactor
         self.server = server
     }
@@ -43,7 +43,7 @@ struct StatusStage: ~Copyable {
 
     /// - Parameter source: the client's own address, of those that are the machine itself.
     mutating func connect(from source: String = "127.0.0.1") throws -> Int {
-        let port = try #require(server.ports.first)
+        let port = try #require(server.listeners.ports.first)
         let address = try #require(SocketAddress("127.0.0.1:\(port)"))
         let client = try System.socket(AF_INET, SOCK_STREAM.rawValue)
         try System.bind(client, try #require(SocketAddress(address: source, port: 0)))

@@ -6,7 +6,12 @@ extension Member {
     public var agreedVIPs: [UInt8]? {
         var documents = table.documents
         for entry in log.entries.dropFirst(Int(appliedIndex - log.baseIndex)) {
-            if case .stage(let piece) = entry.command, piece.name == DocumentTable.vips { _ = documents.stage(piece) }
+            switch entry.command {
+            case .stage(let piece) where piece.name == DocumentTable.vips: _ = documents.stage(piece)
+            case .discard(DocumentTable.vips, let revision):
+                _ = documents.discard(DocumentTable.vips, revision: revision)
+            default: break
+            }
         }
         return documents.bytes(ofUnfinished: DocumentTable.vips)
     }

@@ -66,7 +66,7 @@ extension Configuration {
         Key(
             "vip", \.vip, Form("VIP | [ VIP… ]", digested: { $0.digested }),
             "The virtual IP that the leader owns. Without it the nodes only balance."
-        ).afterRestart(telling: { $0.fencing == $1.fencing ? [] : ["vip.fencing"] })
+        ).afterRestart(telling: { $0.fencing == $1.fencing || $1.vips.isEmpty ? [] : ["vip.fencing"] })
         Key(
             "gossip", object: \.gossip, GossipSection.keyTable,
             "How the nodes talk to each other. Two nodes or more need a key.", read: { $1.gossip($0) })

@@ -21,6 +21,9 @@ struct Platforms {
     fileprivate var digest = ""
     fileprivate var stage = AddressCourse.Stage.votes
     fileprivate var nextLook = Instant(nanoseconds: 0)
+
+    /// Programs are told addresses and interfaces, which change when the cluster says so.
+    mutating func outdate() { digest = "" }
 }
 
 extension Runtime {
@@ -40,7 +43,7 @@ extension Runtime {
         }
     }
 
-    /// After the start, and after a reload.
+    /// After the start, and after a change.
     private func adoptPlatforms() {
         let wanted = configuration.vips.map { vip in vip.platform.map { "\(vip.host) \($0)" } }
         guard (wanted, configuration.digest) != (platforms.programs, platforms.digest) else { return }

@@ -21,7 +21,7 @@ struct LinkWatch: ~Copyable {
 
     /// - Parameter interfaces: that of each VIP.
     init(_ interfaces: [String]) {
-        descriptor = interfaces.isEmpty ? nil : try? Netlink.socket(Netlink.route, groups: 0x1)
+        descriptor = try? Netlink.socket(Netlink.route, groups: 0x1)
         follow(interfaces)
     }
 

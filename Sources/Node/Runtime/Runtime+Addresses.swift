@@ -24,10 +24,11 @@ extension Runtime {
         let own = [named, agreed, configuration.nodes].flatMap {
             $0[me.index].statusAddresses(host: configuration.status.address)
         }
-        network.portProblems += status.listen(at: own, reactor: reactor).map(\.description)
+        network.portProblems += status.listeners.listen(at: own, reactor: reactor).map(\.description)
         fence?.reconfigure(
             members: configuration.gossipAddresses, naming: configuration.naming(roster),
             keys: configuration.gossip.keys)
+        platforms.outdate()
         page.isStale = true
     }
 
@@ -56,7 +57,7 @@ extension Runtime {
     var ownPorts: OwnPorts {
         OwnPorts(
             node: configuration.nodes[me.index].id, statusHost: configuration.status.address,
-            gossip: gossip.ports.open.map(\.address), status: status.addresses)
+            gossip: gossip.ports.open.map(\.address), status: status.listeners.addresses)
     }
 }
 

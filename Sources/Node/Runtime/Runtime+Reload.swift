@@ -163,7 +163,8 @@ extension Runtime {
         let rest =
             reloading.awaitsRestart.isEmpty
             ? "" : "; changed too, but only after a restart: \(reloading.awaitsRestart.joined(separator: ", "))"
-        let proposal = vips.differs && fresh.nodes.count > 1 ? "; the VIPs change once most nodes have this file" : ""
+        let isProposal = !isTrial && vips.differs && fresh.nodes.count > 1
+        let proposal = isProposal ? "; the VIPs change once most nodes have this file" : ""
         reloading.loader.describe { [before, shown] in
             (isTrial ? "tried before the cluster decides: " : "") + before.changes(to: shown) + rest + proposal
         }

@@ -99,7 +99,7 @@ extension Runtime {
             access: configuration.statusAccess)
         status.tls = configuration.statusTLS
         let own = configuration.nodes[me.index].statusAddresses(host: configuration.status.address)
-        if let problem = status.listen(at: own, reactor: reactor).first { throw problem }
+        if let problem = status.listeners.listen(at: own, reactor: reactor).first { throw problem }
 
         let workers = configuration.workers ?? max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         let dataPlane = try DataPlane(configuration.proxySettings(workers: workers))

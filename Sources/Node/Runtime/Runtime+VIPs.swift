@@ -39,6 +39,7 @@ extension Runtime {
         network.vipLinks.follow(addresses.map(\.interface))
         lookAtLinks(now: now)
         network.ownedVIPs?.follow(configuration.vips.map(\.host))
+        platforms.outdate()
         page.isStale = true
         if !addresses.isEmpty {
             if fence == nil { startFence(addresses, now: now) }

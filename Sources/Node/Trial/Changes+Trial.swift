@@ -263,6 +263,7 @@ extension Changes {
                 if !keepsText { endAttempt() }
                 writer.string("")
             case .program:
+                if let problem = trial.facts.addressProblem { throw NodeProblem(description: problem) }
                 let version = try ProgramFile.version()
                 writer.string("")
                 writer.string(version)

@@ -135,6 +135,7 @@ extension Runtime {
     private func trialFacts(now: Instant) -> TrialDesk.Facts {
         var facts = changes.trial.facts
         (facts.unready, facts.index) = (unready(now: now), core.appliedIndex)
+        facts.addressProblem = addressFact(now: now)?.problems.first?.text
         facts.owner = core.owner(now: now).map { configuration.nodes[$0.index].id }
         facts.requestsPerMinute = trial.pace.note(dataPlane.totals[.requests], now: now)
         let others = configuration.members.filter { $0 != me }

@@ -16,6 +16,8 @@ final class TrialDesk: Sendable {
         var problem = ""
         /// Why this node can't serve; nil: it can.
         var unready: String?
+        /// Why it wouldn't be reached after a restart; nil: it would.
+        var addressProblem: String?
         /// How far it has the agreed state.
         var index: UInt64 = 0
         /// A minute's requests here, by those of the last one.

@@ -23,7 +23,7 @@ package struct VIPWishFact: Fact {
                 + "and reload (triad reload)"
         return [
             Problem(
-                .notice,
+                .warning,
                 "the file of \(node) names other VIPs than the cluster has (\(what)): it goes on \(kept) \(way)")
         ]
     }

@@ -53,14 +53,11 @@ package struct StatusServer: ~Copyable {
         /// Of answers that aren't read yet, each counted once however many readers it has. Beyond it the readers of the oldest
         /// are cut off.
         static let unreadBytes = 64 << 20
-        static let backlog: Int32 = 64
         /// What a client may send after a refusal or on a stream, where nothing is expected.
         static let forgottenBytes = 64 << 10
         /// Turns of one connection before others, and the heartbeats, get theirs.
         static let turns = 32
         static let handshakesPerTurn = 4
-        /// Listening stops this long when the process is out of descriptors.
-        static let pauseNs: UInt64 = 200_000_000
     }
 
     package var access: StatusAccess
@@ -68,10 +65,8 @@ package struct StatusServer: ~Copyable {
     package var tls: TLSServer?
     /// TLS handshakes since the last tick: each takes up to a millisecond and a half, and heartbeats mustn't wait for many.
     private var handshakes = 0
-    private let listenerKind: UInt8
     private let connectionKind: UInt8
-    private var listeners: [(address: SocketAddress, descriptor: Int32)] = []
-    private var pausedUntilNs: UInt64?
+    package var listeners: StatusListeners
     private var connections: [StatusConnection] = []
     private var guesses = StatusGuesses()
     private var adminRequests: [(AdminTicket, AdminRequest)] = []
@@ -85,65 +80,20 @@ package struct StatusServer: ~Copyable {
     package var denied: UInt64 { guesses.count }
 
     package init(listenerKind: UInt8, connectionKind: UInt8, access: StatusAccess) {
-        self.listenerKind = listenerKind
+        listeners = StatusListeners(kind: listenerKind)
         self.connectionKind = connectionKind
         self.access = access
     }
 
     deinit {
-        for listener in listeners { System.close(listener.descriptor) }
         for connection in connections where connection.isOpen { connection.channel.close() }
     }
-
-    /// Listens at these addresses and no others; open connections go on. Port 0 takes any free port.
-    /// - Returns: for each that it can't have, a sentence that names it and what is wrong.
-    package mutating func listen(at wanted: [SocketAddress], reactor: borrowing Reactor) -> [StatusProblem] {
-        for listener in listeners where !wanted.contains(listener.address) {
-            reactor.unregister(listener.descriptor)
-            System.close(listener.descriptor)
-        }
-        listeners.removeAll { !wanted.contains($0.address) }
-        var problems: [StatusProblem] = []
-        for (index, address) in wanted.enumerated()
-        where !addresses.contains(address) && !wanted[..<index].contains(address) {
-            do throws(SystemError) { try open(address, reactor: reactor) } catch {
-                problems.append(StatusProblem(error, address))
-            }
-        }
-        return problems
-    }
-
-    private mutating func open(_ address: SocketAddress, reactor: borrowing Reactor) throws(SystemError) {
-        let descriptor = try System.socket(address.family, SOCK_STREAM.rawValue)
-        do throws(SystemError) {
-            try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1)
-            try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-            // Connections inherit it.
-            try System.setOption(descriptor, SOL_SOCKET, SO_SNDBUF, Limit.socketBytes)
-            if address.isIPv6 { try System.setOption(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
-            try System.bind(descriptor, address)
-            try System.listen(descriptor, backlog: Limit.backlog)
-            if pausedUntilNs == nil { try reactor.registerForReading(descriptor, token(of: descriptor)) }
-        } catch {
-            System.close(descriptor)
-            throw error
-        }
-        listeners.append((address, descriptor))
-    }
-
-    private func token(of listener: Int32) -> Token { Token(kind: listenerKind, slot: Int(listener)) }
-
-    /// Where it listens.
-    package var addresses: [SocketAddress] { listeners.map(\.address) }
-
-    /// The listeners' ports: for tests, which bind port 0.
-    var ports: [UInt16] { listeners.map { System.localPort($0.descriptor) } }
 
     // MARK: - Events from the reactor and the clock
 
     /// When `tick` is next due, in nanoseconds of CLOCK_BOOTTIME.
     package var deadline: UInt64? {
-        var earliest = pausedUntilNs ?? .max
+        var earliest = listeners.pausedUntilNs ?? .max
         for connection in connections where connection.isOpen {
             earliest = min(earliest, connection.goesOn ? 0 : connection.deadlineNs)
         }
@@ -159,15 +109,7 @@ package struct StatusServer: ~Copyable {
                 pump(slot, now: now)
             }
         }
-        if let until = pausedUntilNs, until <= now {
-            pausedUntilNs = nil
-            for (_, listener) in listeners {
-                // A failure here would be a lost listener; the next pause's end tries again.
-                do { try reactor.registerForReading(listener, token(of: listener)) } catch {
-                    pausedUntilNs = now + Limit.pauseNs
-                }
-            }
-        }
+        listeners.resume(now: now, reactor: reactor)
     }
 
     private mutating func expire(_ slot: Int, now: UInt64) {
@@ -191,7 +133,7 @@ package struct StatusServer: ~Copyable {
 
     /// An event of the listeners' or the connections' token kind; stale ones are recognised.
     package mutating func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
-        if token.kind == listenerKind {
+        if token.kind == listeners.kind {
             accept(Int32(token.slot), now: now, reactor: reactor)
             return
         }
@@ -303,12 +245,12 @@ package struct StatusServer: ~Copyable {
     private mutating func accept(_ listener: Int32, now: UInt64, reactor: borrowing Reactor) {
         // A few at a time: the listener is level-triggered, and heartbeats must not wait behind a flood.
         for _ in 0..<8 {
-            guard listeners.contains(where: { $0.descriptor == listener }) else { return }
+            guard listeners.has(listener) else { return }
             var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
             let (accepted, code) = System.accept(listener, &peer)
             guard let descriptor = accepted else {
                 if code == EMFILE || code == ENFILE || code == ENOMEM || code == ENOBUFS {
-                    pause(now: now, reactor: reactor)
+                    listeners.pause(now: now, reactor: reactor)
                 }
                 return
             }
@@ -330,11 +272,6 @@ package struct StatusServer: ~Copyable {
             let token = Token(kind: connectionKind, slot: slot, generation: connections[slot].generation)
             do { try reactor.register(descriptor, token) } catch { close(slot) }
         }
-    }
-
-    private mutating func pause(now: UInt64, reactor: borrowing Reactor) {
-        pausedUntilNs = now + Limit.pauseNs
-        for listener in listeners { reactor.unregister(listener.descriptor) }
     }
 
     private static var full: StatusResponse { StatusResponse(503, "too many connections to the status port") }
