@@ -111,7 +111,7 @@ extension Runtime {
             + "it again (ip addr add), and find out what removed it"
     }
 
-    private func checkNeighbours(now: Instant) {
+    func checkNeighbours(now: Instant) {
         let interfaces = network.vipLinks.indices
         let found = configuration.nodes.indices.map { MemberID($0) }.filter { member in
             guard member != me, network.routes != nil, let host = host(of: member) else { return false }

@@ -38,6 +38,7 @@ extension Runtime {
         let addresses = configuration.fenceAddresses(on: me)
         network.vipLinks.follow(addresses.map(\.interface))
         lookAtLinks(now: now)
+        checkNeighbours(now: now)
         network.ownedVIPs?.follow(configuration.vips.map(\.host))
         platforms.outdate()
         page.isStale = true
