@@ -35,6 +35,9 @@ import Testing
     @Test("a node whose file doesn't name the leader doesn't keep the members from being agreed on")
     func holdsNowWithFiles() { live(seed: 508, members: 5, seconds: 10, hasSlowDisks: true, hasFiles: true) }
 
+    @Test("who has got later entries from a peer takes none from a deposed leader")
+    func holdsNowAfterCatchingUp() { live(seed: 919, members: 5, seconds: 5, hasFiles: true) }
+
     @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4)
     func mixedVersions(_ number: Int) {
         for seed in (number * 8)..<((number + 1) * 8) {

@@ -4,6 +4,12 @@
 // snapshot of the table takes the place of its entries; it is sent in chunks, each after the one before has arrived.
 
 extension Member {
+    /// A member's term is never behind its log. Else it would take entries of a deposed leader behind those that replaced them, and
+    /// tell that leader that their logs match.
+    private mutating func learn(committedTerm: UInt64, now: Instant) {
+        if committedTerm > term { becomeFollower(term: committedTerm, leader: nil, now: now) }
+    }
+
     // MARK: Snapshots
 
     /// - Parameter trailing: entries that stay behind it.
@@ -45,6 +51,7 @@ extension Member {
 
     private mutating func install(_ snapshot: Snapshot, now: Instant) {
         guard let restored = BackendTable.decode(snapshot.bytes) else { return }
+        learn(committedTerm: snapshot.lastTerm, now: now)
         let keepsLog = log.term(at: snapshot.lastIndex) == snapshot.lastTerm
         if keepsLog {
             log.compact(to: snapshot.lastIndex)
@@ -85,6 +92,7 @@ extension Member {
         let fresh = committed.entries.filter { $0.index > commitIndex }
         guard role != .leader, let first = fresh.first, first.index == commitIndex + 1 else { return }
         for (offset, entry) in fresh.enumerated() where entry.index != first.index + UInt64(offset) { return }
+        learn(committedTerm: fresh.map(\.term).max() ?? 0, now: now)
         insert(fresh)
         commitIndex = first.index + UInt64(fresh.count) - 1
         verifiedIndex = max(verifiedIndex, commitIndex)
