@@ -168,6 +168,11 @@ struct ClusterLife {
         }
         // A hand-over may be under way, and a condition of the time before may still be told.
         world.run(.milliseconds(900) + writingTime * 2)
+        // For a successor that it hears, and that lacks entries, a leader waits two seconds and an election timeout.
+        if let (node, at) = world.lastHandover {
+            let end = at + UInt64((.seconds(2) + timing.electionTimeoutMax).nanoseconds)
+            if end > world.now, world.leader == node { world.run(.nanoseconds(Int64(end - world.now))) }
+        }
         let lead = Lead(world)
         let term = world.highestTerm
         world.run(.milliseconds(900))

@@ -1,0 +1,53 @@
+// ClusterSettings: what a simulated world is made of, before anything happens in it.
+
+import Gossip
+
+struct ClusterSettings {
+    var members = 3
+    /// Machines beside them, which files may name later. Without any, files stay as they are.
+    var spares = 0
+    var timing = Timing.standard
+    var fencing = Fencing.wait
+    /// Nodes whose fence has a working `nft`, where `fencing` allows its use.
+    var gated: [Bool] = []
+    var hasVIP = true
+    var leadership = LeadershipRules()
+    /// How long the connections last that a node keeps in a planned move.
+    var drainNs: ClosedRange<UInt64> = 1_000_000...900_000_000
+    /// Datagrams are sealed and opened with the product's envelope instead of a model of it. Slower.
+    var sealed = false
+    /// The cluster is being upgraded (ClusterVersions).
+    var isMixed = false
+    /// How long writes take on nodes whose disks are slow for all their life; nil: on that node they aren't.
+    var slowDisks: [ClosedRange<UInt64>?] = []
+    /// Disks are full, fail and hang, some or all (ClusterStandstill).
+    var hasBadDisks = false
+    var delayNs: ClosedRange<UInt64> = 50_000...400_000
+    /// In thousandths.
+    var loss: UInt64 = 0
+    var duplication: UInt64 = 0
+    /// How many datagrams in a thousand take up to 40 ms.
+    var slowDatagrams: UInt64 = 0
+    /// How many in a thousand lose a bit on the way.
+    var corruption: UInt64 = 0
+    var diskNs: ClosedRange<UInt64> = 150_000...600_000
+    /// From an order's saying to its arrival at the fence, and a report's way back.
+    var fenceNs: ClosedRange<UInt64> = 50_000...400_000
+    /// From a line's writing to its execution by `nft` or `ip`.
+    var lineNs: ClosedRange<UInt64> = 50_000...400_000
+    /// Clocks run off by up to this much, in millionths, and begin anywhere. What the kernel corrects a clock by at most.
+    var clockDriftPpm: Int64 = 500
+    var servers = (1...5).map { ServerID(backend: "api", server: "api_\($0)") }
+    #if TRIAD_BREAKAGES
+        /// A deliberate fault of every member, or of the model where it says so.
+        var breakage: Breakage?
+    #endif
+
+    var noise: Noise {
+        get { Noise(loss: loss, duplication: duplication, slow: slowDatagrams, corruption: corruption) }
+        set {
+            (loss, duplication, slowDatagrams, corruption) =
+                (newValue.loss, newValue.duplication, newValue.slow, newValue.corruption)
+        }
+    }
+}
