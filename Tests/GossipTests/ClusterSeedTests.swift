@@ -38,6 +38,11 @@ import Testing
     @Test("who has got later entries from a peer takes none from a deposed leader")
     func holdsNowAfterCatchingUp() { live(seed: 919, members: 5, seconds: 5, hasFiles: true) }
 
+    @Test("a cluster goes on whose first term was cut short before files changed", arguments: [(5689, 5), (5089, 7)])
+    func holdsNowAfterAShortFirstTerm(_ seed: UInt64, _ members: Int) {
+        live(seed: seed, members: members, seconds: 5, hasFiles: true)
+    }
+
     @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4)
     func mixedVersions(_ number: Int) {
         for seed in (number * 8)..<((number + 1) * 8) {

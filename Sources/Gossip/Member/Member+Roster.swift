@@ -73,7 +73,8 @@ extension Member {
         // Also that it wants no other members any more.
         tell(wanted: nodes)
         // Who has nothing yet knows the members by its file alone, and numbers them for its process's life.
-        if log.roster == nil, isRecovering, !knowsAll, nodes != configuration.roster.nodes { return emit(.startAgain) }
+        let hasNothing = log.roster == nil && isRecovering && !knowsAll && term == 0
+        if hasNothing, nodes != configuration.roster.nodes { return emit(.startAgain) }
         takeRoster()
     }
 

@@ -166,8 +166,9 @@ public struct Roster: Equatable, Sendable {
         _ recovered: RecoveredState, of name: String, wanted: [Node], timing: Timing
     ) -> (roster: Roster, me: MemberID) {
         let isRecovering = recovered.votesFromTerm == nil
+        // Who has taken part in a term may be needed by those that remember it.
         var roster =
-            recovered.roster ?? (isRecovering ? nil : recovered.lastRoster)
+            recovered.roster ?? (isRecovering && recovered.term == 0 ? nil : recovered.lastRoster)
             ?? Roster(founding: wanted, bond: timing.bond)
         if recovered.roster == nil { roster.bond = roster.bond.joined(with: timing.bond) }
         let me = roster.member(named: name) ?? MemberID(roster.freeSeat)
