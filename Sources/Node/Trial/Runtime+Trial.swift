@@ -26,6 +26,9 @@ struct TrialState {
     var restarts = false
     var toldAt = Instant(nanoseconds: 0)
     var pace = Pace()
+
+    /// They are told in the next turn: a restart may be asked for right after a change.
+    mutating func outdateFacts() { toldAt = Instant(nanoseconds: 0) }
 }
 
 /// How many requests there are in a minute.
