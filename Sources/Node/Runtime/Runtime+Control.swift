@@ -14,7 +14,8 @@
 //       clients are shed        elected and this node   └ nobody took over: go on as before,
 //                               lets go (core)            or, when stopping, resign and exit
 //
-// With the gate and nobody to take over, a stop goes the way without. A stop of a follower does, too, with nothing to move.
+// With the gate and nobody to take over, a stop goes the way without. A stop of a follower does, too, with nothing to move. A move
+// that drains changes to the way with the gate as soon as there is one: a node that has just started needs a moment for it.
 
 import Glibc
 import Gossip
@@ -32,6 +33,8 @@ struct Move {
     var thenExit: Bool
     /// The gate lets this node serve its connections after the move: it drains last instead of first.
     var keepsFlows: Bool
+    /// It began without, and takes the other way once that is open.
+    var awaitsGate = false
     let startedAt: Instant
     /// When this node fell silent for the VIP and began to drain, if it keeps its connections.
     var yieldedAt: Instant?
@@ -220,12 +223,12 @@ extension Runtime {
             }
             return
         }
-        let keepsFlows = core.role == .leader && core.movesKeepFlows(to: target, now: now)
+        let keepsFlows = canKeepFlows(to: target, now: now)
         // Who can't serve clients has nothing to finish for them.
         let drain = core.condition.serves ? configuration.timeouts.drain : .zero
         let patience = keepsFlows ? electionPatience : drain
         moves.current = Move(
-            target: target, thenExit: thenExit, keepsFlows: keepsFlows, startedAt: now,
+            target: target, thenExit: thenExit, keepsFlows: keepsFlows, awaitsGate: !keepsFlows, startedAt: now,
             phase: keepsFlows ? .moving : .draining, deadline: now.advanced(by: patience))
         log.add(
             .drain,
@@ -233,6 +236,10 @@ extension Runtime {
                 + (keepsFlows ? ": what is in flight goes on here" : ": finishing what is in flight"))
         if !keepsFlows { dataPlane.setDraining(true) }
         moves.mustHandOver = keepsFlows
+    }
+
+    private func canKeepFlows(to target: MemberID?, now: Instant) -> Bool {
+        core.role == .leader && core.movesKeepFlows(to: target, now: now)
     }
 
     private var electionPatience: Duration { configuration.gossip.electionTimeoutMax * 2 }
@@ -300,15 +307,18 @@ extension Runtime {
         guard let current = moves.current else { return }
         switch current.phase {
         case .draining where current.keepsFlows: elapseKeptFlows(current, now: now)
+        case .draining where current.awaitsGate && canKeepFlows(to: current.target, now: now):
+            log.add(.drain, "connections can move along now: what is in flight goes on here")
+            moves.current?.awaitsGate = false
+            moves.current?.keepsFlows = true
+            handOver(to: current.target, now: now)
         case .draining:
             // Clients that ask meanwhile are told to close; the silent ones are shed.
             if now >= current.startedAt.advanced(by: Self.idleGrace) { dataPlane.closeIdle() }
             guard isServed(current, now: now) || now >= current.deadline else { return }
             // The address stays until they are gone (`elapseDrop`).
             abandonClients()
-            moves.current?.phase = .moving
-            moves.current?.deadline = now.advanced(by: electionPatience)
-            feed(.handover(to: current.target), now: now)
+            handOver(to: current.target, now: now)
         case .moving:
             if core.isIdle { return endMove(now: now) }
             guard now >= current.deadline else { return }
@@ -320,6 +330,12 @@ extension Runtime {
         case .resigning:
             if core.isIdle || now >= current.deadline { endMove(now: now) }
         }
+    }
+
+    private func handOver(to target: MemberID?, now: Instant) {
+        moves.current?.phase = .moving
+        moves.current?.deadline = now.advanced(by: electionPatience)
+        feed(.handover(to: target), now: now)
     }
 
     /// Nobody took over, and this node stops: its clients get what time there is.
