@@ -109,6 +109,32 @@ extension ClusterWorld {
 }
 
 @Suite("Lives and losses") struct LossesTests {
+    @Test("when most disks are lost, what any other one has is kept") func mostDisksAreLost() throws {
+        var settings = ClusterSettings()
+        settings.members = 5
+        let world = ClusterWorld.settled(seed: 3, settings)
+        let knowing = try world.someLeader()
+        let lagging = (knowing + 1) % 5
+        world.crash(lagging)
+        world.propose(.setWeight(settings.servers[0], weight: 77), at: knowing)
+        try #require(world.run(atMost: .seconds(1)) { $0.answers.last?.outcome == .done })
+        for node in world.nodes.indices { world.crash(node) }
+        for node in world.nodes.indices where node != knowing && node != lagging { world.nodes[node].disk.replace() }
+        // For a while the one that knows better only says that it is there.
+        world.sieve = { message, from, _ in
+            if case .summary = message { false } else { from == knowing }
+        }
+        for node in world.nodes.indices { world.start(node) }
+        world.run(.seconds(2))
+        #expect(world.leader == nil, "\(world.portrait)")
+        world.sieve = nil
+        let isKept = world.run(atMost: .seconds(4)) {
+            $0.nodes.allSatisfy { $0.member?.table[settings.servers[0]]?.weight == 77 }
+        }
+        #expect(isKept, "\(world.portrait)")
+        #expect(world.violation == nil)
+    }
+
     @Test("who has forgotten a life has no vote until it is up to date") func forgets() throws {
         let world = ClusterWorld.settled(seed: 3, .allGated)
         let leader = try world.someLeader()
@@ -118,7 +144,8 @@ extension ClusterWorld {
         world.setLink(other, forgetful, up: false)
         world.step(forgetful, .forgotten(boot: world.nodes[forgetful].boot))
         world.run(.seconds(1))
-        #expect(world.nodes[forgetful].disk.durable.votesFromTerm == nil, "also after a restart")
+        let stored = world.nodes[forgetful].disk.durable
+        #expect(stored.votesFromTerm == nil && stored.votedFor == nil, "also after a restart")
         world.crash(leader)
         world.heal()
         world.run(.seconds(3))

@@ -36,7 +36,7 @@ struct TranscriptDisk {
             durable.snapshot = snapshot
             durable.entries.removeAll { discardsLog || $0.index <= snapshot.lastIndex }
         case .joined(let votesFromTerm): durable.votesFromTerm = votesFromTerm
-        case .forgotten: durable.votesFromTerm = nil
+        case .forgotten: durable.forget()
         }
     }
 }

@@ -33,6 +33,19 @@ import Testing
         #expect(again.recovered.term == 3)
     }
 
+    /// With a vote beside it, a disk that isn't up to date is one that has taken part in a founding.
+    @Test func aForgottenLifeLeavesNoVote() throws {
+        let storage = try Storage(directory: scratch.file("data"))
+        storage.submit([.vote(term: 3, votedFor: "n1"), .joined(votesFromTerm: 0)], ticket: 1)
+        #expect(eventually { storage.takeCompletions().contains(.persisted(ticket: 1)) })
+        storage.raiseBoot(above: storage.boot + 1)
+        #expect(eventually { storage.durableBoot > storage.boot })
+        storage.close()
+        let again = try Storage(directory: scratch.file("data"))
+        defer { again.close() }
+        #expect(again.recovered == RecoveredState(term: 3))
+    }
+
     @Test func aSlowWriteIsKnownWhileItLastsAndForAWhile() throws {
         let faults = Faults()
         let storage = try Storage(directory: scratch.file("data"), disk: faults.disk)

@@ -132,7 +132,10 @@ extension ClusterWorld {
     /// it or that one let go. What it promised itself as a leader doesn't count: a leader that is deposed owes itself
     /// nothing, since its vote tells of its own rounds, and the new leader waits for them.
     func noteVote(_ node: Int, term: UInt64, for candidate: Int) {
-        if nodes[node].disk.wasReplaced, nodes[node].member?.isRecovering == true {
+        // Unless too few of the nodes that its file names remember anything.
+        let named = nodes[node].file.nodes.compactMap { Self.node(named: $0.name) }
+        let remembering = named.count { nodes[$0].disk.durable.votesFromTerm != nil }
+        if nodes[node].disk.wasReplaced, nodes[node].member?.isRecovering == true, remembering * 2 > named.count {
             checks.fail(
                 "n\(node) votes in term \(term) although its disk is empty and nobody has brought it up to date")
         }

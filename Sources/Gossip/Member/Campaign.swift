@@ -99,6 +99,9 @@ struct OwnVote: Sendable {
 
     mutating func give(to candidate: MemberID) { self.candidate = candidate }
 
+    /// As `StorageOperation.forgotten` does on disk.
+    mutating func forget() { candidate = nil }
+
     mutating func writing(ticket: UInt64) {
         isDirty = false
         self.ticket = ticket

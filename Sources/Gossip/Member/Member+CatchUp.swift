@@ -6,8 +6,8 @@
 extension Member {
     /// A member's term is never behind its log. Else it would take entries of a deposed leader behind those that replaced them, and
     /// tell that leader that their logs match.
-    private mutating func learn(committedTerm: UInt64, now: Instant) {
-        if committedTerm > term { becomeFollower(term: committedTerm, leader: nil, now: now) }
+    mutating func learn(entriesTerm: UInt64, now: Instant) {
+        if entriesTerm > term { becomeFollower(term: entriesTerm, leader: nil, now: now) }
     }
 
     // MARK: Snapshots
@@ -51,7 +51,7 @@ extension Member {
 
     private mutating func install(_ snapshot: Snapshot, now: Instant) {
         guard let restored = BackendTable.decode(snapshot.bytes) else { return }
-        learn(committedTerm: snapshot.lastTerm, now: now)
+        learn(entriesTerm: snapshot.lastTerm, now: now)
         let keepsLog = log.term(at: snapshot.lastIndex) == snapshot.lastTerm
         if keepsLog {
             log.compact(to: snapshot.lastIndex)
@@ -92,10 +92,12 @@ extension Member {
         let fresh = committed.entries.filter { $0.index > commitIndex }
         guard role != .leader, let first = fresh.first, first.index == commitIndex + 1 else { return }
         for (offset, entry) in fresh.enumerated() where entry.index != first.index + UInt64(offset) { return }
-        learn(committedTerm: fresh.map(\.term).max() ?? 0, now: now)
+        learn(entriesTerm: fresh.map(\.term).max() ?? 0, now: now)
         insert(fresh)
         commitIndex = first.index + UInt64(fresh.count) - 1
         verifiedIndex = max(verifiedIndex, commitIndex)
         applyCommitted(now: now)
+        // Each summary is answered with one datagram of entries: who still lags doesn't wait for the next one's time.
+        if freshSummaries(now: now).contains(where: { $0.applied > appliedIndex }) { nextSummary = now }
     }
 }

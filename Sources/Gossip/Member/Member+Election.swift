@@ -35,15 +35,16 @@ extension Member {
 
     /// Too few members remember enough to elect a leader, and all of them are here: what they know together is all there is left
     /// to know. So a new cluster begins, and so one goes on that has lost most of its disks. Whoever isn't here may be a cluster
-    /// that these were added to.
+    /// that these were added to. A vote on this member's disk shows that all were here in its last life.
     mutating func countMemories(now: Instant) {
         let roster = configuration.roster
         guard isRecovering, !knowsAll, roster.votes(me), !roster.isMajority(remembers) else { return }
         let founders = founders
         let isHere = { (member: MemberID) in member == me || isFresh(peers[member.index].summaryAt, now: now) }
         let areAllHere = founders.allSatisfy(isHere) && (someoneRemembers || founders.allSatisfy(hasSameFile))
+        let wereAllHere = vote.candidate != nil && someoneRemembers
         guard founders.count(where: remembers) * 2 <= founders.count,
-            breaks(.foundsByMajority) ? roster.isMajority(isHere) : areAllHere
+            breaks(.foundsByMajority) ? roster.isMajority(isHere) : areAllHere || wereAllHere
         else { return }
         trustMemories()
     }
@@ -82,6 +83,11 @@ extension Member {
     private var someoneRemembers: Bool { configuration.roster.voters.contains { remembers($0) } }
 
     private func remembers(_ member: MemberID) -> Bool { peers[member.index].summary?.isRecovering == false }
+
+    /// It remembers, and has had a summary of this member: it knows what its vote is worth (`areEnough`).
+    private func knowsBetter(_ candidate: MemberID) -> Bool {
+        remembers(candidate) && peers[candidate.index].summary?.echo != 0
+    }
 
     /// The next one that this member may campaign in: also its own vote may be in somebody's hands (`votesFromTerm`).
     private var nextTerm: UInt64 { max(term + 1, votesFromTerm) }
@@ -132,7 +138,7 @@ extension Member {
         move.follow()
         ballot = Ballot(me: me, now: now)
         electionTimer.restart(now: now)
-        if isElected { return becomeCandidate(now: now) }
+        if isElected(now: now) { return becomeCandidate(now: now) }
         requestVotes(now: now)
     }
 
@@ -173,9 +179,21 @@ extension Member {
 
     // MARK: Campaigning
 
-    private var isElected: Bool { configuration.roster.isMajority { ballot.has($0) } }
+    private func isElected(now: Instant) -> Bool { areEnough(now: now, votes: ballot.has) }
+
+    /// Who has forgotten can't tell whether this log has all that was committed with its help. Where a majority takes such votes,
+    /// it takes those of all that are here and remember, too.
+    func areEnough(now: Instant, votes: (MemberID) -> Bool) -> Bool {
+        guard configuration.roster.isMajority(votes) else { return false }
+        let hasForgotten = { (member: MemberID) in peers[member.index].summary?.isRecovering == true }
+        return configuration.roster.isMajority { votes($0) && !hasForgotten($0) }
+            || liveVoters(now: now).allSatisfy { votes($0) || hasForgotten($0) || failingDisks.contains($0) }
+    }
 
     mutating func campaignElapsed(now: Instant) {
+        // Whose vote was missing may be gone by now.
+        countVotes(now: now)
+        if role == .leader { return }
         let due = max(electionTimer.endsAt, promisedUntil)
         if now >= due {
             // Who wakes this late was stopped, and with the whole machine perhaps the leader too: its next round gets the
@@ -208,7 +226,7 @@ extension Member {
         }
         let isCovered =
             log.isCovered(byLastIndex: request.lastIndex, term: request.lastTerm)
-            && (!isRecovering || remembers(candidate) || !someoneRemembers) || breaks(.ignoresLogAge)
+            && (!isRecovering || !someoneRemembers || knowsBetter(candidate)) || breaks(.ignoresLogAge)
         let isBound = !request.isTransfer && (now < promisedUntil || leadsWithQuorum(now: now))
         let isPromised = isBound && !breaks(request.isPreVote ? .preVoteUnsticky : .voteUnsticky)
         let isFree = mayVote && request.term >= votesFromTerm
@@ -269,7 +287,7 @@ extension Member {
         if reply.isPreVote {
             guard role == .preCandidate, reply.term == nextTerm else { return }
             ballot.grant(voter)
-            if isElected { becomeCandidate(now: now) }
+            if isElected(now: now) { becomeCandidate(now: now) }
         } else {
             guard reply.term == term else { return }
             if role == .leader { return barrier.hear(statement(reply, now: now), of: voter) }
@@ -298,7 +316,7 @@ extension Member {
     }
 
     private mutating func countVotes(now: Instant) {
-        guard role == .candidate, isElected, isDurable(ballot.ownTicket) else { return }
+        guard role == .candidate, isElected(now: now), isDurable(ballot.ownTicket) else { return }
         becomeLeader(now: now)
     }
 

@@ -35,6 +35,7 @@ extension Member {
         startedAt = now
         answers = AnswerRecord(start: now, bond: configuration.roster.bond.joined(with: timing.bond))
         (isRecovering, knowsAll) = (true, false)
+        vote.forget()
         persist([.forgotten])
     }
 

@@ -66,8 +66,7 @@ extension Member {
         forgetOffers()
         // What differs from this log within what is committed here is of a leader that lost: `catchUp` tells its author.
         guard log.term(at: tail.previousIndex) == tail.previousTerm else { return }
-        // A leader of an earlier term must not take what it finds here for its own log.
-        if last.term > term { becomeFollower(term: last.term, leader: nil, now: now) }
+        learn(entriesTerm: last.term, now: now)
         insert(tail.entries)
         electionTimer.end(at: now)
     }

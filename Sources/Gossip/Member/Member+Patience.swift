@@ -36,7 +36,7 @@ extension Member {
         if isWritingVote { return true }
         guard role == .candidate else { return candidateAwaited(now: now) != nil }
         let writing = votersWriting(now: now)
-        let isOpen = configuration.roster.isMajority { ballot.has($0) || writing.contains($0) }
+        let isOpen = areEnough(now: now) { ballot.has($0) || writing.contains($0) }
         return isOpen && now < ballot.openedAt.advanced(by: Self.writingMax)
     }
 

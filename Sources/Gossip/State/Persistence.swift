@@ -57,4 +57,7 @@ public struct RecoveredState: Equatable, Sendable {
         self.entries = entries
         self.votesFromTerm = votesFromTerm
     }
+
+    /// The last vote goes, too: beside a disk that isn't up to date it would say that it was given since.
+    public mutating func forget() { (votesFromTerm, votedFor) = (nil, nil) }
 }

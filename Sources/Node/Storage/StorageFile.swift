@@ -111,7 +111,7 @@ struct StorageFile {
     mutating func raiseBoot(to boot: UInt64) throws(DiskError) {
         guard boot > image.boot else { return }
         image.boot = boot
-        image.state.votesFromTerm = nil
+        image.state.forget()
         try writeAnew()
     }
 

@@ -33,7 +33,7 @@ struct StorageImage: Equatable, Sendable {
             state.entries.removeAll { $0.index <= covered }
             state.snapshot = snapshot
         case .joined(let votesFromTerm): state.votesFromTerm = votesFromTerm
-        case .forgotten: state.votesFromTerm = nil
+        case .forgotten: state.forget()
         }
     }
 
