@@ -35,10 +35,18 @@ import Testing
     @Test("a node whose file doesn't name the leader doesn't keep the members from being agreed on")
     func holdsNowWithFiles() { live(seed: 508, members: 5, seconds: 10, hasSlowDisks: true, hasFiles: true) }
 
+    @Test("a candidate doesn't wait for disks when it lacks the vote of one that remembers")
+    func holdsNowWithForgetfulVoters() { live(seed: 224, members: 5, seconds: 5, hasSlowDisks: true, hasFiles: true) }
+
     @Test("who has got later entries from a peer takes none from a deposed leader")
     func holdsNowAfterCatchingUp() { live(seed: 919, members: 5, seconds: 5, hasFiles: true) }
 
-    @Test("a cluster goes on whose first term was cut short before files changed", arguments: [(5689, 5), (5089, 7)])
+    @Test("who can't hear the leader catches up as fast as peers can send")
+    func holdsNowWithALongLog() { live(seed: 99, members: 3, seconds: 5, isMixed: true, hasFiles: true) }
+
+    @Test(
+        "a cluster goes on whose first term was cut short before files changed",
+        arguments: [(5689, 5), (5089, 7), (7539, 7)])
     func holdsNowAfterAShortFirstTerm(_ seed: UInt64, _ members: Int) {
         live(seed: seed, members: members, seconds: 5, hasFiles: true)
     }
@@ -46,7 +54,7 @@ import Testing
     @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4)
     func mixedVersions(_ number: Int) {
         for seed in (number * 8)..<((number + 1) * 8) {
-            live(seed: UInt64(seed), members: 3, seconds: Self.seconds, isMixed: true)
+            live(seed: UInt64(seed), members: 3, seconds: Self.seconds, isMixed: true, hasFiles: seed % 2 == 1)
         }
     }
 

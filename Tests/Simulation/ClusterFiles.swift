@@ -80,12 +80,34 @@ extension ClusterWorld {
 
     /// What a process of that node says is for members by their names.
     func name(_ envelope: inout Envelope, of node: Int) {
-        guard settings.spares > 0, let roster = nodes[node].roster else { return }
+        guard settings.spares > 0, !goesByFile(node), let roster = nodes[node].roster else { return }
         let names = (0..<roster.count).map { roster.name(MemberID($0)) }
-        let timing = nodes[node].timing
-        let former = clusterTag(
-            name: "sim", members: names, lease: timing.lease, electionTimeoutMin: timing.electionTimeoutMin)
-        envelope.name(Naming(cluster: "sim", members: names, formerTag: roster.isPlain ? former : nil))
+        let former = roster.isPlain ? formerTag(roster, nodes[node].timing) : nil
+        envelope.name(Naming(cluster: "sim", members: names, formerTag: former))
+    }
+
+    /// What nodes of the former version know each other by.
+    func formerTag(_ roster: Roster, _ timing: Timing) -> UInt64 {
+        clusterTag(
+            name: "sim", members: roster.members.map(roster.name), lease: timing.lease,
+            electionTimeoutMin: timing.electionTimeoutMin)
+    }
+
+    /// Who should lead, by these seats. `settings` say it by nodes.
+    func rules(_ roster: Roster) -> LeadershipRules {
+        var rules = settings.leadership
+        if rules.votesOnly.isEmpty { return rules }
+        rules.votesOnly = (0..<roster.count).map { seat in
+            Self.node(named: roster.name(MemberID(seat))).map { settings.leadership.votesOnly(MemberID($0)) } ?? true
+        }
+        return rules
+    }
+
+    /// As shells do when members have changed.
+    func tellRules(_ node: Int) {
+        guard !settings.leadership.votesOnly.isEmpty, let roster = nodes[node].roster else { return }
+        let event = Event.reconfigured(servers: settings.servers, digest: 7, sections: [], leadership: rules(roster))
+        plan(.event(node: node, incarnation: nodes[node].incarnation, event), at: now)
     }
 
     /// The same packets' ways, by nodes.
@@ -103,6 +125,7 @@ extension ClusterWorld {
     /// Who says something to that node; nil: it doesn't listen to such a one.
     func sender(_ from: Int, at node: Int) -> MemberID? {
         if filesDecide, nodes[from].startFile != nodes[node].startFile { return nil }
+        if goesByFile(from) || goesByFile(node), !haveSameTag(from, node) { return nil }
         return member(from, of: node)
     }
 
@@ -130,6 +153,7 @@ extension ClusterWorld {
     func changeFiles(_ choice: UInt64) {
         var random = SplitMix64(state: choice)
         guard let names = drawNodes(&random) else { return }
+        hasNewFile = true
         let timing = random.happens(400) ? random.pick(ClusterFile.timings) : nil
         let missed: UInt64 = random.happens(300) ? 500 : 0
         let span = random.within(1_000_000...2_500_000_000)
@@ -181,6 +205,8 @@ extension ClusterWorld {
     private func give(_ file: ClusterFile, to node: Int, restartsFor down: UInt64?) {
         // Whoever gave it an empty disk gave it the present file. With an older one it might begin a cluster of its own.
         if nodes[node].disk.wasReplaced, nodes[node].disk.durable.votesFromTerm == nil { return }
+        // The former version has to be upgraded first.
+        if goesByFile(node) { return }
         nodes[node].file = file
         guard nodes[node].member != nil else { return }
         tell("n\(node) has the file: \(file.summary)")
@@ -192,6 +218,7 @@ extension ClusterWorld {
     /// All nodes get the same file; often the one that names those who belong to the cluster already.
     func mendFiles() {
         guard settings.spares > 0 else { return }
+        upgradeAll()
         let known = voters.first.flatMap { nodes[$0].roster?.nodes } ?? nodes[0].file.nodes
         let names = random.happens(500) ? known : drawNodes(&random) ?? known
         for node in nodes.indices { nodes[node].file.nodes = names }

@@ -209,8 +209,10 @@ struct ClusterLife {
     private func idle(_ world: ClusterWorld, for span: UInt64) -> String? {
         guard world.violation == nil else { return nil }
         world.tell("all is well")
-        // One change of a node follows the other, so that slow disks have kept some waiting; each is answered within 5 s.
-        if settings.diskTime > .zero { world.run(atMost: .seconds(6)) { $0.nodes.allSatisfy(\.asked.isEmpty) } }
+        // One change of a node follows the other, so some still wait behind slow disks or many documents; each is answered within 5 s.
+        if settings.diskTime > .zero || settings.isMixed {
+            world.run(atMost: .seconds(6)) { $0.nodes.allSatisfy(\.asked.isEmpty) }
+        }
         let (leader, term, changes) = (world.leader, world.leaderTerm, world.ownership.count)
         let chosen = Int(world.random.below(UInt64(settings.members)))
         let node = settings.spares > 0 ? world.voters[chosen % world.voters.count] : chosen

@@ -1,6 +1,9 @@
 // ClusterVersions: a cluster that is being upgraded: nodes begin with the former wire version, and may come back from any
 // restart with the present one. Meanwhile everybody asks for what only the present one reads.
 //
+// Where files change as well, they get to nodes that are upgraded, and the others hear only those that go by the same members and lease.
+// Such an upgrade is finished when all is mended.
+//
 // It draws from a generator of its own, so that lives without it stay as they are.
 
 import Gossip
@@ -9,7 +12,7 @@ extension ClusterWorld {
     /// Before anybody starts. What nodes speak is told now and then, as shells do.
     func beginMixed() {
         var versions = SplitMix64(state: seed &* 104_729 &+ 5)
-        for node in nodes.indices where !versions.happens(300) { nodes[node].wireVersion = WireVersion.oldest }
+        for node in 0..<settings.members where !versions.happens(300) { nodes[node].wireVersion = WireVersion.oldest }
         mixed = versions
         checksVersions = true
         after(.milliseconds(50)) { $0.goOnMixed() }
@@ -18,6 +21,28 @@ extension ClusterWorld {
     /// The node starts: perhaps as its upgrade.
     func upgradePerhaps(_ node: Int) {
         guard mixed != nil, nodes[node].wireVersion < WireVersion.current, mixed?.happens(400) == true else { return }
+        upgrade(node)
+    }
+
+    /// It knows of no members but those of its file.
+    func goesByFile(_ node: Int) -> Bool { settings.spares > 0 && nodes[node].wireVersion < WireVersion.members }
+
+    func haveSameTag(_ one: Int, _ other: Int) -> Bool {
+        guard let mine = nodes[one].roster, let theirs = nodes[other].roster, mine.isPlain, theirs.isPlain else {
+            return false
+        }
+        return nodes[one].seats == nodes[other].seats && nodes[one].timing == nodes[other].timing
+    }
+
+    func upgradeAll() {
+        for node in nodes.indices where goesByFile(node) {
+            killMain(node)
+            upgrade(node)
+            start(node)
+        }
+    }
+
+    private func upgrade(_ node: Int) {
         nodes[node].wireVersion = WireVersion.current
         tell("n\(node) is upgraded")
     }
@@ -26,8 +51,9 @@ extension ClusterWorld {
         after(.milliseconds(50)) { $0.goOnMixed() }
         for node in nodes.indices {
             for peer in nodes.indices where peer != node && !isCut(from: peer, to: node) && nodes[peer].member != nil {
+                guard let sender = sender(peer, at: node) else { continue }
                 step(
-                    node, .speaks(MemberID(peer), boot: nodes[peer].boot, version: nodes[peer].wireVersion))
+                    node, .speaks(sender, boot: nodes[peer].boot, version: nodes[peer].wireVersion))
             }
             let desired = Int(mixed?.below(6) ?? 0)
             let scaling = desired == 0 ? nil : Scaling(desired: desired, reason: "drawn", atMs: 1)
@@ -55,8 +81,15 @@ extension ClusterWorld {
         for command in commands { propose(command, at: node) }
     }
 
-    /// What arrives at a node of the former version must be something that it reads.
-    func checkReadable(_ message: Message, at node: Int) {
+    /// What arrives at a node of the former version must be something that it reads. Only when files ask for other members before
+    /// the upgrade is over, nobody waits for a node that isn't heard: it drops what it can't read.
+    func reads(_ message: Message, at node: Int) -> Bool {
+        guard checksVersions, let what = unreadable(message, by: nodes[node].wireVersion) else { return true }
+        if !hasNewFile { checks.fail("n\(node) is sent \(what), which it can't read") }
+        return false
+    }
+
+    private func unreadable(_ message: Message, by version: Int) -> String? {
         let entries: [Entry]
         switch message {
         case .append(let append): entries = append.entries
@@ -64,11 +97,10 @@ extension ClusterWorld {
         case .offer(let offer): entries = offer.entries
         case .snapshot(let chunk):
             // A table's bytes begin with its version.
-            guard chunk.offset == 0, let version = chunk.bytes.first, version > nodes[node].wireVersion else { return }
-            return checks.fail("n\(node) is sent a snapshot of wire version \(version), and speaks 1")
-        default: return
+            guard chunk.offset == 0, let needed = chunk.bytes.first, needed > version else { return nil }
+            return "a snapshot of wire version \(needed)"
+        default: return nil
         }
-        guard let entry = entries.first(where: { $0.command.wireVersion > nodes[node].wireVersion }) else { return }
-        checks.fail("n\(node) is sent \(entry), which it can't read")
+        return entries.first { $0.command.wireVersion > version }.map { "\($0)" }
     }
 }

@@ -108,6 +108,8 @@ final class ClusterWorld {
     var mixed: SplitMix64?
     /// What arrives must be something that the node's version reads.
     var checksVersions = false
+    /// An operator has begun to hand out another file.
+    var hasNewFile = false
     /// Who belonged to the cluster, for the node that is stepped, before the step.
     var rosterBefore: Roster?
     /// Nothing is wrong now, and nobody asks for anything that a check would find under way.
@@ -299,7 +301,9 @@ final class ClusterWorld {
         case .yield(let order): commandFence(node, .yield(order: order))
         case .forward(let route): commandFence(node, .forward(to: self.route(route, of: node)))
         case .tableChanged, .serverChanged, .documentsChanged: break
-        case .membersChanged: learnSeats(node)
+        case .membersChanged:
+            learnSeats(node)
+            tellRules(node)
         case .startAgain:
             tell("n\(node) has to start again: members have other seats")
             let incarnation = nodes[node].incarnation
@@ -364,13 +368,14 @@ final class ClusterWorld {
 
     func configuration(_ node: Int) -> ClusterConfiguration {
         let file = nodes[node].file
-        let recovered = filesDecide ? RecoveredState() : nodes[node].disk.durable
+        let recovered = filesDecide || goesByFile(node) ? RecoveredState() : nodes[node].disk.durable
         let (roster, me) = Roster.atStart(recovered, of: "n\(node)", wanted: file.nodes, timing: file.timing)
-        nodes[node].disk.remember(roster)
+        if !goesByFile(node) { nodes[node].disk.remember(roster) }
         var made = ClusterConfiguration(
-            roster: roster, me: me, wanted: settings.spares > 0 ? file.nodes : [], timing: file.timing,
+            roster: roster, me: me, wanted: settings.spares > 0 && !goesByFile(node) ? file.nodes : [],
+            timing: file.timing,
             fencing: settings.fencing, hasVIP: settings.hasVIP, digest: 7,
-            leadership: settings.leadership, servers: settings.servers)
+            leadership: rules(roster), servers: settings.servers)
         made.wireVersion = nodes[node].wireVersion
         #if TRIAD_BREAKAGES
             made.breakage = settings.breakage
@@ -396,7 +401,7 @@ final class ClusterWorld {
         let configuration = configuration(node)
         if settings.sealed {
             nodes[node].envelope = Envelope(
-                clusterTag: 1, me: configuration.me,
+                clusterTag: formerTag(configuration.roster, configuration.timing), me: configuration.me,
                 memberCount: settings.spares > 0 ? Limits.seatsMax : settings.members, boot: nodes[node].boot,
                 keys: Self.keys)
         }

@@ -9,7 +9,7 @@ package struct SimulatorCommand {
           --seed S      the first seed (0)
           --nodes N     members of the cluster at first (3)
           --seconds T   virtual seconds of each life (60)
-          --fixed       members, addresses and timings stay; so they do with --mixed and --witness
+          --fixed       members, addresses and timings stay
           --mixed       nodes of two wire versions: some begin with the former one and are upgraded when they restart
           --slow-disks  some disks, or all, take 50 to 600 ms for each write, all the time
           --bad-disks   disks are full, fail or stand still, some or all of them, also while all else is well
@@ -91,8 +91,7 @@ package struct SimulatorCommand {
         var steps = 0
         var trace: UInt64 = 0
         for seed in first..<first + count {
-            let hasFiles = !isFixed && !isMixed && !hasWitness
-            var life = ClusterLife(seed: seed, members: nodes, seconds: seconds, hasFiles: hasFiles)
+            var life = ClusterLife(seed: seed, members: nodes, seconds: seconds, hasFiles: !isFixed)
             life.tellsMessages = tellsMessages
             life.settings.isMixed = isMixed
             if hasSlowDisks { life.settings.slowDisks(seed) }
