@@ -15,7 +15,7 @@
 //                               lets go (core)            or, when stopping, resign and exit
 //
 // With the gate and nobody to take over, a stop goes the way without. A stop of a follower does, too, with nothing to move. A move
-// that drains changes to the way with the gate as soon as there is one: a node that has just started needs a moment for it.
+// that drains changes to the way with the gate if there is one soon: a node that has just started needs a moment for it.
 
 import Glibc
 import Gossip
@@ -33,8 +33,8 @@ struct Move {
     var thenExit: Bool
     /// The gate lets this node serve its connections after the move: it drains last instead of first.
     var keepsFlows: Bool
-    /// It began without, and takes the other way once that is open.
-    var awaitsGate = false
+    /// It began without, and takes the other way if that opens before this time.
+    var awaitsGateUntil: Instant?
     let startedAt: Instant
     /// When this node fell silent for the VIP and began to drain, if it keeps its connections.
     var yieldedAt: Instant?
@@ -87,6 +87,8 @@ extension Runtime {
     private static var dropPatience: Duration { .milliseconds(60) }
     /// Idle clients are shed after this much of a drain: those that are busy have closed by then.
     private static var idleGrace: Duration { .milliseconds(500) }
+    /// The drain begins anew with the gate, and a stop has to end within what systemd was told.
+    private static var gatePatience: Duration { .seconds(5) }
     private static var keptAtLeast: Duration { .seconds(1) }
     /// For the resets of those that outlast a drain to reach them, while this node may still send from the VIP.
     private static var abandonGrace: Duration { .milliseconds(50) }
@@ -228,7 +230,8 @@ extension Runtime {
         let drain = core.condition.serves ? configuration.timeouts.drain : .zero
         let patience = keepsFlows ? electionPatience : drain
         moves.current = Move(
-            target: target, thenExit: thenExit, keepsFlows: keepsFlows, awaitsGate: !keepsFlows, startedAt: now,
+            target: target, thenExit: thenExit, keepsFlows: keepsFlows,
+            awaitsGateUntil: keepsFlows ? nil : now.advanced(by: Self.gatePatience), startedAt: now,
             phase: keepsFlows ? .moving : .draining, deadline: now.advanced(by: patience))
         log.add(
             .drain,
@@ -307,9 +310,9 @@ extension Runtime {
         guard let current = moves.current else { return }
         switch current.phase {
         case .draining where current.keepsFlows: elapseKeptFlows(current, now: now)
-        case .draining where current.awaitsGate && canKeepFlows(to: current.target, now: now):
+        case .draining where now < current.awaitsGateUntil ?? now && canKeepFlows(to: current.target, now: now):
             log.add(.drain, "connections can move along now: what is in flight goes on here")
-            moves.current?.awaitsGate = false
+            moves.current?.awaitsGateUntil = nil
             moves.current?.keepsFlows = true
             handOver(to: current.target, now: now)
         case .draining:
