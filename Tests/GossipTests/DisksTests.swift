@@ -109,21 +109,24 @@ extension ClusterWorld {
 }
 
 @Suite("Lives and losses") struct LossesTests {
-    @Test("when most disks are lost, what any other one has is kept") func mostDisksAreLost() throws {
+    /// - Parameter laggardRuns: it has last heard of the others when they remembered.
+    @Test("when most disks are lost, what any other one has is kept", arguments: [false, true])
+    func mostDisksAreLost(laggardRuns: Bool) throws {
         var settings = ClusterSettings()
         settings.members = 5
         let world = ClusterWorld.settled(seed: 3, settings)
         let knowing = try world.someLeader()
         let lagging = (knowing + 1) % 5
-        world.crash(lagging)
+        if laggardRuns { world.isolate(lagging) } else { world.crash(lagging) }
         world.propose(.setWeight(settings.servers[0], weight: 77), at: knowing)
         try #require(world.run(atMost: .seconds(1)) { $0.answers.last?.outcome == .done })
-        for node in world.nodes.indices { world.crash(node) }
+        for node in world.nodes.indices where node != lagging { world.crash(node) }
         for node in world.nodes.indices where node != knowing && node != lagging { world.nodes[node].disk.replace() }
         // For a while the one that knows better only says that it is there.
-        world.sieve = { message, from, _ in
-            if case .summary = message { false } else { from == knowing }
+        world.sieve = { message, from, to in
+            if case .summary = message { laggardRuns && to == lagging } else { from == knowing }
         }
+        world.heal()
         for node in world.nodes.indices { world.start(node) }
         world.run(.seconds(2))
         #expect(world.leader == nil, "\(world.portrait)")

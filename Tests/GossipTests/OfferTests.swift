@@ -114,6 +114,15 @@ private final class Pair {
         #expect(isTaken)
     }
 
+    @Test func aCandidateGivesUpWhenItsTermHasCommittedEntries() throws {
+        let pair = Pair(candidate: [], voter: [])
+        try #require(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .candidate })
+        let entry = Entry(index: 1, term: pair.members[Pair.candidate].term, request: nil, command: .establish)
+        pair.say(.committed(Committed(entries: [entry])), to: Pair.candidate, from: Pair.voter)
+        #expect(pair.members[Pair.candidate].role == .follower)
+        #expect(pair.members[Pair.candidate].commitIndex == 1)
+    }
+
     @Test func anOfferThatFollowsOnNothingIsForgotten() {
         let pair = Pair(candidate: Self.candidate, voter: Self.voter)
         #expect(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .preCandidate })

@@ -5,9 +5,11 @@
 
 extension Member {
     /// A member's term is never behind its log. Else it would take entries of a deposed leader behind those that replaced them, and
-    /// tell that leader that their logs match.
+    /// tell that leader that their logs match. A term with entries has had its leader: a candidate that went on in it might find
+    /// its votes enough among the members that those entries name.
     mutating func learn(entriesTerm: UInt64, now: Instant) {
-        if entriesTerm > term { becomeFollower(term: entriesTerm, leader: nil, now: now) }
+        guard entriesTerm > term || entriesTerm == term && role == .candidate else { return }
+        becomeFollower(term: entriesTerm, leader: nil, now: now)
     }
 
     // MARK: Snapshots

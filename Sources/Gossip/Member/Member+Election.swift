@@ -84,9 +84,10 @@ extension Member {
 
     private func remembers(_ member: MemberID) -> Bool { peers[member.index].summary?.isRecovering == false }
 
-    /// It remembers, and has had a summary of this member: it knows what its vote is worth (`areEnough`).
-    private func knowsBetter(_ candidate: MemberID) -> Bool {
-        remembers(candidate) && peers[candidate.index].summary?.echo != 0
+    /// It remembers, and has had a summary of this member's present life: it knows what its vote is worth (`areEnough`).
+    private func knowsBetter(_ candidate: MemberID, now: Instant) -> Bool {
+        guard remembers(candidate), let echo = peers[candidate.index].summary?.echo else { return false }
+        return echo > 0 && echo >= startedAt.nanoseconds / 1000 && echo <= now.nanoseconds / 1000
     }
 
     /// The next one that this member may campaign in: also its own vote may be in somebody's hands (`votesFromTerm`).
@@ -226,7 +227,7 @@ extension Member {
         }
         let isCovered =
             log.isCovered(byLastIndex: request.lastIndex, term: request.lastTerm)
-            && (!isRecovering || !someoneRemembers || knowsBetter(candidate)) || breaks(.ignoresLogAge)
+            && (!isRecovering || !someoneRemembers || knowsBetter(candidate, now: now)) || breaks(.ignoresLogAge)
         let isBound = !request.isTransfer && (now < promisedUntil || leadsWithQuorum(now: now))
         let isPromised = isBound && !breaks(request.isPreVote ? .preVoteUnsticky : .voteUnsticky)
         let isFree = mayVote && request.term >= votesFromTerm

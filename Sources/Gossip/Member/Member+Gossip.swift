@@ -35,6 +35,7 @@ extension Member {
         startedAt = now
         answers = AnswerRecord(start: now, bond: configuration.roster.bond.joined(with: timing.bond))
         (isRecovering, knowsAll) = (true, false)
+        if vote.candidate != nil { votesFromTerm = max(votesFromTerm, term + 1) }
         vote.forget()
         persist([.forgotten])
     }

@@ -134,7 +134,7 @@ extension Member {
     mutating func join() {
         isRecovering = false
         // In the first term of a new cluster there is nothing to have forgotten, and its first failover should be quick.
-        votesFromTerm = term > 1 && role != .leader ? term + 2 : 0
+        if term > 1, role != .leader { votesFromTerm = max(votesFromTerm, term + 2) }
         persist([.joined(votesFromTerm: votesFromTerm)])
         takeRoster()
         if role == .leader { return }
