@@ -238,14 +238,22 @@ struct APIStream: Equatable {
 
     var isOver: Bool { sent == bytes }
 
-    /// The byte at a place. 251 is prime, so that no lost packet leaves the pattern as it was.
-    static func byte(at place: Int) -> UInt8 { UInt8(place % 251) }
+    /// 251 is prime, so that no lost packet leaves the pattern as it was.
+    private static let period = [UInt8](0..<251)
+
+    /// The bytes at these places. Copied in runs: byte by byte this module, which isn't optimized, would keep a core busy.
+    static func pattern(at places: Range<Int>) -> [UInt8] {
+        let start = places.lowerBound % period.count
+        var bytes = period
+        while bytes.count < start + places.count { bytes += bytes }
+        return Array(bytes[start..<start + places.count])
+    }
 
     /// What is due, at most 64 KiB.
     mutating func take(at now: UInt64) -> [UInt8] {
         let elapsed = Double(now > startedAt ? now - startedAt : 0) / 1e9
         let due = elapsed >= seconds ? bytes : Int(Double(bytes) * elapsed / seconds)
-        let piece = (sent..<min(max(due, sent), sent + (64 << 10))).map(Self.byte)
+        let piece = Self.pattern(at: sent..<min(max(due, sent), sent + (64 << 10)))
         sent += piece.count
         return piece
     }

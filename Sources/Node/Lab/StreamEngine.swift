@@ -254,11 +254,10 @@ struct StreamEngine: ~Copyable {
     }
 
     private mutating func takeBody(_ slot: Int) {
-        let place = clients[slot].received
-        for (offset, byte) in clients[slot].input.enumerated() where byte != APIStream.byte(at: place + offset) {
-            return end(slot, .malformed)
-        }
-        clients[slot].received += clients[slot].input.count
+        let (place, count) = (clients[slot].received, clients[slot].input.count)
+        let expected = APIStream.pattern(at: place..<place + count)
+        guard memcmp(clients[slot].input, expected, count) == 0 else { return end(slot, .malformed) }
+        clients[slot].received += count
         clients[slot].input.removeAll(keepingCapacity: true)
         if clients[slot].received > options.bytes { end(slot, .malformed) }
         if clients[slot].received == options.bytes { end(slot, .answered) }
