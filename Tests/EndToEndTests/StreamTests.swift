@@ -56,7 +56,7 @@ import Testing
         #expect(stream.take(at: 5_000_000_000) == [])
         #expect(stream.take(at: 7_500_000_000) == (0..<250).map { UInt8($0) })
         #expect(stream.take(at: 7_500_000_000) == [] && !stream.isOver)
-        #expect(stream.take(at: 99_000_000_000).count == 750 && stream.isOver)
+        #expect(stream.take(at: 99_000_000_000) == (250..<1000).map { UInt8($0 % 251) } && stream.isOver)
         var large = APIStream(bytes: 1 << 20, seconds: 0, startedAt: 0)
         #expect(large.take(at: 1).count == 64 << 10)
         let asked = APIRequest(head: Array("GET /slow?bytes=7&seconds=0.5 HTTP/1.1\r\n\r\n".utf8)[...])
