@@ -51,10 +51,10 @@ import Testing
         live(seed: seed, members: members, seconds: 5, hasFiles: true)
     }
 
-    @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4)
-    func mixedVersions(_ number: Int) {
+    @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4, [false, true])
+    func mixedVersions(_ number: Int, hasFiles: Bool) {
         for seed in (number * 8)..<((number + 1) * 8) {
-            live(seed: UInt64(seed), members: 3, seconds: Self.seconds, isMixed: true, hasFiles: seed % 2 == 1)
+            live(seed: UInt64(seed), members: 3, seconds: Self.seconds, isMixed: true, hasFiles: hasFiles)
         }
     }
 
