@@ -6,6 +6,7 @@
 // 1 ms, and only what matters is told, with the time. Nothing is drawn but election timeouts, from seeds the story sets.
 
 @testable import Gossip
+@testable import Simulation
 
 struct TranscriptDisk {
     private(set) var durable = RecoveredState()
@@ -19,26 +20,12 @@ struct TranscriptDisk {
 
     /// Makes everything durable; the last ticket.
     mutating func sync() -> UInt64? {
-        for operation in pending.flatMap(\.operations) { apply(operation) }
+        for operation in pending.flatMap(\.operations) { durable.apply(operation) }
         defer { pending = [] }
         return pending.last?.ticket
     }
 
     mutating func crash() { pending = [] }
-
-    private mutating func apply(_ operation: StorageOperation) {
-        switch operation {
-        case .vote(let term, let votedFor): (durable.term, durable.votedFor) = (term, votedFor)
-        case .append(let entries):
-            durable.entries.removeAll { $0.index >= entries.first?.index ?? .max }
-            durable.entries += entries.filter { $0.index > durable.snapshot?.lastIndex ?? 0 }
-        case .snapshot(let snapshot, let discardsLog):
-            durable.snapshot = snapshot
-            durable.entries.removeAll { discardsLog || $0.index <= snapshot.lastIndex }
-        case .joined(let votesFromTerm): durable.votesFromTerm = votesFromTerm
-        case .forgotten: durable.forget()
-        }
-    }
 }
 
 /// A node's fence and its kernel in one: whether the address is there.

@@ -41,7 +41,7 @@ struct ClusterDisk {
 
     mutating func complete(ticket: UInt64) {
         while let first = pending.first, first.ticket <= ticket {
-            for operation in first.operations { apply(operation) }
+            for operation in first.operations { durable.apply(operation) }
             pending.removeFirst()
         }
     }
@@ -51,10 +51,10 @@ struct ClusterDisk {
     ///   - torn: decides how much of the write after them is.
     mutating func crash(keeping count: Int, torn: UInt64) {
         let operations = pending.flatMap(\.operations)
-        for operation in operations.prefix(count) { apply(operation) }
+        for operation in operations.prefix(count) { durable.apply(operation) }
         // Of a write that is cut, the records that are whole count.
         if count < operations.count, case .append(let entries) = operations[count] {
-            apply(.append(Array(entries.prefix(Int(torn % UInt64(entries.count + 1))))))
+            durable.apply(.append(Array(entries.prefix(Int(torn % UInt64(entries.count + 1))))))
         }
         pending = []
         (busyUntil, nextBegins) = (0, 0)
@@ -90,24 +90,25 @@ struct ClusterDisk {
         let place = Int(entry.index - first)
         return place < durable.entries.count && durable.entries[place] == entry
     }
+}
 
-    private mutating func apply(_ operation: StorageOperation) {
+extension RecoveredState {
+    /// What a disk holds after that write, in lives and in transcripts.
+    mutating func apply(_ operation: StorageOperation) {
         switch operation {
-        case .vote(let term, let votedFor):
-            durable.term = term
-            durable.votedFor = votedFor
-        case .append(let entries):
-            guard let first = entries.first else { return }
-            while let last = durable.entries.last, last.index >= first.index { durable.entries.removeLast() }
-            let base = durable.snapshot?.lastIndex ?? 0
-            let last = durable.entries.last?.index ?? base
-            durable.entries += entries.filter { $0.index > base }
+        case .vote(let term, let votedFor): (self.term, self.votedFor) = (term, votedFor)
+        case .append(let fresh):
+            guard let first = fresh.first else { return }
+            while let last = entries.last, last.index >= first.index { entries.removeLast() }
+            let base = snapshot?.lastIndex ?? 0
+            let last = entries.last?.index ?? base
+            entries += fresh.filter { $0.index > base }
             precondition(first.index <= last + 1, "a hole in the stored log, after \(last): \(first.index)")
         case .snapshot(let snapshot, let discardsLog):
-            durable.snapshot = snapshot
-            durable.entries.removeAll { discardsLog || $0.index <= snapshot.lastIndex }
-        case .joined(let votesFromTerm): durable.votesFromTerm = votesFromTerm
-        case .forgotten: durable.forget()
+            self.snapshot = snapshot
+            entries.removeAll { discardsLog || $0.index <= snapshot.lastIndex }
+        case .joined(let votesFromTerm): self.votesFromTerm = votesFromTerm
+        case .forgotten: forget()
         }
     }
 }
