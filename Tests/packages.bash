@@ -1,11 +1,25 @@
-# packages.bash: the programs that tests need beside Swift, each with its package where that has another name; sourced, never run.
+# packages.bash: installs what the tests need besides Swift. Sourced by Tests/run and Tests/lint.
 # shellcheck shell=bash disable=SC2034
 
 # shellcheck source=cluster/packages.bash
-. "$(dirname "${BASH_SOURCE[0]}")/../cluster/packages.bash"
+. cluster/packages.bash
 
-# `swift test`
-forTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish)
-# The scripts in the folders here, and the linters
-forScripts=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2-utils shellcheck
-    node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user)
+# PROGRAM, or PROGRAM=PACKAGE if the Debian package has another name.
+forUnitTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish)
+forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2-utils chromium nm=binutils
+    systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user)
+forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate prometheus prometheus-haproxy-exporter)
+
+venv=.build/venv
+export PYTHONDONTWRITEBYTECODE=1
+
+# Creates the virtual environment, unless it has the pinned versions already.
+install_python_packages() {
+    local pinned=Tests/System/requirements.txt
+    ! cmp -s $pinned $venv/requirements.txt || return 0
+    python3 -c 'import ensurepip' 2>/dev/null || install_missing /usr/share/doc/python3-venv=python3-venv
+    echo "installing $pinned into $venv" >&2
+    python3 -m venv --clear $venv
+    $venv/bin/pip --quiet --disable-pip-version-check install --no-compile --requirement $pinned
+    cp $pinned $venv
+}

@@ -10,8 +10,8 @@ COPY Sources Sources
 COPY Tests Tests
 # The version's last number, which the sources alone don't tell; without it the version ends with 0.
 ARG TRIAD_COMMITS=
-RUN swift build -c release --static-swift-stdlib --product triad \
-    && install -D "$(swift build -c release --static-swift-stdlib --show-bin-path)/triad" /out/triad \
+RUN swift build -c release --static-swift-stdlib --disable-local-rpath -Xswiftc -no-toolchain-stdlib-rpath --product triad \
+    && install -D .build/release/triad /out/triad \
     && strip /out/triad
 
 FROM debian:bookworm-slim

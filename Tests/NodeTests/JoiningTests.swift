@@ -1,5 +1,5 @@
 // JoiningTests: the parts of `triad init` and `triad join`: codes, what is agreed about them, the first file, and how nodes come into a list.
-// Three machines that become a cluster, and those who listen to it, are in Tests/Joining/run.
+// Three machines that become a cluster, and those who listen to it, are in Tests/System/test_joining.py.
 
 import Glibc
 import Proxy

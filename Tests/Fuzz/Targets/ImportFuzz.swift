@@ -24,10 +24,10 @@ enum ImportFuzz {
     private static let smallest =
         "defaults\n mode http\nbackend b\n server s 10.0.0.1:80\nfrontend f\n bind :80\n default_backend b\n"
 
-    /// The ones of Tests/Import, each behind the word that says where it belongs.
+    /// The ones of Tests/System/haproxy, each behind the word that says where it belongs.
     private static let lines: [String] = {
         let folders = #filePath.split(separator: "/", omittingEmptySubsequences: false).dropLast(3)
-        let file = (folders + ["Import", "directives.txt"]).joined(separator: "/")
+        let file = (folders + ["System", "haproxy", "directives.txt"]).joined(separator: "/")
         let text = (try? Disk().read(file, limit: 1 << 20)).map { String(decoding: $0, as: UTF8.self) } ?? ""
         return text.split(separator: "\n").filter { !$0.hasPrefix("#") }.map(String.init)
     }()

@@ -1,0 +1,84 @@
+"""Options, markers and the `cluster` fixture of the system tests. Tests/README.md explains how to run and write them."""
+
+import os
+import random
+import shutil
+import sys
+from collections.abc import Generator, Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from harness import ROOT, Cluster
+from harness.network import run
+
+# The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
+os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}:/usr/sbin:/sbin"
+for variable in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith("TRIAD_")]:
+    del os.environ[variable]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--binary", type=Path, default=ROOT / ".build/release/triad", help="the triad to test")
+    parser.addoption("--seed", type=int, default=1, help="of randomized tests")
+    parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and inputs of randomized tests")
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    items.sort(key=lambda item: not item.get_closest_marker("long"))
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if missing := [name for mark in item.iter_markers("needs") for name in mark.args if not shutil.which(name)]:
+        pytest.skip(f"needs {', '.join(missing)}")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the end of every log to the report of a failed test."""
+    report = yield
+    if report.failed and isinstance(folder := item.funcargs.get("tmp_path"), Path):
+        for log in sorted(folder.glob("*.log")):
+            lines = log.read_text(errors="replace").splitlines()[-25:]
+            report.sections.append((str(log), "\n".join(line[:300] for line in lines)))
+    return report
+
+
+@cache
+def can_create_namespaces() -> bool:
+    return os.geteuid() == 0 and bool(shutil.which("ip")) and run("unshare", "--net", "--mount", "true").code == 0
+
+
+@pytest.fixture(scope="session")
+def binary(pytestconfig: pytest.Config) -> Path:
+    path: Path = pytestconfig.option.binary.resolve()
+    if not os.access(path, os.X_OK):
+        pytest.exit(f"{path} is not an executable: build it with `swift build -c release`, or pass --binary", 2)
+    return path
+
+
+@pytest.fixture(scope="session")
+def static_binary(binary: Path) -> Path | None:
+    """--binary, if it can be shipped in a package or an image as it is."""
+    return None if "libswift" in run("objdump", "-p", binary).expect() else binary
+
+
+@pytest.fixture
+def cluster(binary: Path, tmp_path: Path) -> Iterator[Cluster]:
+    if not can_create_namespaces():
+        pytest.skip("needs root, iproute2 and permission to create network namespaces")
+    cluster = Cluster(binary, tmp_path)
+    yield cluster
+    cluster.close()
+
+
+@pytest.fixture
+def chance(request: pytest.FixtureRequest) -> random.Random:
+    """Random choices that depend only on --seed and the test's name."""
+    return random.Random(f"{request.config.option.seed} {request.node.name}")
+
+
+@pytest.fixture
+def scale(pytestconfig: pytest.Config) -> int:
+    return int(pytestconfig.option.scale)

@@ -1,0 +1,6 @@
+"""The harness of the system tests: hosts in network namespaces, and Triad clusters on them."""
+
+from harness.cluster import SERVERS, TOKEN, VIP, Cluster, Config, Node
+from harness.network import ROOT, Host, Process, Result, program, wait
+
+__all__ = ["ROOT", "SERVERS", "TOKEN", "VIP", "Cluster", "Config", "Host", "Node", "Process", "Result", "program", "wait"]

@@ -1,0 +1,69 @@
+"""A host with a real systemd (systemd-nspawn). Its root is this system's, under an overlay that is discarded afterwards."""
+
+import os
+import signal
+from pathlib import Path
+
+from harness.cluster import Cluster, Node
+from harness.network import Process, Result, Word, wait
+
+# Runs in a private mount namespace. Each container needs a cgroup of its own, and this system may have no systemd to create one.
+BOOT = """
+layer=$1 name=$2
+for tree in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
+    if [ -e $tree/cgroup.procs ]; then mkdir $tree/$name && echo $$ >$tree/$name/cgroup.procs; fi
+done
+mount -t tmpfs none $layer
+mkdir -p $layer/upper $layer/work $layer/root /run/systemd/nspawn
+mount -t tmpfs none /run/systemd/nspawn
+mount -t overlay none -o lowerdir=/,upperdir=$layer/upper,workdir=$layer/work $layer/root
+# None of this system's services is enabled in the container, and it has no Triad.
+cd $layer/root
+rm -rf etc/systemd/system/* etc/triad etc/default/triad var/lib/triad usr/sbin/policy-rc.d
+exec systemd-nspawn --quiet --boot --directory $layer/root --machine $name --register no --keep-unit --console pipe \\
+    --link-journal no --resolv-conf off --capability CAP_NET_ADMIN
+"""
+PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class Machine(Node):
+    """A node whose Triad is installed and run as an operator does it. `root` is its file system, `changes` the overlay."""
+
+    def __init__(self, cluster: Cluster, number: int) -> None:
+        super().__init__(cluster, f"n{number}")
+        cluster.nodes.append(cluster.add(self, f"10.80.0.{10 + number}"))
+        self.url, self.cgroup = "http://127.0.0.1:8084", f"triad-test-{os.getpid()}-{number}"
+        self.process = self.spawn(self.name, "unshare", "--mount", "sh", "-ec", BOOT, "sh", self.folder, self.cgroup)
+        self.init = wait(f"systemd on {self}", self.find_init)
+        self.root = Path(f"/proc/{self.init}/root")
+        self.changes = Path(f"/proc/{self.process.popen.pid}/root{self.folder}/upper")
+        wait(f"{self} to boot", lambda: self.sh("systemctl is-system-running --wait").out.strip() in ("running", "degraded"))
+        self.background("journal", "journalctl", "--follow", "--unit", "triad")
+
+    def find_init(self) -> str:
+        assert self.process.running, self.process.output
+        pid = self.process.popen.pid
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        return next((child for child in children if os.path.realpath(f"/proc/{child}/exe").endswith("/systemd")), "")
+
+    def inside(self) -> list[str]:
+        return ["nsenter", "--all", "--root", "--wd", "--target", self.init, "env", "-i", PATH, "LC_ALL=C.UTF-8", "HOME=/root"]
+
+    def sh(self, script: str, stdin: str = "") -> Result:
+        return self.run(*self.inside(), "bash", "-ec", script, stdin=stdin)
+
+    def background(self, name: str, *command: str) -> Process:
+        return self.spawn(f"{self.name}-{name}", *self.inside(), *command)
+
+    def triad(self, *arguments: Word, stdin: str = "") -> Result:
+        return self.run(*self.inside(), "triad", *arguments, stdin=stdin)
+
+    def close(self) -> None:
+        # The kernel ends all processes of the container with its first one, and systemd-nspawn then exits.
+        if hasattr(self, "init"):
+            os.kill(int(self.init), signal.SIGKILL)
+            self.process.popen.wait()
+        super().close()
+        for tree in ("", "unified", "systemd"):
+            for folder, _, _ in os.walk(f"/sys/fs/cgroup/{tree}/{self.cgroup}", topdown=False):
+                os.rmdir(folder)

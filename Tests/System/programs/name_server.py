@@ -1,0 +1,45 @@
+"""A name server on port 53: `name_server.py FOLDER`. The file NAME.TYPE has the records' data in hex, separated by spaces.
+
+It never responds to names below silent.test, and truncates UDP responses above 1,000 bytes.
+"""
+
+import socket
+import struct
+import sys
+import threading
+from pathlib import Path
+
+FOLDER = Path(sys.argv[1])
+
+
+def respond(query: bytes, size_max: int) -> bytes | None:
+    labels, at = [], 12
+    while query[at]:
+        labels.append(query[at + 1 : at + 1 + query[at]].decode())
+        at += 1 + query[at]
+    name, kind = ".".join(labels).lower(), query[at + 2]
+    if name.endswith(".silent.test"):
+        return None
+    records = [bytes.fromhex(word) for file in FOLDER.glob(f"{name}.{kind}") for word in file.read_text().split()]
+    body = b"".join(b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 5, len(data)) + data for data in records)
+    flags = 0x8580 if any(FOLDER.glob(f"{name}.*")) else 0x8583
+    if len(body) > size_max:
+        flags, records, body = flags | 0x200, [], b""
+    return query[:2] + struct.pack(">HHHHH", flags, 1, len(records), 0, 0) + query[12 : at + 5] + body
+
+
+def serve_tcp(listener: socket.socket) -> None:
+    while True:
+        with listener.accept()[0] as stream:
+            if response := respond(stream.recv(2_000)[2:], 60_000):
+                stream.sendall(struct.pack(">H", len(response)) + response)
+
+
+threading.Thread(target=serve_tcp, args=[socket.create_server(("", 53))]).start()
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.bind(("", 53))
+print("ready", flush=True)
+while True:
+    query, peer = udp.recvfrom(2_000)
+    if response := respond(query, 1_000):
+        udp.sendto(response, peer)

@@ -1,0 +1,122 @@
+"""VIPs on four cloud platforms at once (programs/clouds.py): whatever is refused, slow or late, each address reaches its owner."""
+
+import json
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from harness import ROOT, SERVERS, program, wait
+
+pytestmark = pytest.mark.needs("curl", "jq", "aws")
+URL = f"http://{SERVERS}"
+VIPS = {"10.80.0.100": "aws", "198.51.100.20": "hetzner", "198.51.100.30": "hetzner-failover", "10.80.0.101": "openstack"}
+CREDENTIALS = {
+    "aws": "AWS_ACCESS_KEY_ID=x\nAWS_SECRET_ACCESS_KEY=aws-secret\n",
+    "hetzner": "HCLOUD_TOKEN=hcloud-secret\n",
+    "hetzner-failover": "ROBOT_USER=user\nROBOT_PASSWORD=robot-secret\n",
+    "openstack": "OS_APPLICATION_CREDENTIAL_ID=x\nOS_APPLICATION_CREDENTIAL_SECRET=openstack-secret\n",
+}
+# The scripts talk only to the stand-ins.
+ENDPOINTS = {
+    "AWS_ENDPOINT_URL": URL,
+    "AWS_MAX_ATTEMPTS": "1",
+    "AWS_EC2_METADATA_SERVICE_ENDPOINT": URL,
+    "HCLOUD_ENDPOINT": f"{URL}/v1",
+    "HCLOUD_METADATA_ENDPOINT": f"{URL}/hetzner/v1/metadata",
+    "ROBOT_ENDPOINT": URL,
+    "OS_AUTH_URL": f"{URL}/v3",
+}
+
+
+@pytest.fixture(autouse=True)
+def platforms(cluster):
+    nodes = cluster.add_nodes()
+    stand_ins = cluster.servers.spawn("clouds", *program("clouds"), SERVERS, *(node.address for node in nodes))
+    stand_ins.wait_for("the clouds are there")
+    cluster.config["backends"][0]["servers"][0]["address"] = f"{SERVERS}:80"
+    vips = [{"address": vip, "interface": "eth0", "platform": f"{ROOT}/cluster/platforms/{name}"} for vip, name in VIPS.items()]
+    for node in nodes:
+        node.configure(vip=vips, timeouts={"drain": "200ms"})
+        for name, text in CREDENTIALS.items():
+            node.write(f"{name}.env", text)
+
+
+@pytest.fixture
+def owner(cluster):
+    for node in cluster.nodes:
+        node.start(**environment(node))
+    return routed_owner(cluster)
+
+
+def environment(node):
+    return ENDPOINTS | {"HOME": str(node.folder), "ROBOT_SERVER_IP": node.address}
+
+
+def clouds(cluster, **settings):
+    """Changes the behaviour of the stand-ins, and returns their state."""
+    return json.loads(wait("the stand-ins", lambda: cluster.servers.get(f"{URL}/lab", json.dumps(settings))))
+
+
+def routed_owner(cluster):
+    """Waits until every platform routes its address to the owner, and the owner knows it."""
+
+    def routed():
+        owner = cluster.owner()
+        known = {vip.get("platform", {}).get("leads") for vip in owner.status()["vips"]}
+        return set(clouds(cluster)["leads"].values()) == {owner.address} and known == {"here"} and owner
+
+    return wait("all addresses to be routed to the owner", routed)
+
+
+def test_check_names_missing_permissions(cluster, owner):
+    node = cluster.standbys()[0]
+    check = [cluster.binary, "check", "--platform", node.file]
+    assert node.run(*check, **environment(node)).expect().count("the platform leads it") == 4
+    clouds(cluster, allowed={one.address: [] if one is node else ["10.80.0.101"] for one in cluster.nodes}, reads_only=True)
+    remedy = f"openstack port set --allowed-address ip-address=10.80.0.101 port-of-{node.address}"
+    node.run(*check, **environment(node)).expect("UnauthorizedOperation", "token_readonly", remedy, code=1)
+
+
+def test_addresses_follow_a_handover_despite_refusals_and_a_crash(cluster, owner):
+    clouds(cluster, refuse={"aws": 1, "hetzner": 2, "robot": 2})
+    successor = cluster.standbys()[0]
+    assert "leads now" in cluster.handover(successor)
+    assert routed_owner(cluster) is successor
+    successor.process.kill()
+    routed_owner(cluster)
+
+
+def test_late_requests_of_a_former_owner_are_undone_and_leak_no_secret(cluster, owner):
+    slow, last = cluster.standbys()
+    clouds(cluster, held=[slow.address])
+    cluster.handover(slow)
+    wait("three pending requests", lambda: clouds(cluster)["waiting"] == 3)
+    exposed = "".join(node.process.output + json.dumps(node.status()) for node in cluster.nodes)
+    for pid in slow.pids():
+        with suppress(OSError):
+            exposed += Path(f"/proc/{pid}/cmdline").read_text()
+    assert "/actions/assign" in exposed
+    assert not [name for name in ("aws", "hcloud", "robot", "openstack") if f"{name}-secret" in exposed]
+    cluster.handover(last)
+    assert routed_owner(cluster) is last
+    clouds(cluster, held=[])
+    wait("three corrections", lambda: sum("is taken back" in event["text"] for event in last.status()["events"]) == 3)
+    assert routed_owner(cluster) is last
+
+
+@pytest.mark.parametrize("kind", ["elastic", "ipv6"])
+def test_other_aws_addresses_move(cluster, kind):
+    def aws(node, verb, **more):
+        more |= {"TRIAD_VIP": vip, "TRIAD_INTERFACE": "eth0", "TRIAD_CREDENTIALS": str(node.folder / "aws.env")}
+        return node.run(ROOT / "cluster/platforms/aws", verb, **environment(node), **more).expect()
+
+    vip = clouds(cluster)["elastic"] if kind == "elastic" else "2001:db8::100"
+    n1, n2, _ = cluster.nodes
+    assert aws(n1, "where") == "nowhere\n"
+    for taker, other in ((n1, n2), (n2, n1)):
+        aws(taker, "take")
+        assert aws(taker, "where") == "here\n"
+        assert aws(other, "where").startswith("elsewhere i-")
+        # While clients are waiting, the script skips the lookup of the instance.
+        assert aws(other, "where", TRIAD_AWAITED="1") == "elsewhere\n"

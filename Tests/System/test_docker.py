@@ -1,0 +1,94 @@
+"""The deployment of compose.yaml, on the Docker engine of this machine. It uses the same addresses and ports as any other."""
+
+import json
+import os
+import re
+import shutil
+import signal
+
+import pytest
+
+from harness import ROOT, Host, wait
+from harness.arp import single_owner
+from harness.network import run
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("docker")]
+NODES, VIP = ["n1", "n2", "n3"], "10.99.84.100"
+
+
+def compose(*arguments):
+    program = ["docker", "compose"] if run("docker", "compose", "version").code == 0 else ["docker-compose"]
+    project = ["--project-name", "triad-test", "--project-directory", ROOT, "--file", ROOT / "compose.yaml"]
+    result = run(*program, *project, *arguments, timeout=3600, COMPOSE_HTTP_TIMEOUT="300")
+    result.expect()
+    return result.out.strip()
+
+
+@pytest.fixture(scope="session")
+def image(static_binary, tmp_path_factory):
+    if run("docker", "info").code:
+        pytest.skip("needs a running Docker engine")
+    if not static_binary:
+        return compose("build")
+    folder, recipe = tmp_path_factory.mktemp("image"), (ROOT / "cluster/Dockerfile").read_text()
+    shutil.copytree(ROOT / "cluster", folder / "cluster")
+    shutil.copy(static_binary, folder / "triad")
+    (folder / "Dockerfile").write_text(recipe[recipe.index("FROM debian") :].replace("--from=build /out/triad", "triad"))
+    return run("docker", "build", "--tag", "triad:local", folder).expect()
+
+
+@pytest.fixture(params=["compose.yaml", "triad as the first process"])
+def containers(request, image, tmp_path):
+    """Their ids by service."""
+    override = {} if request.param == "compose.yaml" else {node: {"entrypoint": ["triad", "run"]} for node in NODES}
+    (tmp_path / "override.yaml").write_text(json.dumps({"services": override}))
+    try:
+        compose("--file", tmp_path / "override.yaml", "up", "--detach", "keys", *NODES, "client", "api_1", "api_2")
+        yield {name: compose("ps", "--quiet", name) for name in [*NODES, "client"]}
+        print(compose("logs", "--tail", "60", "--timestamps", *NODES))
+    finally:
+        compose("down", "--volumes", "--timeout", "5")
+
+
+def is_healthy(containers):
+    statuses = [json.loads(run("docker", "exec", containers[node], "triad", "status", "--json").out or "null") for node in NODES]
+    return (
+        all(statuses)
+        and all(node["alive"] for status in statuses for node in status["nodes"])
+        and all(sum(one["health"] == "up" for one in status["backends"][0]["servers"]) == 2 for status in statuses)
+        and sum(status["vips"][0]["heldHere"] for status in statuses) == 1
+    )
+
+
+def main_process(container):
+    lines = run("docker", "top", container, "-o", "pid,args").expect()
+    return int(re.findall(r"^(\d+) +triad run$", lines, re.MULTILINE)[0])
+
+
+def test_all_main_processes_crash_at_once(cluster, containers, scale):
+    """Clients are served again within a second, no container exits, and the VIP never has two owners."""
+    pid = run("docker", "inspect", "--format", "{{.State.Pid}}", containers["client"]).out.strip()
+    client = cluster.add(Host("client", cluster.folder, pid), "")
+    for number in range(10 * scale):
+        wait("a healthy cluster", lambda: is_healthy(containers))
+        before = [main_process(containers[node]) for node in NODES]
+        with single_owner(client, VIP, interval=0.005):
+            options = ["--rate", "200", "--seconds", "4", "--new-connections"]
+            load = client.spawn(f"load{number}", cluster.binary, "load", f"http://{VIP}/", *options)
+            load.wait_for("API #")
+            for process in before:
+                os.kill(process, signal.SIGILL)
+            load.popen.wait()
+        ((outage, late),) = re.findall(r"longest without an answer: ([\d.]+) ms(?:; .* late by up to ([\d.]+))?", load.output)
+        print(f"round {number}: {outage} ms without a response")
+        # The time says nothing if the client itself had to wait for a CPU.
+        assert float(outage) <= 1000 or float(late or 0) > 100
+        assert [main_process(containers[node]) for node in NODES] == before
+
+
+def test_orphans_are_reaped_without_an_init_process(containers):
+    wait("a healthy cluster", lambda: is_healthy(containers))
+    for node in NODES:
+        run("docker", "exec", containers[node], "sh", "-c", "(sleep 0 &)").expect()
+        states = ["docker", "exec", containers[node], "sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null | grep ^State"]
+        wait("no zombie", lambda: "zombie" not in run(*states).expect("State"))

@@ -1,0 +1,72 @@
+"""HTTP/2 and gRPC clients get correct responses, also while the VIP moves."""
+
+import json
+import os
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from harness import SERVERS, VIP, program, wait
+
+pytestmark = pytest.mark.needs("curl", "h2load", "nghttp", "openssl")
+TLS = {"defaultCertificate": "shop.example"}
+
+
+@pytest.fixture(autouse=True)
+def frontends(cluster):
+    cluster.start_api()
+    cluster.config["certificates"] = [cluster.certify("site", f"IP:{VIP},DNS:shop.example")]
+    cluster.config["frontends"][0]["http2"] = True
+    cluster.config["frontends"].append({"name": "https", "port": 443, "backend": "api", "tls": TLS})
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_common_clients(cluster, scheme):
+    cluster.start()
+    run, url = cluster.client.run, f"{scheme}://{VIP}/"
+    version = "--http2" if scheme == "https" else "--http2-prior-knowledge"
+    assert run("curl", "-sk", version, "-w", " %{http_version}", url).expect('"API #1"').endswith(" 2")
+    run("h2load", "-n", "20000", "-c", "16", "-m", "32", url).expect("20000 succeeded, 0 failed, 0 errored")
+    assert len(re.findall(r"\b200\b", run("nghttp", "-nsa", url, f"{url}?again").out)) == 2
+
+
+def test_clients_that_disconnect_leave_no_work_behind(cluster):
+    def cpu_seconds():
+        stats = [Path(f"/proc/{node.process.popen.pid}/stat").read_text().split() for node in cluster.nodes]
+        return sum(int(stat[13]) + int(stat[14]) for stat in stats) / os.sysconf("SC_CLK_TCK")
+
+    def is_idle():
+        before = cpu_seconds()
+        time.sleep(1)
+        return cpu_seconds() - before < 0.5
+
+    cluster.start()
+    for _ in range(10):
+        load = cluster.client.spawn("h2load", "h2load", "-n", "1000000", "-c", "4", "-m", "32", f"https://{VIP}/")
+        time.sleep(0.3)
+        load.kill()
+    wait("idle nodes", is_idle)
+
+
+def test_grpc_calls_survive_a_handover_and_resume_after_a_crash(cluster, tmp_path):
+    servers = [{"id": port, "address": f"{SERVERS}:{port}"} for port in ("18011", "18012")]
+    for server in servers:
+        cluster.servers.spawn(f"grpc{server['id']}", *program("grpc_server"), server["address"])
+    cluster.start(
+        timeouts={"drain": "10s"},
+        frontends=[{"name": "grpc", "port": 50051, "backend": "grpc", "tls": TLS}],
+        backends=[{"name": "grpc", "http2": True, "check": {"type": "grpc", "service": "shop.Shop"}, "servers": servers}],
+    )
+    client = cluster.client.spawn("grpc", *program("grpc_client"), f"{VIP}:50051", tmp_path / "site.crt")
+    client.wait_for("every kind of call is answered")
+    client.wait_for("50 streams are open")
+    cluster.handover(cluster.standbys()[0])
+    client.wait_for("50 streams ended whole")
+    client.wait_for("ready for a crash")
+    cluster.owner().process.kill()
+    cluster.owner()
+    assert client.stop() == 0
+    report = json.loads(client.output.splitlines()[-1])
+    assert (report["movedFailed"], report["wrong"], set(report["servers"])) == (0, 0, {"18011", "18012"})

@@ -1,0 +1,85 @@
+"""Servers that are given by name, while the names change, resolve to dead addresses or don't resolve."""
+
+import socket
+import struct
+import time
+
+from harness import program, wait
+
+A, B, C = (f"10.80.0.{number}" for number in (21, 22, 23))
+CHECK = {"type": "http", "path": "/health", "interval": "200ms"}
+
+
+def healthy(node, backend):
+    return {server["address"].split(":")[0] for server in node.servers(backend) if server["health"] == "up"}
+
+
+def test_no_request_fails_while_names_change(cluster, tmp_path):
+    hosts = tmp_path / "hosts"
+    own_hosts_file = ["unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/hosts; exec "$@"', hosts]
+
+    def resolve(**names):
+        lines = [f"{address} {name}.test\n" for name, addresses in names.items() for address in addresses]
+        hosts.write_text("127.0.0.1 localhost\n" + "".join(lines))
+
+    def everywhere(backend, *addresses):
+        wait(f"{addresses} in {backend}", lambda: all(healthy(node, backend) == set(addresses) for node in nodes))
+
+    cluster.servers.ip(f"address add {B}/24 dev eth0", f"address add {C}/24 dev eth0")
+    for number, address in enumerate((A, B, C), 1):
+        cluster.start_api(number, address=address)
+    resolve(api=[A], web=[A, B])
+    cluster.config["frontends"][0]["rules"] = [{"path": "/web", "stripPath": "/web", "backend": "web"}]
+    backends = [
+        {"name": "api", "check": CHECK, "servers": [{"id": "a", "address": "api.test:8080"}]},
+        {"name": "web", "check": CHECK, "discover": {"name": "web.test", "port": 8080}},
+    ]
+    n1, n2, _ = nodes = cluster.add_nodes()
+    for node in nodes:
+        node.configure(vip=None, backends=backends)
+        node.start(*own_hosts_file)
+    everywhere("api", A)
+    everywhere("web", A, B)
+    term = n1.status()["term"]
+    with cluster.no_request_fails(*(f"http://{node.address}{path}" for node in nodes for path in ("/", "/web"))):
+        resolve(api=[C], web=[B, C, *(f"127.9.2.{number}" for number in range(1, 101))])
+        everywhere("api", C)
+        everywhere("web", B, C)
+        resolve()
+        wait("a failed lookup", lambda: n1.reports("api.test"))
+        time.sleep(4)
+    assert {node.status()["term"] for node in nodes} == {term}
+    n2.process.kill()
+    n2.start(*own_hosts_file)
+    wait("a node that starts without a resolver to serve", lambda: cluster.serves(n2.address))
+
+
+def test_configured_name_servers(cluster, tmp_path):
+    def record(name, kind, *values):
+        (tmp_path / "new").write_text(" ".join(value.hex() for value in values))
+        (tmp_path / "new").rename(tmp_path / f"{name}.{kind}")
+
+    def srv(priority, weight, host):
+        return struct.pack(">HHH", priority, weight, 8080) + b"\1" + host + b"\4test\0"
+
+    def servers():
+        return {(one["address"].split(":")[0], one["weight"], one["backup"]) for one in node.servers("web")}
+
+    for name, address in zip("abc", (A, B, C), strict=True):
+        record(f"{name}.test", 1, socket.inet_aton(address))
+    record("_web._tcp.test", 33, srv(1, 10, b"a"), srv(1, 30, b"b"), srv(2, 5, b"c"))
+    record("many.test", 1, *(bytes([127, 9, 4, number]) for number in range(1, 201)))
+    cluster.servers.spawn("dns", *program("name_server"), tmp_path).wait_for("ready")
+    backends = [
+        {"name": "api", "servers": [{"id": f"s{number}", "address": f"s{number}.silent.test:80"} for number in range(30)]},
+        {"name": "web", "discover": {"name": "_web._tcp.test"}},
+        {"name": "many", "discover": {"name": "many.test", "port": 8080}},
+    ]
+    (node,) = cluster.add_nodes(1)
+    # The first name server is not running.
+    node.configure(vip=None, backends=backends, resolvers={"servers": [f"{A}:5353", f"{A}:53"]})
+    node.start()
+    wait("weights and backups from SRV records", lambda: servers() == {(A, 10, False), (B, 30, False), (C, 5, True)})
+    wait("a response that needs TCP", lambda: len(node.servers("many")) == 200)
+    record("a.test", 1, socket.inet_aton("10.80.0.29"))
+    wait("a new address while thirty other lookups get no response", lambda: ("10.80.0.29", 10, False) in servers())

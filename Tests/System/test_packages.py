@@ -1,0 +1,172 @@
+"""The Debian package, the RPM and the archive are installed, upgraded, restarted and removed under a real systemd."""
+
+import platform
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from harness import ROOT, SERVERS, VIP, wait
+from harness.machine import Machine
+from harness.network import run
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("systemd-nspawn", "dpkg-deb", "rpmbuild", "objdump", "nft", "logrotate")]
+ARCHIVE_SETTINGS = """install -dm750 /etc/triad; cd /usr/local/share/doc/triad/examples; cp triad.json5 /etc/triad
+cp default /etc/default/triad; cp logrotate /etc/logrotate.d/triad; systemctl daemon-reload"""
+FORGET = "rm -rf /etc/{triad,default/triad{,.rpmsave},logrotate.d/triad} /var/{lib,log}/triad"
+# What an administrator types. This system's programs didn't come from rpm, so it doesn't know them.
+COMMANDS = {
+    "deb": {
+        "install": "dpkg -i /former.deb",
+        "upgrade": "DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /new.deb",
+        "verify": "! dpkg --verify triad | grep -v ' c /' && dpkg-query -W -f '${Version}' triad",
+        "remove": "dpkg -r triad",
+        "purge": "dpkg -P triad",
+    },
+    "rpm": {
+        "install": "rpm -U --nodeps /former.rpm",
+        "upgrade": "rpm -U --nodeps /new.rpm",
+        "verify": "rpm -V --nodeps --noconfig triad && rpm -q --qf '%{VERSION}' triad",
+        "remove": "rpm -e triad",
+        "purge": FORGET,
+    },
+    "tar": {
+        "install": f"tar -C /usr/local -xzf /new.tar; {ARCHIVE_SETTINGS}",
+        "upgrade": "tar -C /usr/local -xzf /new.tar",
+        "verify": "triad version | cut -d' ' -f2",
+        "remove": "systemctl disable --now triad; tar -tzf /new.tar | tac | (cd /usr/local && xargs rm -d)",
+        "purge": FORGET,
+    },
+}
+# dpkg asks about a configuration file that both the package and the administrator changed, and fails without a terminal.
+UNCHANGING = """9674fb6663962a7590c621cac98682e9  etc/triad/triad.json5
+7260d72b64ad59ab0c4d418794d3e7a7  etc/default/triad
+c2c141eeedbba8a772e9a8ce359738fc  etc/logrotate.d/triad"""
+# The sources have no licence, URL or signature, and only root may read the keys. rpmlint 2.4 reports the last for any binary.
+RPMLINT = """CompressExtension = "gz"
+Filters = ["invalid-license", "no-url-tag", "no-signature", "non-standard-dir-perm", "only-non-binary-in-usr-lib",
+    "no-manual-page-for-binary"]"""
+
+
+@pytest.fixture(scope="session")
+def packages(static_binary, tmp_path_factory):
+    """A directory with new.deb, new.rpm and new.tar, and an earlier version of the first two."""
+    folder = tmp_path_factory.mktemp("packages")
+
+    def build(name, *options, **environment):
+        command = [
+            ROOT / "cluster/package",
+            *options,
+            "--output",
+            folder,
+            *(["--binary", static_binary] if static_binary else []),
+        ]
+        output = run(*command, timeout=3600, DEBEMAIL="triad@example.org", **environment).expect()
+        (folder / name).symlink_to(re.findall(rf"^{folder}/.*", output, re.MULTILINE)[0])
+
+    build("new.deb")
+    build("new.rpm", "--rpm")
+    build("new.tar", "--tar")
+    build("former.rpm", "--rpm", REVISION="0")
+    # An earlier Debian package had the unit in /lib.
+    former = "dpkg-deb -R new.deb tree; sed -i '/^Version:/s/$/~1/' tree/DEBIAN/control; mv tree/usr/lib tree/lib"
+    run("sh", "-ec", f"cd {folder}; {former}; dpkg-deb --root-owner-group -Znone --build tree former.deb").expect()
+    return folder
+
+
+def install(cluster, packages, kind, number=1):
+    machine = Machine(cluster, number)
+    for package in [*packages.glob(f"new.{kind}"), *packages.glob(f"former.{kind}")]:
+        shutil.copy(package, machine.root)
+    output = machine.sh(COMMANDS[kind]["install"]).expect()
+    assert kind == "tar" or "triad: not started" in output
+    return machine
+
+
+@pytest.mark.needs("lintian", "rpmlint")
+def test_linters_accept_the_packages(packages, tmp_path):
+    assert run("lintian", "--allow-root", "--suppress-tags", "copyright-without-copyright-notice", packages / "new.deb").out == ""
+    (tmp_path / "rpmlint.toml").write_text(RPMLINT)
+    findings = run("rpmlint", "--config", tmp_path / "rpmlint.toml", (packages / "new.rpm").resolve()).text
+    assert "1 packages" in findings and re.findall("^triad.*", findings, re.MULTILINE) == []
+    run("sh", "-c", f"cd {packages}/tree && md5sum --check", stdin=UNCHANGING).expect()
+    release = platform.freedesktop_os_release()
+    if (release["ID"], release.get("VERSION_ID")) == ("debian", "12"):
+        # RHEL 9 has glibc 2.34.
+        assert not re.search(r"GLIBC_2\.3[5-9]", run("rpm", "-qp", "--requires", packages / "new.rpm").expect())
+
+
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_a_fresh_installation_starts_nothing_and_guides_the_operator(cluster, packages, kind):
+    machine = install(cluster, packages, kind)
+    sh, share = machine.sh, "/usr/local/share" if kind == "tar" else "/usr/share"
+    sh(COMMANDS[kind]["verify"]).expect()
+    sh("stat -c %a /etc/triad").expect("750")
+    assert kind == "tar" or sh("stat -c %a /var/lib/triad").out == "700\n"
+    sh("systemctl is-enabled triad").expect("disabled", code=1)
+    sh(f"systemd-analyze verify triad.service; ls {share}/man/man1/triad.1.gz {share}/man/man5/triad.json5.5.gz").expect()
+    complete = 'COMP_WORDS=(triad hand); COMP_CWORD=1; _triad triad; echo "${COMPREPLY[*]}"'
+    assert sh(f"set +e; source {share}/bash-completion/completions/triad; {complete}").out == "handover\n"
+
+    # The example lacks only the keys, and a node that doesn't know its id doesn't start.
+    check = "triad check /etc/triad/triad.json5"
+    sh(check).expect(code=1)
+    sh(f"umask 077; triad keygen >/etc/triad/gossip.key; triad keygen >/etc/triad/admin.token; {check}").expect()
+    sh(". /etc/default/triad; triad run --config /etc/triad/triad.json5").expect(code=2)
+
+    machine.ip("address add 192.0.2.11/24 dev eth0")
+    sh("nft 'add table inet filter; add chain inet filter input { type filter hook input priority 0; policy drop; }'").expect()
+    (advice,) = re.findall(r": (nft .*udp dport 7946.*tcp dport 80 .*accept) ", sh(check).err)
+    assert "firewall" not in sh(f"{advice}; {check}").err
+
+
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_a_cluster_is_upgraded_restarted_and_purged(cluster, packages, kind):
+    cluster.start_api()
+    n1, n2, n3 = nodes = [install(cluster, packages, kind, number) for number in (1, 2, 3)]
+    join = n1.triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080").out
+    for node in (n2, n3):
+        node.triad("join", "-", stdin=join).expect()
+    cluster.wait_until_healthy()
+    version = run("dpkg-deb", "-f", packages / "new.deb", "Version").out.strip()
+
+    with cluster.no_request_fails():
+        for node in nodes:
+            node.sh(f"echo // mine >>/etc/triad/triad.json5; systemctl reload triad; {COMMANDS[kind]['upgrade']}").expect()
+            assert node.sh(COMMANDS[kind]["verify"]).expect().strip() == version
+            node.sh("triad version; cat /etc/triad/triad.json5").expect(f"triad {version}\n", "// mine")
+        running = "readlink /proc/$(systemctl show --value -p MainPID triad)/exe"
+        assert all("(deleted)" in node.sh(running).out for node in nodes)
+        n2.triad("restart", "--at-once").expect()
+        cluster.wait_until_healthy()
+        assert not any("(deleted)" in node.sh(running).expect("/triad") for node in nodes)
+        owner = cluster.owner()
+        owner.triad("status").expect(VIP)
+        owner.sh(COMMANDS[kind]["remove"]).expect()
+        assert cluster.owner() is not owner
+
+    owner.sh("! command -v triad && ! systemctl is-active triad && ls /etc/triad/gossip.key").expect()
+    owner.sh(COMMANDS[kind]["purge"]).expect()
+    left = {path.relative_to(owner.changes) for path in owner.changes.rglob("*[tT]riad*") if not path.is_char_device()}
+    assert not {path for path in left if Path("var/lib/dpkg") not in path.parents}
+
+
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_the_access_log_is_rotated(cluster, packages, kind):
+    def logged(query):
+        wait(
+            f"{query} in the log",
+            lambda: cluster.client.get(f"http://{VIP}{query}") and log.exists() and query in log.read_text(),
+        )
+
+    cluster.start_api()
+    machine = install(cluster, packages, kind)
+    log = machine.root / "var/log/triad/access.log"
+    text = cluster.text(nodes=cluster.members([machine]), data=None, log={"access": {"to": "/var/log/triad/access.log"}})
+    keys = "umask 077; cd /etc/triad; triad keygen >gossip.key; triad keygen >admin.token; cat >triad.json5"
+    machine.sh(f"{keys}; echo TRIAD_NODE=n1 >/etc/default/triad; systemctl start triad", text).expect()
+    logged("/?before")
+    machine.sh("logrotate --force /etc/logrotate.d/triad").expect()
+    logged("/?after")
+    assert "/?before" in log.with_suffix(".log.1").read_text()

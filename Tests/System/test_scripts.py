@@ -1,0 +1,44 @@
+"""Test programs that have a harness of their own. The first lines of each say what it proves."""
+
+import pytest
+
+from harness import ROOT
+from harness.network import run
+
+# Some of them create named network namespaces. With a /run/netns of their own they can't disturb other tests.
+ISOLATED = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-ec"]
+ISOLATED += ['mkdir -p /run/netns; mount -t tmpfs none /run/netns; exec "$@"', "sh"]
+
+
+def script(command, *programs, mark=pytest.mark.long):
+    return pytest.param(command, marks=[mark, pytest.mark.needs(*programs)], id=command)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        script("Tests/Page/run", "chromium", "curl", "openssl"),
+        script("Tests/HotPath/run", "cc"),
+        script("Tests/Changes/run", "curl"),
+        script("Tests/Compatibility/run", "curl", "wrk", "hey", "ab"),
+        script("Tests/Trial/run", "curl", "nft", "openssl"),
+        script("Tests/Differential/run", "haproxy", "nginx"),
+        script("cluster/soak --seconds 15"),
+        script("Tests/Page/metrics", "prometheus", "prometheus-haproxy-exporter", mark=pytest.mark.slow),
+    ],
+)
+def test_script(cluster, command):
+    path, *arguments = command.split()
+    process = cluster.host("script").spawn("script", *ISOLATED, ROOT / path, *arguments, "--binary", cluster.binary)
+    assert process.popen.wait(900) == 0, process.output[-8000:]
+
+
+@pytest.mark.slow
+def test_libfuzzer():
+    """Shows that every target builds with coverage guidance. Longer runs are for changes of a parser."""
+    run(ROOT / "Tests/Fuzz/run", "--seconds", "5", "--seed", "1", timeout=3600).expect()
+
+
+@pytest.mark.needs("nm")
+def test_the_release_build_has_no_deliberate_faults(binary):
+    assert "breakage" not in run("nm", "-C", binary).expect().lower()

@@ -1,0 +1,38 @@
+"""Prints one summary of the JUnit reports of `swift test` and pytest, and exits with STATUS: `summary.py FOLDER STATUS`."""
+
+import re
+import sys
+from collections import Counter
+from pathlib import Path
+from xml.etree import ElementTree
+
+folder, status = Path(sys.argv[1]), int(sys.argv[2])
+# A test process that crashes leaves its report unfinished.
+texts = [text for path in folder.glob("*.xml") if (text := path.read_text(errors="replace")).rstrip().endswith("</testsuites>")]
+cases = [case for text in texts for case in ElementTree.fromstring(text).iter("testcase")]
+failed = [(case, found) for case in cases for found in [*case.findall("failure"), *case.findall("error")][:1]]
+skipped = Counter(found.get("message") or found.text or "no reason given" for case in cases for found in case.findall("skipped"))
+
+
+def name(case: ElementTree.Element) -> str:
+    return f"{case.get('classname')}.{case.get('name')}"
+
+
+def seconds(case: ElementTree.Element) -> float:
+    return float(case.get("time", 0))
+
+
+if status and (log := folder / "swift.log").exists():
+    problems = r"^.*(?:recorded an issue|error: |Fatal error|unexpected signal).*\n(?:(?![✔◇]).*\n){0,25}"
+    print(*re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10], sep="")
+print("== slowest")
+for case in sorted(cases, key=seconds, reverse=True)[:10]:
+    print(f"{seconds(case):6.1f} s  {name(case)}")
+if skipped:
+    print("== skipped", *(f"{count:6}    {reason}" for reason, count in skipped.most_common()), sep="\n")
+if failed:
+    print("== failed", *(f"{name(case)}\n    {found.get('message', '')[:400]}" for case, found in failed), sep="\n")
+elif status:
+    print(f"== failed\nthe build or the test runner exited with {status}: see above")
+print(f"{len(cases) - len(failed) - skipped.total()} passed, {len(failed)} failed, {skipped.total()} skipped")
+sys.exit(status)
