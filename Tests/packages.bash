@@ -11,7 +11,9 @@ forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate prometheus prometheus-haproxy-exporter)
 
 venv=.build/venv
-export PYTHONDONTWRITEBYTECODE=1
+# Without cached bytecode each call of the AWS client takes seconds.
+unset PYTHONDONTWRITEBYTECODE
+export PYTHONPYCACHEPREFIX=$PWD/.build/pycache
 
 # Creates the virtual environment, unless it has the pinned versions already.
 install_python_packages() {

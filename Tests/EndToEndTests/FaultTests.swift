@@ -46,11 +46,13 @@ extension ClusterTests {
         try LabSystem.makeDirectory("\(breakages)/check api")
         let works = ["check api/api_3", "name localhost:8089", "order www.lab.example"]
         defer { for path in works + ["check api", ""] { remove("\(breakages)/\(path)") } }
-        let options = LabClusterOptions(
+        var options = LabClusterOptions(
             backend: "discover: { name: \"localhost\", port: 8089 },",
             extra: """
                 certificates: [{ names: ["www.lab.example"], acme: true }], acme: { directory: "https://127.0.0.1:9/directory" },
                 """, through: ["env", "TRIAD_BREAKAGES=\(breakages)"])
+        // Only a debug build has deliberate faults.
+        options.binary = LabSystem.ownBuild
         try EndToEnd.withCluster(options, isPatient: true) { story in
             let (cluster, lab) = (story.cluster, story.lab)
             let owner = try cluster.waitForOwner()

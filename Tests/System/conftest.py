@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import shutil
 import sys
 from collections.abc import Generator, Iterator
@@ -15,7 +16,7 @@ from harness.network import run
 
 # The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
 os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}:/usr/sbin:/sbin"
-for variable in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith("TRIAD_")]:
+for variable in [name for name in os.environ if name.lower().endswith("_proxy") or re.match("TRIAD_(?!TEST_)", name)]:
     del os.environ[variable]
 
 

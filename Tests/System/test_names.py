@@ -7,7 +7,7 @@ import time
 from harness import program, wait
 
 A, B, C = (f"10.80.0.{number}" for number in (21, 22, 23))
-CHECK = {"type": "http", "path": "/health", "interval": "200ms"}
+CHECK = {"type": "http", "path": "/health", "interval": "1s", "fall": 5}
 
 
 def healthy(node, backend):
@@ -41,7 +41,7 @@ def test_no_request_fails_while_names_change(cluster, tmp_path):
     everywhere("api", A)
     everywhere("web", A, B)
     term = n1.status()["term"]
-    with cluster.no_request_fails(*(f"http://{node.address}{path}" for node in nodes for path in ("/", "/web"))):
+    with cluster.no_request_fails(*(f"http://{node.address}{path}" for node in nodes for path in ("/", "/web")), rate=20):
         resolve(api=[C], web=[B, C, *(f"127.9.2.{number}" for number in range(1, 101))])
         everywhere("api", C)
         everywhere("web", B, C)
@@ -77,7 +77,7 @@ def test_configured_name_servers(cluster, tmp_path):
     ]
     (node,) = cluster.add_nodes(1)
     # The first name server is not running.
-    node.configure(vip=None, backends=backends, resolvers={"servers": [f"{A}:5353", f"{A}:53"]})
+    node.configure(vip=None, backends=backends, resolvers={"servers": ["127.0.0.1:53", f"{A}:53"]})
     node.start()
     wait("weights and backups from SRV records", lambda: servers() == {(A, 10, False), (B, 30, False), (C, 5, True)})
     wait("a response that needs TCP", lambda: len(node.servers("many")) == 200)

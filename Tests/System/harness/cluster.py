@@ -3,7 +3,7 @@
 import json
 import signal
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
@@ -95,8 +95,9 @@ class Cluster:
         }
 
     def close(self) -> None:
-        for host in reversed(self.hosts):
-            host.close()
+        with ExitStack() as stack:
+            for host in self.hosts:
+                stack.callback(host.close)
 
     # The network.
 
@@ -193,11 +194,11 @@ class Cluster:
         owner = self.owner()
         return [node for node in self.nodes if node is not owner]
 
-    def handover(self, to: Node) -> str:
-        """Moves the VIP. A node that has just started is refused until it has caught up."""
-        output = wait(f"a handover to {to}", lambda: (done := to.triad("handover", "--to", to.name)).code == 0 and done.text)
-        wait(f"{to} to own the VIP", lambda: self.owners() == [to])
-        return str(output)
+    def handover(self, to: Node) -> None:
+        """Moves the VIP, unless it is there. A node that has just started is refused until it has caught up."""
+        if self.owner() is not to:
+            wait(f"a handover to {to}", lambda: "leads now" in to.triad("handover", "--to", to.name).out)
+            wait(f"{to} to own the VIP", lambda: self.owners() == [to])
 
     # Clients.
 
@@ -212,9 +213,11 @@ class Cluster:
         return load
 
     @contextmanager
-    def no_request_fails(self, *urls: str) -> Iterator[None]:
+    def no_request_fails(self, *urls: str, rate: int = 50) -> Iterator[None]:
         """Asserts that all requests succeed during the block, on persistent connections and on new ones."""
-        loads = [self.load(*more, url=url) for url in urls or [f"http://{VIP}/"] for more in ([], ["--new-connections"])]
+        loads = [
+            self.load(*more, url=url, rate=rate) for url in urls or [f"http://{VIP}/"] for more in ([], ["--new-connections"])
+        ]
         for load in loads:
             load.wait_for("API #")
         yield

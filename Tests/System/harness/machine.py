@@ -1,7 +1,7 @@
 """A host with a real systemd (systemd-nspawn). Its root is this system's, under an overlay that is discarded afterwards."""
 
 import os
-import signal
+from contextlib import suppress
 from pathlib import Path
 
 from harness.cluster import Cluster, Node
@@ -44,7 +44,9 @@ class Machine(Node):
         assert self.process.running, self.process.output
         pid = self.process.popen.pid
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        return next((child for child in children if os.path.realpath(f"/proc/{child}/exe").endswith("/systemd")), "")
+        with suppress(OSError):
+            return next((child for child in children if Path(f"/proc/{child}/comm").read_text() == "systemd\n"), "")
+        return ""
 
     def inside(self) -> list[str]:
         return ["nsenter", "--all", "--root", "--wd", "--target", self.init, "env", "-i", PATH, "LC_ALL=C.UTF-8", "HOME=/root"]
@@ -59,11 +61,10 @@ class Machine(Node):
         return self.run(*self.inside(), "triad", *arguments, stdin=stdin)
 
     def close(self) -> None:
-        # The kernel ends all processes of the container with its first one, and systemd-nspawn then exits.
-        if hasattr(self, "init"):
-            os.kill(int(self.init), signal.SIGKILL)
-            self.process.popen.wait()
         super().close()
-        for tree in ("", "unified", "systemd"):
-            for folder, _, _ in os.walk(f"/sys/fs/cgroup/{tree}/{self.cgroup}", topdown=False):
-                os.rmdir(folder)
+        cgroups = [
+            folder for tree in ("", "unified", "systemd") for folder, _, _ in os.walk(f"/sys/fs/cgroup/{tree}/{self.cgroup}")
+        ]
+        wait(f"{self} to stop", lambda: not any(Path(folder, "cgroup.procs").read_text() for folder in cgroups))
+        for folder in reversed(cgroups):
+            os.rmdir(folder)

@@ -64,7 +64,7 @@ def mend_moto() -> None:
     def all_of(self: Any, name: str, method: str | None = None) -> Any:  # noqa: ANN401
         return addresses(self, kinds[name]) if name in kinds else value(self, name, method)
 
-    NetworkInterfaceBackend.assign_private_ip_addresses, NetworkInterface.get_filter_value = move, all_of
+    NetworkInterfaceBackend.assign_private_ip_addresses, NetworkInterface.get_filter_value = move, all_of  # type: ignore
 
 
 class Cloud:

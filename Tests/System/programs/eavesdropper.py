@@ -1,4 +1,4 @@
-"""`eavesdropper.py` prints every packet of this host. `eavesdropper.py NODE` relays port 8084 there, but replaces the node's key."""
+"""`eavesdropper.py` prints every packet of this host. `eavesdropper.py NODE` relays port 8084, and replaces the key."""
 
 import os
 import socket
