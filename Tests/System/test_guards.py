@@ -2,6 +2,7 @@
 
 import http.client
 import re
+import shutil
 import socket
 import tempfile
 from pathlib import Path
@@ -58,7 +59,7 @@ def kind(request, cluster):
     # Some servers switch to a user who can't enter pytest's directories.
     with tempfile.TemporaryDirectory(prefix="triad-guards-") as home:
         Path(home).chmod(0o755)
-        if not (command := kind.installed() and kind.start(Path(home), SERVER)):
+        if not (command := shutil.which(kind.needs) and kind.start(Path(home), SERVER)):
             pytest.skip(f"needs {kind.needs}")
         node.spawn("server", *command, PYTHONPATH=home, DOTNET_NOLOGO="1")
         node.write("users", USERS)

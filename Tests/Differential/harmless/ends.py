@@ -6,9 +6,9 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from h2.config import H2Configuration  # type: ignore[import-not-found]
-from h2.connection import H2Connection  # type: ignore[import-not-found]
-from h2.events import (  # type: ignore[import-not-found]
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.events import (
     ConnectionTerminated,
     DataReceived,
     InformationalResponseReceived,
@@ -18,7 +18,7 @@ from h2.events import (  # type: ignore[import-not-found]
     StreamReset,
     TrailersReceived,
 )
-from h2.exceptions import ProtocolError  # type: ignore[import-not-found]
+from h2.exceptions import ProtocolError
 from messages import Fields, Incomplete, Message, Reader
 
 PATIENCE = 5.0

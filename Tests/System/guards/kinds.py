@@ -1,7 +1,6 @@
 """Kinds of servers that say how they read a request: each answers with the path and the fields that its programs get."""
 
 import json
-import os
 import shutil
 import subprocess
 import sys
@@ -69,8 +68,6 @@ fields = {k[5:]: v for k, v in os.environ.items() if k.startswith("HTTP_")}
 print("Content-Type: application/json", end="\\r\\n\\r\\n")
 print(json.dumps({"paths": paths, "fields": fields}))
 """
-
-WAITRESS = "import importlib.metadata; print(importlib.metadata.version('waitress'))"
 
 NODE = """
 require("http").createServer((request, response) => {
@@ -173,19 +170,10 @@ class Kind:
     name: str
     needs: str
     start: Callable[[Path, int], list[str]]
-    version: list[str]
     # What stands before every path.
     prefix: str = ""
     # Each request starts a process.
     is_slow: bool = False
-
-    def installed(self) -> bool:
-        return program(self.needs) is not None
-
-
-def program(name: str) -> str | None:
-    """Where a program is: beside this Python, on the path or in a folder for administrators."""
-    return shutil.which(name, path=f"{Path(sys.executable).parent}:{os.environ.get('PATH', '')}:/usr/sbin")
 
 
 def scripts(folder: Path) -> None:
@@ -200,10 +188,7 @@ def python(*command: str) -> Callable[[Path, int], list[str]]:
 
     def start(folder: Path, port: int) -> list[str]:
         (folder / "show.py").write_text(PYTHON)
-        return [
-            program(command[0]) or "",
-            *(word.replace("PORT", str(port)).replace("FOLDER", str(folder)) for word in command[1:]),
-        ]
+        return [word.replace("PORT", str(port)).replace("FOLDER", str(folder)) for word in command]
 
     return start
 
@@ -226,14 +211,14 @@ def php(folder: Path, port: int) -> list[str]:
 
 def nginx(folder: Path, port: int) -> list[str]:
     (folder / "nginx.conf").write_text(NGINX.format(folder=folder, port=port))
-    return [program("nginx") or "", "-p", str(folder), "-c", str(folder / "nginx.conf")]
+    return ["nginx", "-p", str(folder), "-c", str(folder / "nginx.conf")]
 
 
 def apache(folder: Path, port: int) -> list[str]:
     modules = "/usr/lib/apache2/modules"
     scripts(folder / "show")
     (folder / "apache.conf").write_text(APACHE.format(folder=folder, port=port, modules=modules))
-    return [program("apache2") or "", "-X", "-f", str(folder / "apache.conf")]
+    return ["apache2", "-X", "-f", str(folder / "apache.conf")]
 
 
 def tomcat(folder: Path, port: int) -> list[str]:
@@ -258,27 +243,17 @@ def kestrel(folder: Path, port: int) -> list[str]:
 
 
 KINDS = [
-    Kind("CGI", "python3", cgi, ["python3", "--version"], prefix="/cgi-bin", is_slow=True),
-    Kind("wsgiref", "python3", python("python3", "FOLDER/show.py", "PORT"), ["python3", "--version"]),
-    Kind("gunicorn", "gunicorn", python("gunicorn", "-b", "127.0.0.1:PORT", "show:wsgi"), ["gunicorn", "--version"]),
-    Kind(
-        "waitress",
-        "waitress-serve",
-        python("waitress-serve", "--listen=127.0.0.1:PORT", "show:wsgi"),
-        ["python3", "-c", WAITRESS],
-    ),
-    Kind(
-        "uvicorn",
-        "uvicorn",
-        python("uvicorn", "--port", "PORT", "--log-level", "error", "show:asgi"),
-        ["uvicorn", "--version"],
-    ),
-    Kind("nginx", "nginx", nginx, ["nginx", "-v"]),
-    Kind("Apache", "apache2", apache, ["apache2", "-v"], is_slow=True),
-    Kind("PHP", "php", php, ["php", "--version"]),
-    Kind("Node", "node", node, ["node", "--version"]),
-    Kind("Tomcat", "/usr/share/tomcat10/bin/catalina.sh", tomcat, ["/usr/share/tomcat10/bin/version.sh"]),
-    Kind(".NET", "dotnet", kestrel, ["dotnet", "--version"]),
+    Kind("CGI", "python3", cgi, prefix="/cgi-bin", is_slow=True),
+    Kind("wsgiref", "python3", python("python3", "FOLDER/show.py", "PORT")),
+    Kind("gunicorn", "gunicorn", python("gunicorn", "-b", "127.0.0.1:PORT", "show:wsgi")),
+    Kind("waitress", "waitress-serve", python("waitress-serve", "--listen=127.0.0.1:PORT", "show:wsgi")),
+    Kind("uvicorn", "uvicorn", python("uvicorn", "--port", "PORT", "--log-level", "error", "show:asgi")),
+    Kind("nginx", "nginx", nginx),
+    Kind("Apache", "apache2", apache, is_slow=True),
+    Kind("PHP", "php", php),
+    Kind("Node", "node", node),
+    Kind("Tomcat", "/usr/share/tomcat10/bin/catalina.sh", tomcat),
+    Kind(".NET", "dotnet", kestrel),
 ]
 
 
