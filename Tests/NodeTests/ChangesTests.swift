@@ -81,10 +81,10 @@ import Testing
         log.add(revision(1))
         let key = [UInt8](repeating: 7, count: 32)
         func read(_ bytes: [UInt8], _ keys: [[UInt8]]) -> RevisionLog? {
-            var scene = Surroundings(configuration: Configuration())
-            scene.configuration.gossip.keys = keys
-            scene.document = Document(name: RevisionLog.document, revision: 1, bytes: bytes)
-            return scene.log
+            var snapshot = NodeSnapshot(configuration: Configuration())
+            snapshot.configuration.gossip.keys = keys
+            snapshot.document = Document(name: RevisionLog.document, revision: 1, bytes: bytes)
+            return snapshot.log
         }
         // A single node that gets a key later goes on with what it wrote without one.
         #expect(read(log.bytes, []) == log && read(log.bytes, [key]) == log)
@@ -232,12 +232,12 @@ import Testing
     @Test func aTextThatIsOnlyTriedIsNotForOthers() throws {
         let scratch = Scratch()
         scratch.write("triad.json5", Self.text())
-        var scene = Surroundings(configuration: Configuration())
-        (scene.configuration.file, scene.configuration.data) = (scratch.file("triad.json5"), scratch.file("data"))
-        scene.configuration.source.text = Self.text()
-        #expect(try scene.ownText() == Self.text())
-        scene.configuration.source.text = Self.text("workers: 2,")
-        #expect(throws: ChangeProblem.self) { try scene.ownText() }
+        var snapshot = NodeSnapshot(configuration: Configuration())
+        (snapshot.configuration.file, snapshot.configuration.data) = (scratch.file("triad.json5"), scratch.file("data"))
+        snapshot.configuration.source.text = Self.text()
+        #expect(try snapshot.ownText() == Self.text())
+        snapshot.configuration.source.text = Self.text("workers: 2,")
+        #expect(throws: ChangeProblem.self) { try snapshot.ownText() }
     }
 
     @Test func whoEditsTheUsualFileHasTheLastWord() throws {
@@ -282,10 +282,10 @@ import Testing
         var carrying = proposal
         carrying.files = hash
         for question in [
-            NodeQuestion.content(hash, .files), .examine(proposal), .examine(carrying), .attempt(text: hash), .progress,
-        ] { #expect(NodeQuestion(question.bytes) == question) }
-        #expect(NodeQuestion([7]) == nil && NodeQuestion([]) == nil)
-        #expect(NodeQuestion(NodeQuestion.content("../x", .text).bytes) == nil)
+            PeerRequest.content(hash, .files), .examine(proposal), .examine(carrying), .attempt(text: hash), .progress,
+        ] { #expect(PeerRequest(question.bytes) == question) }
+        #expect(PeerRequest([7]) == nil && PeerRequest([]) == nil)
+        #expect(PeerRequest(PeerRequest.content("../x", .text).bytes) == nil)
         var examination = Examination()
         (examination.objection, examination.awaitsRestart, examination.ownText) = ("no", ["vip"], [1, 2])
         #expect(Examination(examination.bytes) == examination)

@@ -193,9 +193,9 @@ extension Judge.Verdict {
             .prospects, .borrow, .run(errands, after: [.failed(status: 502)]), .lend(to: "n2", seed: .max),
             .end(keepsText: true), .program, .restart, .standing,
         ] {
-            let bytes = NodeQuestion.trial(question).bytes
-            #expect(NodeQuestion(bytes) == .trial(question))
-            for length in 0..<bytes.count { #expect(NodeQuestion(Array(bytes.prefix(length))) == nil) }
+            let bytes = PeerRequest.trial(question).bytes
+            #expect(PeerRequest(bytes) == .trial(question))
+            for length in 0..<bytes.count { #expect(PeerRequest(Array(bytes.prefix(length))) == nil) }
         }
         var experience = Experience(requests: 5, refused: 1, failed: 2, handshakes: 4, failedHandshakes: 3)
         (experience.coldLinks, experience.latency.counts[3]) = (6, 7)

@@ -33,7 +33,7 @@ extension Changes {
         } catch {
             let problem =
                 error as? ChangeProblem
-                ?? ChangeProblem(status: 503, description: "nothing was changed, because of \(scene.node): \(error)")
+                ?? ChangeProblem(status: 503, description: "nothing was changed, because of \(snapshot.node): \(error)")
             return .admin(problem.status, problem.description)
         }
     }
@@ -43,7 +43,7 @@ extension Changes {
         let json = JSONValue(JSON5.parse(body).value)
         let number = json["revision"].isMissing ? nil : Int(clamping: json["revision"].count)
         let text = try number.map { try content(revision($0).text, .text, from: "") }
-        return try SavedText.decode(text ?? scene.configuration.source.text)
+        return try SavedText.decode(text ?? snapshot.configuration.source.text)
     }
 
     private func revision(_ number: Int) throws(ChangeProblem) -> Revision {
@@ -55,49 +55,49 @@ extension Changes {
 
     /// The present one stays.
     private func confirm() throws -> String {
-        let scene = scene
-        var log = try agreedLog(scene)
+        let snapshot = snapshot
+        var log = try agreedLog(snapshot)
         guard let last = log.last, last.awaitsConfirmation else {
             throw ChangeProblem(
                 description: "no revision waits to be confirmed; `triad history` shows what became of it")
         }
         log.confirm()
-        try publish(log, scene)
+        try publish(log, snapshot)
         return "revision \(last.number) stays"
     }
 
     /// Nobody has confirmed the last one.
-    func takeBack(_ revision: Revision, _ log: RevisionLog, _ scene: Surroundings) throws {
+    func takeBack(_ revision: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
         guard let former = log.previous else { return }
         var fresh = former
-        (fresh.number, fresh.atMs, fresh.node) = (revision.number + 1, System.wallMilliseconds(), scene.node)
+        (fresh.number, fresh.atMs, fresh.node) = (revision.number + 1, System.wallMilliseconds(), snapshot.node)
         (fresh.from, fresh.note) = ("triad", "nobody confirmed revision \(revision.number)")
         (fresh.sections, fresh.confirmSeconds, fresh.origin) = (revision.sections, 0, former.textNumber)
         // Files that nobody replaced stay as they are.
         if revision.files == nil { fresh.files = nil }
         var next = log
         next.add(fresh)
-        try publish(next, scene)
+        try publish(next, snapshot)
     }
 
     // MARK: - One text for all
 
     func apply(_ order: ChangeOrder) throws -> String {
-        let scene = scene
-        if order.files != nil, !order.isLocal, !scene.configuration.status.usesTLS {
+        let snapshot = snapshot
+        if order.files != nil, !order.isLocal, !snapshot.configuration.status.usesTLS {
             throw ChangeProblem(
                 description: "nothing was changed: files are taken only from a node, or over `status: { tls: true }`")
         }
-        let log = try agreedLog(scene)
-        let history = scene.file.history
+        let log = try agreedLog(snapshot)
+        let history = snapshot.file.history
         let order = order.isRollback ? try completed(order, log) : order
         let proposal = Proposal(
             text: try history.keep(order.text, as: .text),
             files: try order.files.map { try history.keep($0.bytes, as: .files) },
-            asker: scene.node, name: order.name, known: [log.last?.text ?? scene.running], isAtOnce: order.isAtOnce,
+            asker: snapshot.node, name: order.name, known: [log.last?.text ?? snapshot.running], isAtOnce: order.isAtOnce,
             isLocal: order.isLocal)
-        let findings = try examineEverywhere(proposal, scene)
-        let former = try formerText(findings, order, log, scene)
+        let findings = try examineEverywhere(proposal, snapshot)
+        let former = try formerText(findings, order, log, snapshot)
         if let last = log.last, (last.text, last.files) == (proposal.text, proposal.files), order.confirmSeconds == 0,
             findings.allSatisfy({ $0.findings.ownText.isEmpty && $0.findings.running == last.text })
         {
@@ -107,7 +107,7 @@ extension Changes {
         let sections = Array(
             TextDifference.sections(from: former, to: order.text).prefix(Revision.Limit.sections)
                 .map { String($0.printable.cut(toBytes: Limits.nameBytesMax)) })
-        let trial = order.isAtOnce ? nil : try tryFirst(proposal, .text(sections: sections), scene)
+        let trial = order.isAtOnce ? nil : try tryFirst(proposal, .text(sections: sections), snapshot)
 
         var next = log
         var number = max(log.last?.number ?? 0, findings.map(\.findings.taken).max() ?? 0) + 1
@@ -115,28 +115,28 @@ extension Changes {
         if log.last == nil, formerHash != proposal.text || order.files != nil {
             next.add(
                 Revision(
-                    number: number, text: formerHash, atMs: System.wallMilliseconds(), node: scene.node,
+                    number: number, text: formerHash, atMs: System.wallMilliseconds(), node: snapshot.node,
                     note: "what the nodes had before"))
             number += 1
         }
         var revision = Revision(number: number, text: proposal.text, files: proposal.files)
-        (revision.atMs, revision.node, revision.from) = (System.wallMilliseconds(), scene.node, order.from)
+        (revision.atMs, revision.node, revision.from) = (System.wallMilliseconds(), snapshot.node, order.from)
         revision.note = order.note
         revision.sections = sections
         revision.confirmSeconds = next.last == nil ? 0 : order.confirmSeconds
         revision.origin = order.revision.flatMap { log[$0]?.textNumber } ?? 0
-        next.add(revision, replacing: try order.files.map { try keepReplaced(by: $0, after: log.last, scene) })
-        try publish(next, scene)
+        next.add(revision, replacing: try order.files.map { try keepReplaced(by: $0, after: log.last, snapshot) })
+        try publish(next, snapshot)
         return try awaitAll(revision, findings) + (trial.map { "; \($0.text)" } ?? "")
     }
 
     /// Keeps the files that these are to replace, as they stand here, and those that came before.
     private func keepReplaced(
-        by files: CarriedFiles, after last: Revision?, _ scene: Surroundings
+        by files: CarriedFiles, after last: Revision?, _ snapshot: NodeSnapshot
     ) throws -> String {
         let known = try last.map { try carried(by: $0) } ?? []
-        let present = try CarriedFiles(known + files.files).present(in: scene.file.folder)
-        return try scene.file.history.keep(present.bytes, as: .files)
+        let present = try CarriedFiles(known + files.files).present(in: snapshot.file.folder)
+        return try snapshot.file.history.keep(present.bytes, as: .files)
     }
 
     /// With text and files of the revision that it goes back to.
@@ -161,15 +161,15 @@ extension Changes {
         return order
     }
 
-    private func agreedLog(_ scene: Surroundings) throws(ChangeProblem) -> RevisionLog {
-        guard scene.hasQuorum else {
+    private func agreedLog(_ snapshot: NodeSnapshot) throws(ChangeProblem) -> RevisionLog {
+        guard snapshot.hasQuorum else {
             throw ChangeProblem(
                 status: 503,
                 description:
                     "nothing was changed: this node isn't in touch with a majority. Put the file in place on each node, and "
                     + "`triad reload` there; `triad show N` prints an earlier one")
         }
-        guard let log = scene.log else {
+        guard let log = snapshot.log else {
             throw ChangeProblem(
                 status: 503,
                 description:
@@ -182,11 +182,11 @@ extension Changes {
     private typealias NodeFindings = (node: String, findings: Examination)
 
     /// - Throws: why a node can't run by it.
-    private func examineEverywhere(_ proposal: Proposal, _ scene: Surroundings) throws(ChangeProblem) -> [NodeFindings]
+    private func examineEverywhere(_ proposal: Proposal, _ snapshot: NodeSnapshot) throws(ChangeProblem) -> [NodeFindings]
     {
-        let nodes = (scene.living.map(\.id) + [scene.node]).sorted()
+        let nodes = (snapshot.living.map(\.id) + [snapshot.node]).sorted()
         let answers = Answers.all(nodes) { [self] node -> Examination? in
-            if node == scene.node { return examine(proposal) }
+            if node == snapshot.node { return examine(proposal) }
             var findings = Examination()
             do throws(NodeProblem) {
                 let bytes = try ask(node, .examine(proposal), timeoutMs: Limit.examinationMs)
@@ -209,17 +209,17 @@ extension Changes {
 
     /// Waits for as long as it takes to miss a node.
     private func hasGone(_ node: String) -> Bool {
-        wait(Limit.missingMs) { [self] in scene.living.contains { $0.id == node } ? nil : true } ?? false
+        wait(Limit.missingMs) { [self] in snapshot.living.contains { $0.id == node } ? nil : true } ?? false
     }
 
     /// The first revision needs a word of every node: an earlier version couldn't read it, and would lose track.
     private func awaitVersions() throws(ChangeProblem) {
-        let isReady = wait(Limit.missingMs) { [self] in scene.unready.isEmpty ? true : nil }
+        let isReady = wait(Limit.missingMs) { [self] in snapshot.unready.isEmpty ? true : nil }
         if isReady != nil { return }
         throw ChangeProblem(
             status: 503,
             description:
-                "nothing was changed: nobody has heard yet which version of triad runs on \(scene.unready.listed), and the first "
+                "nothing was changed: nobody has heard yet which version of triad runs on \(snapshot.unready.listed), and the first "
                 + "revision needs a new one everywhere. Start triad there, or edit the file on each node and `triad reload` there"
         )
     }
@@ -227,15 +227,15 @@ extension Changes {
     /// What the nodes ran by so far.
     /// - Throws: which edits by hand would be lost.
     private func formerText(
-        _ findings: [NodeFindings], _ order: ChangeOrder, _ log: RevisionLog, _ scene: Surroundings
+        _ findings: [NodeFindings], _ order: ChangeOrder, _ log: RevisionLog, _ snapshot: NodeSnapshot
     ) throws -> [UInt8] {
         let edited = findings.filter { !$0.findings.ownText.isEmpty }
         let texts = Set(edited.map(\.findings.ownText))
         // The first time somebody may have tried the new text on this node already.
-        if log.last == nil, scene.configuration.source.text == order.text, texts.count == 1, let text = texts.first {
+        if log.last == nil, snapshot.configuration.source.text == order.text, texts.count == 1, let text = texts.first {
             return text
         }
-        let former = try log.last.map { try content($0.text, .text, from: $0.node) } ?? scene.configuration.source.text
+        let former = try log.last.map { try content($0.text, .text, from: $0.node) } ?? snapshot.configuration.source.text
         let edits = edited.compactMap { node, findings -> String? in
             let lost = TextDifference.lost(from: former, edited: findings.ownText, to: order.text)
             return lost.isEmpty ? nil : "\(node) (\(lost.joined(separator: ", ")))"
@@ -249,20 +249,20 @@ extension Changes {
 
     // MARK: - The log
 
-    /// - Parameter scene: when the log was read.
-    private func publish(_ log: RevisionLog, _ scene: Surroundings) throws(ChangeProblem) {
-        let keys = scene.configuration.gossip.keys
+    /// - Parameter snapshot: when the log was read.
+    private func publish(_ log: RevisionLog, _ snapshot: NodeSnapshot) throws(ChangeProblem) {
+        let keys = snapshot.configuration.gossip.keys
         guard let bytes = keys.isEmpty ? log.bytes : Vault(gossipKeys: keys).seal(log.bytes, as: RevisionLog.document)
         else {
             throw ChangeProblem(status: 503, description: "nothing was changed: it can't be sealed without OpenSSL")
         }
         do throws(DocumentProblem) {
-            _ = try desk.change(RevisionLog.document, to: bytes, replacing: scene.document?.revision ?? 0)
+            _ = try desk.change(RevisionLog.document, to: bytes, replacing: snapshot.document?.revision ?? 0)
         } catch {
             // What nobody has acknowledged may have happened, and what another one began may be there in a moment.
             let now = wait(Limit.callMs / 4) { [self] () -> RevisionLog? in
-                let now = self.scene
-                return now.document?.revision == scene.document?.revision ? nil : now.log
+                let now = self.snapshot
+                return now.document?.revision == snapshot.document?.revision ? nil : now.log
             }
             if let last = log.last, now?[last.number] == last { return }
             guard let other = now?.last else {
@@ -281,10 +281,10 @@ extension Changes {
     }
 
     private func arrival(of revision: Revision, on node: String) -> Arrival {
-        let scene = scene
-        let isAway = node != scene.node && !scene.living.contains { $0.id == node }
+        let snapshot = snapshot
+        let isAway = node != snapshot.node && !snapshot.living.contains { $0.id == node }
         if isAway { return .isAway }
-        let answer = node == scene.node ? progress : (try? ask(node, .progress)).flatMap { Progress($0) }
+        let answer = node == snapshot.node ? progress : (try? ask(node, .progress)).flatMap { Progress($0) }
         guard let answer, answer.taken >= revision.number else { return .isLate("") }
         return answer.taken > revision.number || answer.running == revision.text ? .isInUse : .isLate(answer.problem)
     }
@@ -311,7 +311,7 @@ extension Changes {
         let waiting = findings.flatMap(\.findings.awaitsRestart)
         if !waiting.isEmpty { text += "; only after a restart: \(Set(waiting).sorted().joined(separator: ", "))" }
         for note in Set(findings.map(\.findings.note)).sorted() where !note.isEmpty { text += "; \(note)" }
-        let away = scene.peers.map(\.id).filter { !users.contains($0) }
+        let away = snapshot.peers.map(\.id).filter { !users.contains($0) }
         if !away.isEmpty { text += "; \(away.listed) will have it when back" }
         guard revision.awaitsConfirmation else { return text }
         let span = Quantity.text(.seconds(revision.confirmSeconds))

@@ -11,11 +11,11 @@ extension Changes {
     /// - Returns: what would stop working, and which servers don't work yet; empty: none.
     func check(_ fresh: Configuration) -> (objection: String, note: String) {
         let known = checking { [self] () -> ServerPreview? in
-            guard let scene = wait(Limit.checkMs, { self.scene.table == nil ? nil : self.scene }),
-                let table = scene.table
+            guard let snapshot = wait(Limit.checkMs, { self.snapshot.table == nil ? nil : self.snapshot }),
+                let table = snapshot.table
             else { return nil }
             var preview = ServerPreview(
-                from: scene.configuration.located(by: scene.answers), to: fresh.located(by: scene.answers), table)
+                from: snapshot.configuration.located(by: snapshot.answers), to: fresh.located(by: snapshot.answers), table)
             preview.take(views(of: preview.candidates))
             return preview
         }

@@ -9,25 +9,25 @@ extension Changes {
     /// Any thread but the control thread.
     func examine(_ proposal: Proposal) -> Examination {
         noteQuestion()
-        let scene = scene
+        let snapshot = snapshot
         var findings = Examination()
-        (findings.taken, findings.running) = (scene.file.history.record?.taken ?? 0, scene.running)
+        (findings.taken, findings.running) = (snapshot.file.history.record?.taken ?? 0, snapshot.running)
         do {
             let text = try content(proposal.text, .text, from: proposal.asker)
             let files = try proposal.files.flatMap { CarriedFiles(try content($0, .files, from: proposal.asker)) }
-            for hash in proposal.known where hash == scene.running {
+            for hash in proposal.known where hash == snapshot.running {
                 // Whoever goes back needs it.
-                try scene.file.history.keep(scene.configuration.source.text, as: .text)
+                try snapshot.file.history.keep(snapshot.configuration.source.text, as: .text)
             }
-            if let own = try? scene.file.read().text, own != text, !proposal.known.contains(History.hash(own)) {
+            if let own = try? snapshot.file.read().text, own != text, !proposal.known.contains(History.hash(own)) {
                 findings.ownText = own
             }
-            guard let files else { return examine(text, proposal, findings, scene) { $0 } }
+            guard let files else { return examine(text, proposal, findings, snapshot) { $0 } }
             let (home, folder) = (
-                scene.file.folder, "\(scene.file.history.folder)/\(UInt32.random(in: 1...UInt32.max))"
+                snapshot.file.folder, "\(snapshot.file.history.folder)/\(UInt32.random(in: 1...UInt32.max))"
             )
             findings = try files.trying(insteadOf: home, in: folder) { place in
-                examine(text, proposal, findings, scene, place)
+                examine(text, proposal, findings, snapshot, place)
             }
             findings.objection = findings.objection.replacing(folder, with: home)
             return findings
@@ -38,22 +38,22 @@ extension Changes {
     }
 
     private func examine(
-        _ text: [UInt8], _ proposal: Proposal, _ known: Examination, _ scene: Surroundings,
+        _ text: [UInt8], _ proposal: Proposal, _ known: Examination, _ snapshot: NodeSnapshot,
         _ place: @escaping @Sendable (String) -> String
     ) -> Examination {
         var findings = known
-        var reader = ConfigurationReader(file: scene.configuration.file) { Environment.variable($0) }
+        var reader = ConfigurationReader(file: snapshot.configuration.file) { Environment.variable($0) }
         reader.place = place
         switch reader.read(text) {
         case .failure(var problems):
             for index in problems.all.indices { problems.all[index].file = proposal.name }
             findings.objection = problems.description
         case .success(let fresh):
-            let after = scene.configuration.after(fresh, connectionsMax: dataPlane.connectionPlaces)
+            let after = snapshot.configuration.after(fresh, connectionsMax: dataPlane.connectionPlaces)
             findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
             findings.objection =
-                scene.configuration.objection(to: fresh, node: scene.me) ?? scene.ports.problem(in: fresh)
-                ?? scene.configuration.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
+                snapshot.configuration.objection(to: fresh, node: snapshot.me) ?? snapshot.ports.problem(in: fresh)
+                ?? snapshot.configuration.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
                 ?? dataPlane.objection(to: after.proxySettings(workers: dataPlane.workers))?.description ?? ""
             if findings.objection.isEmpty, !proposal.isAtOnce {
                 let servers = check(after)

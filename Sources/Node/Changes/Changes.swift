@@ -1,6 +1,6 @@
 // Changes: one configuration for all of the cluster. What the threads share that change it, answer other nodes about it, and follow it.
 //
-//     control thread ── Surroundings, operators' requests, other nodes' questions ──▶ Changes
+//     control thread ── NodeSnapshot, operators' requests, other nodes' questions ──▶ Changes
 //                    ◀── answers, and what it is to do: read the file, tell something ──
 //
 // The control thread never waits here. Each request and each question has a thread of its own; one more follows the log (RevisionFollower).
@@ -53,7 +53,7 @@ final class Changes: Sendable {
     }
 
     private struct State {
-        var scene: Surroundings
+        var snapshot: NodeSnapshot
         var log = RevisionLog()
         var answers: [Answer] = []
         var wishes: [Wish] = []
@@ -83,7 +83,7 @@ final class Changes: Sendable {
     /// - Parameter configuration: by which the node starts.
     init(_ desk: DocumentDesk, _ dataPlane: DataPlane, _ configuration: Configuration) throws(SystemError) {
         (self.desk, self.dataPlane) = (desk, dataPlane)
-        state = Mutex(State(scene: Surroundings(configuration: configuration)))
+        state = Mutex(State(snapshot: NodeSnapshot(configuration: configuration)))
         descriptor = try System.eventDescriptor()
         wake = try System.eventDescriptor()
     }
@@ -96,8 +96,8 @@ final class Changes: Sendable {
     // MARK: - Control thread. Nothing here waits.
 
     /// Follows the log from now on.
-    func start(_ scene: Surroundings) throws(SystemError) {
-        update(scene)
+    func start(_ snapshot: NodeSnapshot) throws(SystemError) {
+        update(snapshot)
         _ = try BackgroundThread(name: "changes") { [self] in
             var follower = RevisionFollower(self)
             follower.run()
@@ -105,13 +105,13 @@ final class Changes: Sendable {
     }
 
     /// Tells how things are: when something changed, and each second.
-    func update(_ scene: Surroundings) {
+    func update(_ snapshot: NodeSnapshot) {
         let isNew = state.withLock { state in
-            defer { state.scene = scene }
-            let former = state.scene
-            return (former.document?.revision, former.readings) != (scene.document?.revision, scene.readings)
-                || (former.hasQuorum, former.leads) != (scene.hasQuorum, scene.leads)
-                || former.running != scene.running
+            defer { state.snapshot = snapshot }
+            let former = state.snapshot
+            return (former.document?.revision, former.readings) != (snapshot.document?.revision, snapshot.readings)
+                || (former.hasQuorum, former.leads) != (snapshot.hasQuorum, snapshot.leads)
+                || former.running != snapshot.running
         }
         if isNew { System.signal(wake) }
     }
@@ -168,7 +168,7 @@ final class Changes: Sendable {
 
     // MARK: - What all know
 
-    var scene: Surroundings { state.withLock { $0.scene } }
+    var snapshot: NodeSnapshot { state.withLock { $0.snapshot } }
 
     /// The last that could be read.
     var log: RevisionLog { state.withLock { $0.log } }
@@ -190,7 +190,7 @@ final class Changes: Sendable {
 
     func noteQuestion() {
         if askedAt != nil { return }
-        let known = scene.log?.last?.number ?? 0
+        let known = snapshot.log?.last?.number ?? 0
         state.withLock { $0.askedAt = $0.askedAt ?? known }
     }
 
@@ -206,7 +206,7 @@ final class Changes: Sendable {
     }
 
     var progress: Progress {
-        state.withLock { Progress(taken: $0.taken, running: $0.scene.running, problem: $0.problem ?? "") }
+        state.withLock { Progress(taken: $0.taken, running: $0.snapshot.running, problem: $0.problem ?? "") }
     }
 
     // MARK: - Waiting. Any thread but the control thread.
@@ -218,7 +218,7 @@ final class Changes: Sendable {
         wish(.read(instead: text))
         let after = wait(Limit.readingMs) { [self] in
             // A reading that was under way isn't this one.
-            state.withLock { state in state.readBefore.flatMap { state.scene.readings > $0 ? state.scene : nil } }
+            state.withLock { state in state.readBefore.flatMap { state.snapshot.readings > $0 ? state.snapshot : nil } }
         }
         guard let after else { return "the file wasn't read in time" }
         return after.refusal
@@ -260,11 +260,11 @@ final class Changes: Sendable {
         wish(.check)
         let ids = targets.map(\.id)
         let known: Prober.Views? = wait(Limit.checkMs) { [self] in
-            guard let checks = scene.checks, ids.allSatisfy({ checks[$0].map { $0.verdict != .unknown } ?? false })
+            guard let checks = snapshot.checks, ids.allSatisfy({ checks[$0].map { $0.verdict != .unknown } ?? false })
             else { return nil }
             return checks
         }
-        return known ?? scene.checks ?? [:]
+        return known ?? snapshot.checks ?? [:]
     }
 
     /// Sleeps until something is new.
@@ -276,12 +276,12 @@ final class Changes: Sendable {
     }
 
     /// Asks another node, once more if it has just begun anew.
-    func ask(_ id: String, _ question: NodeQuestion, timeoutMs: Int = Limit.callMs) throws(NodeProblem) -> [UInt8] {
+    func ask(_ id: String, _ question: PeerRequest, timeoutMs: Int = Limit.callMs) throws(NodeProblem) -> [UInt8] {
         for _ in 0..<5 {
-            let scene = scene
-            guard let peer = scene.peers.first(where: { $0.id == id }) else { break }
+            let snapshot = snapshot
+            guard let peer = snapshot.peers.first(where: { $0.id == id }) else { break }
             do throws(NodeProblem) {
-                return try peer.answer(to: question, in: scene, timeoutMs: timeoutMs)
+                return try peer.answer(to: question, in: snapshot, timeoutMs: timeoutMs)
             } catch {
                 if !error.isStale { throw error }
                 usleep(300_000)
@@ -293,7 +293,7 @@ final class Changes: Sendable {
     /// A text or files, from here or from another node.
     /// - Parameter node: who has them most likely.
     func content(_ hash: String, _ kind: History.Kind, from node: String) throws -> [UInt8] {
-        let (history, living) = (scene.file.history, scene.living.map(\.id))
+        let (history, living) = (snapshot.file.history, snapshot.living.map(\.id))
         if let own = history.bytes(hash, kind) { return own }
         var problem = "no other node is there"
         for id in living.filter({ $0 == node }) + living.filter({ $0 != node }) {
@@ -322,29 +322,29 @@ final class Changes: Sendable {
 
 extension Changes {
     private func answer(_ body: [UInt8]) -> StatusResponse {
-        let scene = scene
-        guard let bytes = scene.vault.open(body, as: "question to \(scene.node)") else {
+        let snapshot = snapshot
+        guard let bytes = snapshot.vault.open(body, as: "question to \(snapshot.node)") else {
             return StatusResponse(403, "it isn't sealed for this node with its gossip key")
         }
         var reader = ByteReader(bytes)
         let number = reader.fixed64()
         let boot = reader.fixed64()
-        guard let question = NodeQuestion(reader.block(limit: 64 << 10)), reader.finished else {
+        guard let question = PeerRequest(reader.block(limit: 64 << 10)), reader.finished else {
             return StatusResponse(400, "triad \(Version.text) doesn't know this question")
         }
-        guard boot == scene.boot, isNew(number) else {
+        guard boot == snapshot.boot, isNew(number) else {
             return StatusResponse(409, "the question was for another start of this node, or has been asked before")
         }
-        guard let sealed = scene.vault.seal(answer(to: question), as: "answer to \(number)") else {
+        guard let sealed = snapshot.vault.seal(answer(to: question), as: "answer to \(number)") else {
             return StatusResponse(503, "the answer can't be sealed")
         }
         return StatusResponse(200, type: "application/octet-stream", body: sealed)
     }
 
     /// What this node says to a question, whoever has it.
-    func answer(to question: NodeQuestion) -> [UInt8] {
+    func answer(to question: PeerRequest) -> [UInt8] {
         switch question {
-        case .content(let hash, let kind): scene.file.history.bytes(hash, kind) ?? []
+        case .content(let hash, let kind): snapshot.file.history.bytes(hash, kind) ?? []
         case .examine(let proposal): examine(proposal).bytes
         case .attempt(let text): Array(attempt(text).utf8)
         case .progress: progress.bytes
@@ -372,10 +372,10 @@ extension Changes {
     /// Runs by a text, until the cluster has it or `endAttempt`.
     /// - Returns: what is worse with it than before; empty: nothing.
     fileprivate func attempt(_ hash: String) -> String {
-        guard let text = scene.file.history.bytes(hash, .text) else { return "it doesn't have the text" }
+        guard let text = snapshot.file.history.bytes(hash, .text) else { return "it doesn't have the text" }
         state.withLock { $0.attemptEndsNs = HTTPCall.deadline(afterMs: Limit.attemptMs) }
         System.signal(descriptor)
-        let before = wait(Self.attemptMsMax) { [self] in scene.checks.map { _ in scene } }
+        let before = wait(Self.attemptMsMax) { [self] in snapshot.checks.map { _ in snapshot } }
         if let refusal = read(instead: text) {
             endAttempt()
             return "can't use it: \(refusal)"
@@ -383,13 +383,13 @@ extension Changes {
         usleep(UInt32(Self.attemptMsMin) * 1_000)
         let served = before?.backendsUp ?? []
         let worse = wait(Self.attemptMsMax) { [self] () -> [String]? in
-            let now = scene
+            let now = snapshot
             let lost = served.subtracting(now.backendsUp).intersection(now.configuration.backends.map(\.name))
             // Those that aren't checked yet may still come up.
             return lost.isEmpty || lost.isDisjoint(with: now.backendsUndecided) ? lost.sorted() : nil
         }
         guard let worse, !worse.isEmpty else { return "" }
-        let why = scene.reason(ofBackend: worse[0])
+        let why = snapshot.reason(ofBackend: worse[0])
         endAttempt()
         return "found no server of backend \(worse.listed) up any more\(why)"
     }
@@ -416,7 +416,7 @@ extension Changes {
     func forgetAttempt() { state.withLock { $0.attemptEndsNs = nil } }
 }
 
-extension Surroundings {
+extension NodeSnapshot {
     private func verdicts(_ backend: Configuration.Backend) -> [CheckVerdict] {
         backend.servers.map { checks?["\(backend.name)/\($0.id)"]?.verdict ?? .unknown }
     }

@@ -31,11 +31,11 @@ struct RevisionFollower {
 
     init(_ changes: Changes) {
         self.changes = changes
-        let scene = changes.scene
-        let file = Disk.absolute(scene.file.usual)
-        let former = scene.file.history.record
-        let isOwn = former?.node == scene.node && former?.file == file
-        record = former.flatMap { isOwn ? $0 : nil } ?? NodeRecord(node: scene.node, file: file)
+        let snapshot = changes.snapshot
+        let file = Disk.absolute(snapshot.file.usual)
+        let former = snapshot.file.history.record
+        let isOwn = former?.node == snapshot.node && former?.file == file
+        record = former.flatMap { isOwn ? $0 : nil } ?? NodeRecord(node: snapshot.node, file: file)
     }
 
     mutating func run() {
@@ -46,10 +46,10 @@ struct RevisionFollower {
 
     /// - Returns: whether time alone may bring something.
     private mutating func follow() -> Bool {
-        let scene = changes.scene
+        let snapshot = changes.snapshot
         changes.endAttempt(ifDue: true)
-        noteRunning(scene)
-        guard let log = scene.log else {
+        noteRunning(snapshot)
+        guard let log = snapshot.log else {
             changes.note(
                 taken: record.taken ?? 0,
                 problem: "a later version of triad wrote the cluster's revisions: upgrade this node")
@@ -59,12 +59,12 @@ struct RevisionFollower {
         guard let last = log.last else { return changes.isTrying }
         var problem: String?
         do {
-            if try mustTake(last, scene) {
-                try take(last, log, scene)
+            if try mustTake(last, snapshot) {
+                try take(last, log, snapshot)
             } else if last.awaitsConfirmation {
-                try watch(last, log, scene)
+                try watch(last, log, snapshot)
             } else {
-                problem = try hindrance(last, scene)
+                problem = try hindrance(last, snapshot)
             }
         } catch {
             problem = "\(error)"
@@ -75,9 +75,9 @@ struct RevisionFollower {
     }
 
     /// Why the file isn't in use although it says what the revision does, such as a port that another program has. It is tried again.
-    private mutating func hindrance(_ last: Revision, _ scene: Surroundings) throws -> String? {
-        guard record.taken == last.number, record.left != last.number, scene.running != last.text,
-            let refusal = scene.refusal, History.hash(try scene.file.read().text) == last.text
+    private mutating func hindrance(_ last: Revision, _ snapshot: NodeSnapshot) throws -> String? {
+        guard record.taken == last.number, record.left != last.number, snapshot.running != last.text,
+            let refusal = snapshot.refusal, History.hash(try snapshot.file.read().text) == last.text
         else {
             retry = nil
             return nil
@@ -90,38 +90,38 @@ struct RevisionFollower {
     }
 
     /// What a start goes on with when it can't read its file.
-    private mutating func noteRunning(_ scene: Surroundings) {
-        guard record.running != scene.running, !changes.isTrying else { return }
+    private mutating func noteRunning(_ snapshot: NodeSnapshot) {
+        guard record.running != snapshot.running, !changes.isTrying else { return }
         var fresh = record
-        fresh.running = scene.running
+        fresh.running = snapshot.running
         // A full disk may have room later.
-        guard (try? scene.file.history.keep(scene.configuration.source.text, as: .text)) != nil else { return }
-        if (try? scene.file.history.write(fresh)) != nil { record = fresh }
+        guard (try? snapshot.file.history.keep(snapshot.configuration.source.text, as: .text)) != nil else { return }
+        if (try? snapshot.file.history.write(fresh)) != nil { record = fresh }
     }
 
-    private mutating func mustTake(_ last: Revision, _ scene: Surroundings) throws -> Bool {
+    private mutating func mustTake(_ last: Revision, _ snapshot: NodeSnapshot) throws -> Bool {
         if let taken = record.taken { return last.number > taken || record.left == last.number && last.isConfirmed }
         if let known = changes.askedAt, last.number > known { return true }
         // A node that is new, or has lost its directory. Perhaps people have gone back to files of their own since that revision.
-        if scene.running != last.text {
+        if snapshot.running != last.text {
             var answers: [Progress] = []
-            for peer in scene.living {
+            for peer in snapshot.living {
                 if let bytes = try? changes.ask(peer.id, .progress), let progress = Progress(bytes) {
                     answers.append(progress)
                 }
             }
             if answers.contains(where: { $0.running == last.text }) { return true }
-            if answers.isEmpty, !scene.peers.isEmpty {
+            if answers.isEmpty, !snapshot.peers.isEmpty {
                 throw ChangeProblem(description: "no other node says whether it is still in use")
             }
         }
         record.taken = last.number
-        try scene.file.history.write(record)
+        try snapshot.file.history.write(record)
         return false
     }
 
-    private mutating func take(_ revision: Revision, _ log: RevisionLog, _ scene: Surroundings) throws {
-        let (file, history) = (scene.file, scene.file.history)
+    private mutating func take(_ revision: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
+        let (file, history) = (snapshot.file, snapshot.file.history)
         let text = try changes.content(revision.text, .text, from: revision.node)
         // With the files of others that it missed while it was away; the latest count.
         let missed = log.revisions.filter { $0 == revision || $0.number > record.taken ?? revision.number }
@@ -134,7 +134,7 @@ struct RevisionFollower {
             record.edited = try history.keep(own, as: .text)
             changes.tell("the file was edited here; what it said is in \(history.folder)/\(record.edited ?? "").json5")
         }
-        if scene.running != revision.text || changes.isTrying, record.former != record.running {
+        if snapshot.running != revision.text || changes.isTrying, record.former != record.running {
             // Before the file says something else: whoever goes back by himself goes there.
             record.former = record.running
             try history.write(record)
@@ -153,7 +153,7 @@ struct RevisionFollower {
 
     // MARK: - Confirmation
 
-    private mutating func watch(_ last: Revision, _ log: RevisionLog, _ scene: Surroundings) throws {
+    private mutating func watch(_ last: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
         let now = System.bootNanoseconds()
         if unconfirmed?.number != last.number { unconfirmed = (last.number, now) }
         let passed = now -| (unconfirmed?.sinceNs ?? now)
@@ -161,13 +161,13 @@ struct RevisionFollower {
         // Whoever left it has seen its time pass, perhaps before this process began.
         let isLeft = record.left == last.number
         guard isLeft || passed >= due else { return }
-        if scene.leads, scene.hasQuorum { return try changes.takeBack(last, log, scene) }
-        if !isLeft, !scene.hasQuorum || passed >= due +| Limit.patienceNs { try leave(last, log, scene) }
+        if snapshot.leads, snapshot.hasQuorum { return try changes.takeBack(last, log, snapshot) }
+        if !isLeft, !snapshot.hasQuorum || passed >= due +| Limit.patienceNs { try leave(last, log, snapshot) }
     }
 
     /// Without the others: the log has the last word later.
-    private mutating func leave(_ revision: Revision, _ log: RevisionLog, _ scene: Surroundings) throws {
-        let file = scene.file
+    private mutating func leave(_ revision: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
+        let file = snapshot.file
         guard let former = record.former, let text = file.history.bytes(former, .text) else {
             throw ChangeProblem(description: "nobody confirmed it, and the text before it isn't here any more")
         }

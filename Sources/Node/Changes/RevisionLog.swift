@@ -6,40 +6,6 @@ import NodeBase
 import NodeConfiguration
 import Proxy
 
-/// One change of the configuration.
-struct Revision: Sendable, Equatable {
-    enum Limit {
-        static let noteBytes = 200
-        static let fromBytes = 100
-        static let sections = 16
-    }
-
-    /// Grows by one with each change.
-    var number: Int
-    /// The text's hash.
-    var text: String
-    /// The hash of the files that came with it, or that the next one replaced; nil: there are none.
-    var files: String?
-    /// Milliseconds since 1970.
-    var atMs: Int64 = 0
-    /// The node that was asked for it, and who asked.
-    var node = ""
-    var from = ""
-    var note = ""
-    /// What it changed, as the file calls it.
-    var sections: [String] = []
-    /// It is taken back unless somebody confirms it within that time; 0: it stays.
-    var confirmSeconds = 0
-    var isConfirmed = false
-    /// The revision whose text it has again; 0: the text is new.
-    var origin = 0
-
-    /// The revision that brought its text.
-    var textNumber: Int { origin > 0 ? origin : number }
-
-    var awaitsConfirmation: Bool { confirmSeconds > 0 && !isConfirmed }
-}
-
 struct RevisionLog: Sendable, Equatable {
     static let document = "configuration"
     static let countMax = 50
@@ -101,43 +67,6 @@ struct RevisionLog: Sendable, Equatable {
             revisions.append(revision)
         }
         if reader.failed { return nil }
-    }
-}
-
-extension Revision {
-    private static let numberMax = 1 << 40
-    private static let secondsMax = 1 << 30
-
-    fileprivate var bytes: [UInt8] {
-        var writer = ByteWriter(reserving: 512)
-        writer.varint(number)
-        writer.string(text)
-        writer.string(files ?? "")
-        writer.varint(UInt64(clamping: atMs))
-        for text in [node, from, note] { writer.string(text) }
-        writer.strings(sections)
-        writer.varint(confirmSeconds)
-        writer.flag(isConfirmed)
-        writer.varint(origin)
-        return writer.bytes
-    }
-
-    fileprivate init?(_ bytes: [UInt8]) {
-        var reader = ByteReader(bytes)
-        number = reader.count(limit: Self.numberMax)
-        text = reader.string(limit: History.hashLength)
-        let files = reader.string(limit: History.hashLength)
-        self.files = files.isEmpty ? nil : files
-        atMs = min(Int64(clamping: reader.varint()), WallTime.msMax)
-        node = reader.string(limit: Limits.nameBytesMax)
-        from = reader.string(limit: Limit.fromBytes)
-        note = reader.string(limit: Limit.noteBytes)
-        sections = reader.strings(countMax: Limit.sections)
-        confirmSeconds = reader.count(limit: Self.secondsMax)
-        isConfirmed = reader.flag()
-        origin = reader.count(limit: Self.numberMax)
-        // They become names of files.
-        if reader.failed || !History.isHash(text) || self.files.map(History.isHash) == false { return nil }
     }
 }
 

@@ -15,7 +15,7 @@ extension Changes {
     /// A new code for two machines.
     /// - Parameter client: the address of whoever asks; empty: this machine.
     func invite(from client: String) throws(ChangeProblem) -> String {
-        let configuration = scene.configuration
+        let configuration = snapshot.configuration
         if !client.isEmpty, !configuration.status.usesTLS {
             throw ChangeProblem(
                 description:
@@ -32,7 +32,7 @@ extension Changes {
         if let only = configuration.status.address, SocketAddress(address: only, port: 0)?.isLoopback == true {
             throw ChangeProblem(description: "other machines can't reach the status port: status.address is \(only)")
         }
-        let own = configuration.nodes[scene.me.index]
+        let own = configuration.nodes[snapshot.me.index]
         guard let address = SocketAddress(address: configuration.status.address ?? own.address, port: own.statusPort)
         else { throw ChangeProblem(description: "this node has no address") }
         return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key).text
@@ -56,7 +56,7 @@ extension Changes {
     // MARK: By a code
 
     private func welcome(_ code: UInt64, _ key: [UInt8], _ proof: [UInt8]) -> StatusResponse {
-        let secrets = scene.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }
+        let secrets = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }
         let secret = secrets.first {
             equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
         }
@@ -78,7 +78,7 @@ extension Changes {
     }
 
     private func answer(to address: String, by code: UInt64) throws -> Admission {
-        let text = try SavedText.decode(scene.configuration.source.text)
+        let text = try SavedText.decode(snapshot.configuration.source.text)
         let nodes = NodeList.nodes(in: text)
         try require(address, beside: nodes)
         var admission = Admission()
@@ -103,7 +103,7 @@ extension Changes {
                 description: "\(address) isn't an address by which the other nodes reach this machine, as "
                     + "\(first?.host ?? "theirs") is: name another one with --address")
         }
-        let (node, living) = (scene.node, scene.living.map(\.id))
+        let (node, living) = (snapshot.node, snapshot.living.map(\.id))
         if let twin = nodes.first(where: { $0.address == address }), twin.id == node || living.contains(twin.id) {
             throw ChangeProblem(
                 description:
@@ -123,15 +123,15 @@ extension Changes {
         _ address: String, by code: UInt64, beside nodes: [NodeList.Machine]
     ) throws(ChangeProblem) -> (String, Admissions) {
         for _ in 0..<5 {
-            let scene = scene
-            guard scene.hasQuorum else {
+            let snapshot = snapshot
+            guard snapshot.hasQuorum else {
                 throw ChangeProblem(
                     description:
                         "the node that was asked isn't in touch with a majority of its cluster: `triad status` there says why"
                 )
             }
-            let vault = Vault(gossipKeys: scene.configuration.gossip.keys)
-            let known = scene.admissions.map { vault.open($0).flatMap { Admissions($0.bytes) } } ?? Admissions()
+            let vault = Vault(gossipKeys: snapshot.configuration.gossip.keys)
+            let known = snapshot.admissions.map { vault.open($0).flatMap { Admissions($0.bytes) } } ?? Admissions()
             guard var admissions = known else {
                 throw ChangeProblem(
                     description:
@@ -148,15 +148,15 @@ extension Changes {
             if admissions == former { return (name, admissions) }
             do throws(DocumentProblem) {
                 guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else { break }
-                _ = try desk.change(Admissions.document, to: bytes, replacing: scene.admissions?.revision ?? 0)
+                _ = try desk.change(Admissions.document, to: bytes, replacing: snapshot.admissions?.revision ?? 0)
                 return (name, admissions)
             } catch {
                 if !error.isOvertaken {
                     throw ChangeProblem(description: "the cluster can't agree on anything now: \(error)")
                 }
                 // Another machine was admitted at the same time.
-                let seen = scene.admissions?.revision
-                _ = wait(Limit.callMs / 4) { [self] in self.scene.admissions?.revision == seen ? nil : true }
+                let seen = snapshot.admissions?.revision
+                _ = wait(Limit.callMs / 4) { [self] in self.snapshot.admissions?.revision == seen ? nil : true }
             }
         }
         throw ChangeProblem(description: "the cluster is busy: repeat the command")
@@ -164,13 +164,13 @@ extension Changes {
 
     /// What this node runs by, with the keys and files that belong to it.
     private func sharedFile() throws -> SharedFile {
-        let configuration = scene.configuration
+        let configuration = snapshot.configuration
         var file = SharedFile()
-        file.text = try scene.ownText()
+        file.text = try snapshot.ownText()
         let json = JSONValue(JSON5.parse(Array(try SavedText.decode(file.text).utf8)).value)
         // Whichever revision brought them, as they are now. `join` says which are missing.
         let travelled = log.revisions.flatMap { (try? carried(by: $0)) ?? [] }
-        file.others = try CarriedFiles(travelled).present(in: scene.file.folder)
+        file.others = try CarriedFiles(travelled).present(in: snapshot.file.folder)
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
         var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
         if let name = json["status"]["tokenFile"].text {
@@ -178,7 +178,7 @@ extension Changes {
             secrets.append((name, try Disk().read(path, limit: 4_096)))
         }
         for (name, bytes) in secrets {
-            let folder = "\(scene.file.folder)/"
+            let folder = "\(snapshot.file.folder)/"
             let path = name.map { $0.hasPrefix(folder) ? String($0.dropFirst(folder.count)) : $0 }
             guard let path, CarriedFiles.isPath(path) else {
                 throw ChangeProblem(
@@ -194,14 +194,14 @@ extension Changes {
     // MARK: With the gossip key
 
     private func attend(_ sealed: [UInt8]) -> StatusResponse {
-        let vault = Vault.joining(scene.configuration)
+        let vault = Vault.joining(snapshot.configuration)
         guard let presence = vault.open(sealed, as: "presence").flatMap({ Presence($0) }) else {
             return StatusResponse(403, "it isn't sealed with this cluster's gossip key")
         }
         var answer: PresenceAnswer
         do {
             let own = NodeList.Machine(id: presence.newcomer.id, address: presence.newcomer.address)
-            if NodeList.nodes(in: try SavedText.decode(scene.configuration.source.text)).contains(own) {
+            if NodeList.nodes(in: try SavedText.decode(snapshot.configuration.source.text)).contains(own) {
                 newcomers.forget(own.id)
                 answer = .belongs(try sharedFile())
             } else {
@@ -226,7 +226,7 @@ extension Changes {
 
     private func takeIn(_ present: [Newcomer]) throws {
         // As it is now: others may have been taken in a moment ago.
-        let text = try SavedText.decode(scene.ownText())
+        let text = try SavedText.decode(snapshot.ownText())
         let nodes = NodeList.nodes(in: text)
         let missing = present.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
         let chosen = Array(missing.prefix(min(missing.count, Limits.membersMax -| nodes.count) / 2 * 2))

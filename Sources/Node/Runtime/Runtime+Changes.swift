@@ -10,26 +10,26 @@ extension Runtime {
     /// Begins to follow the cluster's revisions.
     func followChanges(now: Instant) {
         do throws(SystemError) {
-            try changes.start(surroundings(now: now))
+            try changes.start(snapshot(now: now))
         } catch {
             log.log(.error, "this node doesn't follow changes of the configuration: \(error)")
         }
     }
 
     /// When something of it is new, and each second.
-    func tellChanges(now: Instant) { changes.update(surroundings(now: now)) }
+    func tellChanges(now: Instant) { changes.update(snapshot(now: now)) }
 
-    private func surroundings(now: Instant) -> Surroundings {
+    private func snapshot(now: Instant) -> NodeSnapshot {
         let (boots, leader) = (gossip.knownBoots, core.knownLeader(now: now))
         let peers = core.peerStatus(now: now).map { peer in
             let node = configuration.nodes[peer.member.index]
-            return Surroundings.Peer(
+            return NodeSnapshot.Peer(
                 id: node.id, address: SocketAddress(address: node.address, port: node.statusPort),
                 isAlive: peer.isAlive,
                 boot: boots[peer.member.index], isSpare: peer.member != leader && !node.votesOnly)
         }
         let wantsChecks = changes.wantsChecks
-        return Surroundings(
+        return NodeSnapshot(
             configuration: configuration, node: configuration.nodes[me.index].id, me: me, boot: boots[me.index],
             peers: peers,
             document: core.table.documents[RevisionLog.document],

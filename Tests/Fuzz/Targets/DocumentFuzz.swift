@@ -32,8 +32,8 @@ enum DocumentFuzz {
             guard let log = RevisionLog(bytes) else { return }
             try require(RevisionLog(log.bytes) == log, "written and read again they are other revisions")
         case UInt8(ascii: "q"):
-            if let question = NodeQuestion(bytes) {
-                try require(NodeQuestion(question.bytes) == question, "written and read again it is another question")
+            if let question = PeerRequest(bytes) {
+                try require(PeerRequest(question.bytes) == question, "written and read again it is another question")
             }
             _ = (Examination(bytes), Progress(bytes))
             if let files = CarriedFiles(bytes) {

@@ -1,4 +1,4 @@
-// TrialQuestion: what nodes ask each other in a trial, as a part of NodeQuestion. An answer begins with why it can't be; empty: it can.
+// TrialQuestion: what nodes ask each other in a trial, as a part of PeerRequest. An answer begins with why it can't be; empty: it can.
 
 import Gossip
 import Proxy

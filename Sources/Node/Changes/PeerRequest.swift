@@ -1,4 +1,4 @@
-// NodeQuestion: what nodes ask each other about changes of the configuration, over their status ports.
+// PeerRequest: what nodes ask each other about changes of the configuration, over their status ports.
 //
 //     POST /nodes     sealed: a number, the start of the node that is asked, the question
 //     200             sealed for that number: the answer
@@ -13,7 +13,7 @@ import NodeConfiguration
 import NodeReport
 import Proxy
 
-enum NodeQuestion: Sendable, Equatable {
+enum PeerRequest: Sendable, Equatable {
     /// For a text or files, by their hash.
     case content(String, History.Kind)
     /// Whether it could run by a text.
@@ -77,63 +77,6 @@ enum NodeQuestion: Sendable, Equatable {
     }
 }
 
-/// A text that the cluster is to run by.
-struct Proposal: Sendable, Equatable {
-    /// Hashes.
-    var text: String
-    var files: String?
-    /// The node that has both.
-    var asker: String
-    /// What messages call the text.
-    var name: String
-    /// Hashes of texts that whoever asks has: a node whose file says something else sends that.
-    var known: [String]
-    /// Nobody asks servers first.
-    var isAtOnce = false
-    /// Whoever wants it is on a node, and so may name programs for nodes to run.
-    var isLocal = false
-}
-
-/// What a node says of one.
-struct Examination: Sendable, Equatable {
-    /// Why it can't run by it; empty: it can.
-    var objection = ""
-    /// Servers that don't work yet, and why.
-    var note = ""
-    /// What of it waits for a restart there, as paths in the file.
-    var awaitsRestart: [String] = []
-    /// What its file says, if nobody knows that.
-    var ownText: [UInt8] = []
-    /// The last revision that it took.
-    var taken = 0
-    /// The hash of the text that it runs by.
-    var running = ""
-
-    init() {}
-
-    var bytes: [UInt8] {
-        var writer = ByteWriter(reserving: 512)
-        writer.string(objection)
-        writer.string(note)
-        writer.strings(awaitsRestart)
-        writer.block(ownText)
-        writer.varint(taken)
-        writer.string(running)
-        return writer.bytes
-    }
-
-    init?(_ bytes: [UInt8]) {
-        var reader = ByteReader(bytes)
-        objection = reader.string(limit: 1 << 20)
-        note = reader.string(limit: 1 << 20)
-        awaitsRestart = reader.strings(countMax: 1_024)
-        ownText = reader.block(limit: History.bytesMax)
-        taken = reader.count(limit: 1 << 40)
-        running = reader.string(limit: History.hashLength)
-        if reader.failed { return nil }
-    }
-}
-
 /// How far a node is.
 struct Progress: Sendable, Equatable {
     /// The last revision that it took.
@@ -175,21 +118,21 @@ struct NodeProblem: Error, Sendable, Equatable, CustomStringConvertible {
     var isSilent = false
 }
 
-extension Surroundings.Peer {
+extension NodeSnapshot.Peer {
     /// Waits for the answer. Any thread but the control thread.
-    func answer(to question: NodeQuestion, in scene: Surroundings, timeoutMs: Int) throws(NodeProblem) -> [UInt8] {
+    func answer(to question: PeerRequest, in snapshot: NodeSnapshot, timeoutMs: Int) throws(NodeProblem) -> [UInt8] {
         let number = UInt64.random(in: 1...UInt64.max)
         var writer = ByteWriter(reserving: 512)
         writer.fixed64(number)
         writer.fixed64(boot)
         writer.block(question.bytes)
-        guard let address, let sealed = scene.vault.seal(writer.bytes, as: "question to \(id)") else {
+        guard let address, let sealed = snapshot.vault.seal(writer.bytes, as: "question to \(id)") else {
             throw NodeProblem(description: "it can't be asked without OpenSSL and a gossip key")
         }
         let answer: HTTPAnswer
         do {
             answer = try HTTPCall.post(
-                sealed, to: ChangeRequest.nodesPath, at: address, usesTLS: scene.configuration.status.usesTLS,
+                sealed, to: ChangeRequest.nodesPath, at: address, usesTLS: snapshot.configuration.status.usesTLS,
                 timeoutMs: timeoutMs)
         } catch {
             throw NodeProblem(
@@ -203,7 +146,7 @@ extension Surroundings.Peer {
             let text = StatusCommand.firstLine(answer.text)
             throw NodeProblem(description: "it answers \(answer.status): \(text)", isStale: answer.status == 409)
         }
-        guard let bytes = scene.vault.open(answer.body, as: "answer to \(number)") else {
+        guard let bytes = snapshot.vault.open(answer.body, as: "answer to \(number)") else {
             throw NodeProblem(description: "its answer is sealed with another gossip key")
         }
         return bytes

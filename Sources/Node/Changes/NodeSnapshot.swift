@@ -1,4 +1,4 @@
-// Surroundings: how things are, as the control thread tells the threads that change configurations: one value, and no way back into the
+// NodeSnapshot: how things are, as the control thread tells the threads that change configurations: one value, and no way back into the
 // runtime.
 
 import Gossip
@@ -7,7 +7,7 @@ import NodeCertificates
 import NodeConfiguration
 import Proxy
 
-struct Surroundings: Sendable {
+struct NodeSnapshot: Sendable {
     /// Another node.
     struct Peer: Sendable, Equatable {
         var id: String

@@ -22,12 +22,12 @@ extension Changes {
     /// - Parameter body: `{"node": "n2", "tries": true}`; without a node this one, which answers before it begins.
     func restart(_ body: [UInt8]) throws -> String {
         let json = JSONValue(JSON5.parse(body).value)
-        let (scene, node) = (scene, json["node"].text ?? scene.node)
-        guard scene.configuration.index(of: node) != nil else {
-            let known = scene.configuration.memberNames
+        let (snapshot, node) = (snapshot, json["node"].text ?? snapshot.node)
+        guard snapshot.configuration.index(of: node) != nil else {
+            let known = snapshot.configuration.memberNames
             throw ChangeProblem(status: 404, description: "there is no node \(node); there are \(known)")
         }
-        let gone = scene.peers.filter { !$0.isAlive && $0.id != node }.map(\.id)
+        let gone = snapshot.peers.filter { !$0.isAlive && $0.id != node }.map(\.id)
         if !gone.isEmpty {
             throw ChangeProblem(
                 description:
@@ -36,7 +36,7 @@ extension Changes {
         do throws(NodeProblem) {
             var program = try consult(node, .program)
             let version = program.string(limit: 64)
-            if node == scene.node {
+            if node == snapshot.node {
                 trial.restart()
                 return "\(node) restarts with triad \(version)"
             }
@@ -44,19 +44,19 @@ extension Changes {
         } catch {
             throw ChangeProblem(description: "nothing was restarted: \(node): \(error)")
         }
-        let version = try awaitReturn(of: node, scene)
+        let version = try awaitReturn(of: node, snapshot)
         usleep(Patience.settlingUs)
         let outcome = json["tries"].flag ? "; \(try tryProgram(on: node).text)" : ""
         return "\(node) runs triad \(version)\(outcome)"
     }
 
     /// - Returns: the version that it runs now.
-    private func awaitReturn(of node: String, _ before: Surroundings) throws(ChangeProblem) -> String {
+    private func awaitReturn(of node: String, _ before: NodeSnapshot) throws(ChangeProblem) -> String {
         let boot = before.peers.first { $0.id == node }?.boot
         let drainMs = before.configuration.timeouts.drain.wholeMilliseconds
         var problem = "it doesn't answer"
         let version = wait(drainMs + Patience.returnMs, everyMs: Patience.lookMs) { [self] () -> String? in
-            guard let now = scene.peers.first(where: { $0.id == node }), now.isAlive, now.boot != boot,
+            guard let now = snapshot.peers.first(where: { $0.id == node }), now.isAlive, now.boot != boot,
                 var reader = try? consult(node, .standing)
             else { return nil }
             let (unready, version, index) = (reader.string(limit: 4_096), reader.string(limit: 64), reader.varint())

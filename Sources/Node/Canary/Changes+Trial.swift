@@ -73,14 +73,14 @@ extension Changes {
     /// Has one node run by a text, with clients if that can be.
     /// - Throws: what is worse, and for whom.
     func tryFirst(
-        _ proposal: Proposal, _ subject: TrialSubject, _ scene: Surroundings
+        _ proposal: Proposal, _ subject: TrialSubject, _ snapshot: NodeSnapshot
     ) throws(ChangeProblem) -> TrialOutcome {
         // Files are in place only when the cluster has agreed.
         if proposal.files != nil { return .checked(why: "files travel with it") }
-        let prospects = prospects(scene)
-        guard let owner = trial.facts.owner, let node = borrower(prospects, scene) else {
+        let prospects = prospects(snapshot)
+        guard let owner = trial.facts.owner, let node = borrower(prospects, snapshot) else {
             // Better for a moment than not at all.
-            if let spare = scene.living.first(where: \.isSpare)?.id { try attempt(proposal.text, on: spare, subject) }
+            if let spare = snapshot.living.first(where: \.isSpare)?.id { try attempt(proposal.text, on: spare, subject) }
             return .checked(why: prospects.hindrance.isEmpty ? "no other node is there" : prospects.hindrance)
         }
         do {
@@ -93,8 +93,8 @@ extension Changes {
         }
     }
 
-    private func prospects(_ scene: Surroundings) -> Prospects {
-        if scene.configuration.vips.isEmpty { return Prospects(hindrance: "the cluster has no VIP") }
+    private func prospects(_ snapshot: NodeSnapshot) -> Prospects {
+        if snapshot.configuration.vips.isEmpty { return Prospects(hindrance: "the cluster has no VIP") }
         // It may be on its way.
         guard let owner = wait(Self.ownerMs, { trial.facts.owner }) else {
             return Prospects(hindrance: "no node has the VIP now")
@@ -107,10 +107,10 @@ extension Changes {
     }
 
     /// Another one than this, so that there is an answer whatever happens to it.
-    private func borrower(_ prospects: Prospects, _ scene: Surroundings) -> String? {
-        let spare = Set(scene.living.filter(\.isSpare).map(\.id) + [scene.node])
+    private func borrower(_ prospects: Prospects, _ snapshot: NodeSnapshot) -> String? {
+        let spare = Set(snapshot.living.filter(\.isSpare).map(\.id) + [snapshot.node])
         let able = prospects.borrowers.filter(spare.contains)
-        return able.first { $0 != scene.node } ?? able.first
+        return able.first { $0 != snapshot.node } ?? able.first
     }
 
     private func run(
@@ -134,7 +134,7 @@ extension Changes {
 
     /// The same for a node that has another program already; what the VIPs' owner answers is what there was.
     func tryProgram(on node: String) throws(ChangeProblem) -> TrialOutcome {
-        let prospects = prospects(scene)
+        let prospects = prospects(snapshot)
         guard let owner = trial.facts.owner, owner != node, prospects.borrowers.contains(node) else {
             return .checked(why: prospects.hindrance.isEmpty ? "\(node) can't take clients" : prospects.hindrance)
         }
@@ -228,8 +228,8 @@ extension Changes {
     }
 
     /// This node answers itself.
-    private func answer(of node: String, to question: NodeQuestion, timeoutMs: Int) throws(NodeProblem) -> [UInt8] {
-        node == scene.node ? answer(to: question) : try ask(node, question, timeoutMs: timeoutMs)
+    private func answer(of node: String, to question: PeerRequest, timeoutMs: Int) throws(NodeProblem) -> [UInt8] {
+        node == snapshot.node ? answer(to: question) : try ask(node, question, timeoutMs: timeoutMs)
     }
 }
 
@@ -251,9 +251,9 @@ extension Changes {
                 writer.string("")
                 experiences.write(to: &writer)
             case .run(let errands, let before):
-                if trial.facts.owner != scene.node { try borrow() }
+                if trial.facts.owner != snapshot.node { try borrow() }
                 writer.string("")
-                writer.receptions(ErrandRunner(scene.configuration).run(errands, after: before))
+                writer.receptions(ErrandRunner(snapshot.configuration).run(errands, after: before))
             case .lend(let node, let seed):
                 try lend(to: node, seed)
                 writer.string("")
@@ -285,14 +285,14 @@ extension Changes {
 
     /// Of clients at this node.
     private var experiences: Experiences {
-        Experiences(dataPlane.figures, scene.configuration, workers: dataPlane.workers)
+        Experiences(dataPlane.figures, snapshot.configuration, workers: dataPlane.workers)
     }
 
     private var prospectsHere: Prospects {
         let facts = trial.facts
         guard !facts.borrowers.isEmpty else { return Prospects(hindrance: facts.problem) }
         let usual = dataPlane.usualWork()
-        var prospects = Prospects(borrowers: facts.borrowers, errands: scene.configuration.errands(usual.requests))
+        var prospects = Prospects(borrowers: facts.borrowers, errands: snapshot.configuration.errands(usual.requests))
         let expected = facts.requestsPerMinute * Judge.Limit.endMs / 60_000 / LoanTable.clients
         if expected < Judge.Limit.requestsMin {
             prospects.hindrance =
@@ -326,19 +326,19 @@ extension Changes {
             guard loan.isLending else { throw NodeProblem(description: "\(node) or the VIP is gone") }
             return loan.renew()
         }
-        let (scene, facts) = (scene, trial.facts)
-        guard facts.borrowers.contains(node), let place = scene.configuration.index(of: node),
-            let address = SocketAddress(address: scene.configuration.nodes[place].address, port: 0)
+        let (snapshot, facts) = (snapshot, trial.facts)
+        guard facts.borrowers.contains(node), let place = snapshot.configuration.index(of: node),
+            let address = SocketAddress(address: snapshot.configuration.nodes[place].address, port: 0)
         else { throw NodeProblem(description: facts.problem) }
-        let vips = zip(scene.configuration.vips, scene.configuration.fenceAddresses(on: scene.me)).compactMap {
+        let vips = zip(snapshot.configuration.vips, snapshot.configuration.fenceAddresses(on: snapshot.me)).compactMap {
             vip, fenced in
             SocketAddress(address: vip.host, port: 0).map { LoanTable.VIP(address: $0, interface: fenced.interface) }
         }
         let table = LoanTable(
-            gate: GateTable.name(cluster: scene.configuration.cluster, node: scene.node), vips: vips, borrower: address,
+            gate: GateTable.name(cluster: snapshot.configuration.cluster, node: snapshot.node), vips: vips, borrower: address,
             seed: seed)
         do {
-            let drainMs = scene.configuration.timeouts.drain.wholeMilliseconds + 2_000
+            let drainMs = snapshot.configuration.timeouts.drain.wholeMilliseconds + 2_000
             trial.begin(try Loan(table, to: MemberID(place), drainMs: drainMs))
         } catch {
             throw error as? NodeProblem ?? NodeProblem(description: "\(error)")
