@@ -22,7 +22,7 @@ def seconds(case: ElementTree.Element) -> float:
     return float(case.get("time", 0))
 
 
-if status and (log := folder / "swift.log").exists():
+for log in folder.glob("*.log") if status else []:
     problems = r"^.*(?:recorded an issue|error: |Fatal error|unexpected signal).*\n(?:(?![✔◇]).*\n){0,25}"
     print(*re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10], sep="")
 print("== slowest")

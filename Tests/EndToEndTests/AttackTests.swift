@@ -120,7 +120,7 @@ private struct Attack {
     }
 }
 
-extension ClusterTests {
+extension OperationTests {
     /// From a member's address, where it matters: from anywhere else nothing is even received.
     private func attacks(
         _ attacker: Attacker, _ cluster: LabCluster, from source: String, on victim: String, _ recorded: [Datagram]

@@ -2,6 +2,10 @@
 
 import Testing
 
-/// One cluster at a time: two at once would disturb each other's timing.
+/// Failover. The stories mostly wait, so this suite and the next run side by side, each with one cluster at a time.
 @Suite(.serialized, .enabled(if: EndToEnd.canRun, EndToEnd.reason), .timeLimit(.minutes(5)))
 struct ClusterTests {}
+
+/// Commands, reloads, servers and hostile traffic.
+@Suite(.serialized, .enabled(if: EndToEnd.canRun, EndToEnd.reason), .timeLimit(.minutes(5)))
+struct OperationTests {}

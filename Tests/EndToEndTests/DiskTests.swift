@@ -75,7 +75,7 @@ extension LabCluster {
     }
 }
 
-extension ClusterTests {
+extension OperationTests {
     @Test func fullDisksEndNothing() throws {
         let options = LabClusterOptions(fencing: "auto", through: Volume.through(Volume.small))
         try EndToEnd.withCluster(options, isPatient: true) { story in

@@ -6,7 +6,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// Gives a node's key file these keys, the first one signing, and waits until the node uses them.
     private func use(_ keys: [String], _ cluster: LabCluster, at node: String) throws {
         try LabSystem.write("\(cluster.directory(node))/gossip.key", keys.joined())

@@ -5,7 +5,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     @Test func ownershipIsRecordedFromEveryNamespaceInOrder() throws {
         let lab = try Lab()
         defer { lab.tearDown() }

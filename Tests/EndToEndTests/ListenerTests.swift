@@ -79,7 +79,7 @@ private struct ForeignListeners {
     }
 }
 
-extension ClusterTests {
+extension OperationTests {
     @Test(.enabled(if: LabSystem.find("ss") != nil, "needs ss"))
     func aListenerThatSomebodyClosesIsOpenedAgain() throws {
         try EndToEnd.withCluster { story in

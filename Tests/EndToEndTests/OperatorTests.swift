@@ -8,7 +8,7 @@ import Testing
 @testable import NodeLab
 @testable import NodeReport
 
-extension ClusterTests {
+extension OperationTests {
     /// What a node says of itself and the others, asked at this address; nil when it doesn't answer.
     private func report(_ cluster: LabCluster, at address: String) -> StatusReport? {
         guard let client = try? cluster.lab.network.host(LabNetwork.clientName),

@@ -5,7 +5,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// With ten minutes between two checks nobody would look in time, but for what one node's requests tell.
     @Test func aServerThatFailsClientsIsProbedByEveryNodeAtOnce() throws {
         var options = LabClusterOptions()

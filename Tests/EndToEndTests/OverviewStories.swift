@@ -7,7 +7,7 @@ import Testing
 @testable import NodeBase
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// What a node says, as JSON, and nil when it says nothing.
     private func json(_ cluster: LabCluster, of node: String) throws -> JSONValue? {
         let host = try cluster.lab.network.host(node)

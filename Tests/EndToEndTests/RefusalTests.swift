@@ -6,7 +6,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// A configuration with one text in it replaced by another, and what the refusal must mention.
     private struct Refusal {
         var what: String

@@ -8,7 +8,7 @@ import Testing
 @testable import NodeLab
 @testable import NodeReport
 
-extension ClusterTests {
+extension OperationTests {
     private static let extraPort: UInt16 = 8081
 
     private func report(_ cluster: LabCluster, of node: String) throws -> StatusReport? {

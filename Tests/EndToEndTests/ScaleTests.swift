@@ -8,7 +8,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// Views whose text grows with the servers.
     private static let views = ["metrics", "status", "stats;csv", ""]
 

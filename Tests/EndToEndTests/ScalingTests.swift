@@ -7,7 +7,7 @@ import Testing
 @testable import NodeLab
 @testable import NodeReport
 
-extension ClusterTests {
+extension OperationTests {
     @Test("what the cluster wants is decided, shown everywhere, and carried out")
     func scalingIsCarriedOut() throws {
         let lab = try Lab()

@@ -6,7 +6,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     @Test func serversDieAndCome() throws {
         try EndToEnd.withCluster(LabClusterOptions(checkInterval: "500ms"), isPatient: true) { story in
             let cluster = story.cluster

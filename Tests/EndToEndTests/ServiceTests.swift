@@ -125,7 +125,7 @@ final class NotifySocket {
     }
 }
 
-extension ClusterTests {
+extension OperationTests {
     private func service(in lab: Lab) throws -> String {
         let directory = "\(lab.directory)/service"
         try LabSystem.makeDirectory(directory)

@@ -64,7 +64,7 @@ import Testing
     }
 }
 
-extension ClusterTests {
+extension OperationTests {
     /// Against the server itself: what comes back is complete, and what is torn is noticed.
     @Test func streamsAreWholeOrNoticed() throws {
         let lab = try Lab(inMemory: true)

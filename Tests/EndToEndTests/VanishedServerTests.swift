@@ -6,7 +6,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     /// Neither side resets anything: the one stream is silent, the other has something on its way to the server.
     @Test func streamsToAMachineThatVanishedEnd() throws {
         let lab = try Lab(inMemory: true)

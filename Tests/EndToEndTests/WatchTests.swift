@@ -8,7 +8,7 @@ import Testing
 
 @testable import NodeLab
 
-extension ClusterTests {
+extension OperationTests {
     @Test func watchOnATerminal() throws {
         let lab = try Lab(nodes: ["n1"], inMemory: true)
         defer { lab.tearDown() }

@@ -41,7 +41,7 @@ def image(static_binary, tmp_path_factory):
 def containers(request, image, tmp_path):
     """Their ids by service."""
     override = {} if request.param == "compose.yaml" else {node: {"entrypoint": ["triad", "run"]} for node in NODES}
-    (tmp_path / "override.yaml").write_text(json.dumps({"services": override}))
+    (tmp_path / "override.yaml").write_text(json.dumps({"version": "3.9", "services": override}))
     try:
         compose("--file", tmp_path / "override.yaml", "up", "--detach", "keys", *NODES, "client", "api_1", "api_2")
         yield {name: compose("ps", "--quiet", name) for name in [*NODES, "client"]}

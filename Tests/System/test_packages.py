@@ -125,9 +125,10 @@ def test_a_fresh_installation_starts_nothing_and_guides_the_operator(cluster, pa
 def test_a_cluster_is_upgraded_restarted_and_purged(cluster, packages, kind):
     cluster.start_api()
     n1, n2, n3 = nodes = [install(cluster, packages, kind, number) for number in (1, 2, 3)]
-    join = n1.triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080").out
+    join = n1.triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080")
+    join.expect("triad join")
     for node in (n2, n3):
-        node.triad("join", "-", stdin=join).expect()
+        node.triad("join", "-", stdin=join.out).expect()
     cluster.wait_until_healthy()
     version = run("dpkg-deb", "-f", packages / "new.deb", "Version").out.strip()
 
