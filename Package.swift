@@ -49,7 +49,10 @@ let partNames = parts.map { Target.Dependency(stringLiteral: $0.name) }
 // SwiftPM warns of files in a target's folder that it doesn't know, and takes no patterns.
 let nodePages =
     ["DESIGN.md"]
-    + ["Changes", "Faults", "Joining", "Names", "Platforms", "Runtime", "Scaling", "Scout", "Storage", "Canary"].map {
+    + [
+        "Changes", "Faults", "Joining", "Names", "Platforms", "Runtime", "Scaling", "Scout", "Storage", "Canary",
+        "Plan",
+    ].map {
         "\($0)/DESIGN.md"
     }
 

@@ -155,6 +155,11 @@ struct CounterWriter {
         add(Counters.index(FrontendFigure.responses1, Int(frontend)) + kind - 1, 1)
     }
 
+    /// Counts a response that the frontend's rules or limits demand, in addition to `response`.
+    @inline(__always) func ruleResponse(status: Int, frontend: Int32) {
+        if status >= 400 { add(status < 500 ? .ruleResponses4 : .ruleResponses5, frontend: Int(frontend)) }
+    }
+
     /// The class of a status, 1 to 5; anything outside 100 ... 599 counts as 5xx.
     @inline(__always) private static func kind(of status: Int) -> Int {
         let kind = status / 100

@@ -23,7 +23,7 @@ public final class DataPlane: Sendable {
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
-    private let usual = UsualRequests()
+    private let sample = SampleStore()
     let threads: [WorkerThread]
     private let shared = Mutex(Shared())
 
@@ -63,7 +63,7 @@ public final class DataPlane: Sendable {
             for _ in 0..<workers { mailboxes.append(try Mailbox()) }
             let shares = WorkerShares(
                 suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
-                concurrency: concurrency, passwords: Passwords(), usual: usual,
+                concurrency: concurrency, passwords: Passwords(), sample: sample,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -297,13 +297,22 @@ public final class DataPlane: Sendable {
         return figures
     }
 
-    /// What clients asked for most in the last hour. Waits for the workers, for a moment: not for the control thread.
-    public func usualWork() -> UsualWork {
-        usual.clear()
-        for mailbox in mailboxes { mailbox.post { $0.wantsUsual = true } }
-        for _ in 0..<200 where usual.all.count < mailboxes.count { usleep(1_000) }
-        let names = shared.withLock { $0.slots.names.frontends }
-        return UsualRequests.summary(usual.all.flatMap(\.self), frontends: names)
+    /// The sample of recent requests and connections. Waits up to 200 ms for the workers, so the control thread must not call it.
+    public func trafficSample() -> [SampleEntry] {
+        let expected = sample.reports.load(ordering: .acquiring) + mailboxes.count
+        for mailbox in mailboxes { mailbox.post { $0.wantsSample = true } }
+        for _ in 0..<200 where sample.reports.load(ordering: .acquiring) < expected { usleep(1_000) }
+        let names = shared.withLock { $0.slots.names.backends }
+        return sample.table.entries(backends: names, nowMs: System.bootNanoseconds() / 1_000_000)
+    }
+
+    /// The share of recent HTTP requests that came from the busiest source address, 0 to 1. Waits for no worker.
+    public func busiestClientShare() -> Double {
+        var weights: [SocketAddress: Int] = [:]
+        sample.table.forEach(nowMs: System.bootNanoseconds() / 1_000_000) { stored, _ in
+            if !stored.record.traits.contains(.tcp) { weights[stored.record.sender, default: 0] += stored.weight }
+        }
+        return Double(weights.values.max() ?? 0) / Double(max(1, weights.values.reduce(0, +)))
     }
 
     /// Readable when `takeSuspicions` has something: register it for reading with the control thread's reactor.

@@ -76,6 +76,10 @@ public enum FrontendFigure: Int, CaseIterable, Sendable {
     case responses1, responses2, responses3, responses4, responses5
     /// Connections of TCP that no server took.
     case unserved
+    /// Those of `responses4` and `responses5` that Triad made because of a rule, a password or a limit per source.
+    case ruleResponses4, ruleResponses5
+    /// Requests that wait for the head of their response now, and those that ended without one, as when the client gave up.
+    case waiting, abandoned
 }
 
 /// A backend's figures, kept per backend slot.

@@ -1,5 +1,5 @@
-// ChangesTests: what one configuration for all nodes is made of: the log, the texts, where a node's text stands, and what travels between
-// nodes. How a cluster changes its configuration, whatever dies meanwhile, is shown by Tests/Changes/run.
+// ChangesTests: the parts of a configuration change: the log of revisions, configuration files, and the operator's request.
+// `ChangeSimulation` tests the procedure itself, and `PeerMessageTests` the messages between nodes.
 
 import CLinux
 import Glibc
@@ -81,10 +81,7 @@ import Testing
         log.add(revision(1))
         let key = [UInt8](repeating: 7, count: 32)
         func read(_ bytes: [UInt8], _ keys: [[UInt8]]) -> RevisionLog? {
-            var snapshot = NodeSnapshot(configuration: Configuration())
-            snapshot.configuration.gossip.keys = keys
-            snapshot.document = Document(name: RevisionLog.document, revision: 1, bytes: bytes)
-            return snapshot.log
+            RevisionLog(Document(name: RevisionLog.document, revision: 1, bytes: bytes), keys: keys)
         }
         // A single node that gets a key later goes on with what it wrote without one.
         #expect(read(log.bytes, []) == log && read(log.bytes, [key]) == log)
@@ -173,19 +170,21 @@ import Testing
     }
 
     @Test func anOrderSaysWhatIsWrongWithIt() throws {
+        func parse(_ body: String, client: String = "") throws(ChangeProblem) -> ChangeOrder {
+            try ChangeOrder(JSONValue(JSON5.parse(Array(body.utf8)).value), .apply, client: client)
+        }
         func problem(_ body: String) -> String? {
             do throws(ChangeProblem) {
-                _ = try ChangeOrder(Array(body.utf8), isRollback: false, client: "")
+                _ = try parse(body)
                 return nil
             } catch { return "\(error.status) \(error)" }
         }
         #expect(problem("{}")?.hasPrefix("400 \"text\" is missing") == true)
-        #expect(problem("[")?.hasPrefix("400 body: ") == true)
         #expect(problem("{ text: 'a', files: [{ path: '../a', base64: '' }] }")?.contains("below") == true)
         #expect(problem("{ text: 'a', confirmSeconds: 1e9 }")?.contains("a day") == true)
-        let order = try ChangeOrder(
-            Array("{ text: 'a', note: 'why', from: 'anna', files: [{ path: 'b/c', mode: 416, base64: 'YQ==' }] }".utf8),
-            isRollback: false, client: "10.0.0.9")
+        let order = try parse(
+            "{ text: 'a', note: 'why', from: 'anna', files: [{ path: 'b/c', mode: 416, base64: 'YQ==' }] }",
+            client: "10.0.0.9")
         #expect(order.text == [97] && order.note == "why" && order.from == "anna (10.0.0.9)")
         #expect(order.files?.files == [CarriedFile(path: "b/c", mode: 0o640, bytes: [97])])
     }
@@ -276,23 +275,6 @@ import Testing
 
     // MARK: Between nodes
 
-    @Test func questionsAndAnswersArriveAsTheyWere() {
-        let hash = History.hash([1])
-        let proposal = Proposal(text: hash, files: nil, asker: "n1", name: "new.json5", known: [hash])
-        var carrying = proposal
-        carrying.files = hash
-        for question in [
-            PeerRequest.content(hash, .files), .examine(proposal), .examine(carrying), .attempt(text: hash), .progress,
-        ] { #expect(PeerRequest(question.bytes) == question) }
-        #expect(PeerRequest([7]) == nil && PeerRequest([]) == nil)
-        #expect(PeerRequest(PeerRequest.content("../x", .text).bytes) == nil)
-        var examination = Examination()
-        (examination.objection, examination.awaitsRestart, examination.ownText) = ("no", ["vip"], [1, 2])
-        #expect(Examination(examination.bytes) == examination)
-        let progress = Progress(taken: 3, running: hash, problem: "none")
-        #expect(Progress(progress.bytes) == progress)
-    }
-
     @Test func filesThatTravelStayBelowTheirFolder() throws {
         for path in ["", "/etc/passwd", "../a", "a/../b", "a//b", "a/."] {
             #expect(!CarriedFiles.isPath(path), "\(path)")
@@ -305,15 +287,6 @@ import Testing
         scratch.write("sites/shop.pem", [2])
         #expect(try files.present(in: scratch.path).files.map(\.bytes) == [[2]])
         #expect(try files.present(in: scratch.file("none")).files.isEmpty)
-        let tried = try files.trying(insteadOf: "/etc/triad", in: scratch.file("tried")) { place in
-            [
-                place("/etc/triad/sites/shop.pem"), place("/etc/triad/sites"), place("/etc/triad/other.pem"),
-                place("/etc/x"),
-            ]
-        }
-        let folder = scratch.file("tried")
-        #expect(tried == ["\(folder)/sites/shop.pem", "\(folder)/sites", "/etc/triad/other.pem", "/etc/x"])
-        #expect(!scratch.exists("tried"))
     }
 
     // MARK: The status port

@@ -138,6 +138,20 @@ import Testing
         #expect(held.byBackend.isEmpty)
     }
 
+    @Test func formerServersStandInUntilANewNameIsResolved() throws {
+        let before = try load(Examples.full)
+        let after = try load(
+            Examples.full.replacing(/(id: "api_(\d)", address: ")[\d.]+/) { "\($0.1)new\($0.2).example" })
+        let failures = Dictionary(uniqueKeysWithValues: after.names.map { ($0, NameAnswer(problem: "no such name")) })
+        var held = HeldServers()
+        held.begin(from: before, to: after, table: table([("api", [try route("api/api_1")])]))
+        let list = try servers(after, [:])
+        for (answers, expected) in [([:], ["api/api_1"]), (failures, [])] {
+            let completed = held.complete(list.table(version: 2) { _ in false }, of: list, answers: answers)
+            #expect(completed.backends[0].servers.filter(\.usable).map(\.id) == expected)
+        }
+    }
+
     @Test func aFrontendsNewBackendBeginsWithTheServersOfTheFormer() throws {
         let text = Examples.full.replacing("backends: [ {\n    name: \"api\"", with: "backends: [ \(Self.second)")
         let (before, after) = (

@@ -32,6 +32,12 @@ import Testing
         .forward(
             to: FlowRoute(
                 MemberID(6), detours: [.init(from: MemberID(6), to: MemberID(0)), .init(from: MemberID(0), to: nil)])),
+        .split(SplitOrder(), until: Instant(nanoseconds: 0)),
+        .split(
+            SplitOrder(
+                targets: [MemberID(0), MemberID(2)],
+                selection: .init(id: 3, target: MemberID(0), ports: [80, .max], clients: 20, seed: .max)),
+            until: Instant(nanoseconds: 1 << 50)),
     ]
 
     @Test(arguments: commands) func commandsComeThrough(_ command: FenceCommand) {
@@ -45,7 +51,8 @@ import Testing
     @Test(arguments: [
         FenceAnswer.ready, .held(term: 9), .dropped(order: 3, term: 2, cause: .expired), .swept("a"), .restored("b"),
         .failed("c"), .recovered, .warning("d"), .died("e"), .gate(isUsable: true, reason: ""),
-        .gate(isUsable: false, reason: "f"), .contested("g"), .hindered("h"),
+        .gate(isUsable: false, reason: "f"), .contested("g"), .hindered("h"), .split(.active(id: 300)),
+        .split(.refused(id: 4, reason: "i")), .split(.lost(reason: "j")),
     ])
     func answersComeThrough(_ answer: FenceAnswer) {
         let bytes = answer.encoded()

@@ -6,9 +6,10 @@ import Testing
 @testable import NodeReport
 
 @Suite struct FigureTablesTests {
-    /// Figures that only the data plane itself reads.
+    /// Figures that only the data plane or the canary reads.
     private static let inner: Set<String> = [
-        "responses0", "generation", "listens", "looks", "reopenings", "BackendFigure.inFlight",
+        "responses0", "generation", "listens", "looks", "reopenings", "BackendFigure.inFlight", "ruleResponses4",
+        "ruleResponses5", "waiting", "abandoned",
     ]
 
     /// Counts one of each figure, and looks whether any description sees it.

@@ -217,6 +217,20 @@ private struct GateStage {
         #expect(stage.lines.suffix(2) == [.close, .keep])
     }
 
+    @Test func aNodeThatServesForLongRelearnsItsFlowsBeforeTheyExpire() {
+        var stage = GateStage()
+        stage.parts = 1
+        stage.yield()
+        stage.forget()
+        stage.pass(untilMs: 29 * 60_000)
+        #expect(stage.lines.allSatisfy { $0 == .serve })
+        stage.pass(untilMs: 31 * 60_000)
+        #expect(
+            stage.lines.filter { $0 != .serve } == [
+                .keep, .learn(dropsUnknown: false), .remember(part: 0), .forward(to: nil),
+            ])
+    }
+
     @Test func whoOwnsAgainForwardsWithOneLine() {
         var stage = GateStage()
         stage.hold(untilMs: 1150)

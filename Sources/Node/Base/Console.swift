@@ -56,7 +56,9 @@ package enum Console {
     /// True for an answer that begins with y.
     package static func ask(_ question: String) -> Bool {
         write(question, to: STDERR_FILENO)
-        return readLine()?.lowercased().hasPrefix("y") ?? false
+        let answer = readLine()
+        if answer == nil { write("\n", to: STDERR_FILENO) }
+        return answer?.lowercased().hasPrefix("y") ?? false
     }
 
     @discardableResult

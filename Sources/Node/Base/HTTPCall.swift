@@ -12,6 +12,8 @@ package struct HTTPProblem: Error, Equatable, CustomStringConvertible {
     package var isRefused: Bool
     /// The other side's certificate isn't accepted, or it refuses TLS.
     package var isTrust: Bool
+    /// The request was sent, so the other side may have acted on it.
+    package var wasSent = false
 
     package init(description: String, isRefused: Bool = false, isTrust: Bool = false) {
         (self.description, self.isRefused, self.isTrust) = (description, isRefused, isTrust)
@@ -40,6 +42,8 @@ package struct HTTPCall {
     var readsBody: Bool
     /// Called once when there is no answer yet after so many milliseconds.
     var onSilence: (afterMs: Int, tell: () -> Void)?
+    /// Called with the socket once the request has been sent.
+    package var onSent: ((Int32) -> Void)?
 
     package init(
         timeoutMs: Int = 5000, bodyBytesMax: Int = Self.bodyBytesMax, readsBody: Bool = true,
@@ -67,7 +71,12 @@ package struct HTTPCall {
         defer { channel.close() }
         if let tls { try secure(&channel, tls, address, deadline, accepts) }
         try write(&channel, [Array(head.utf8), body ?? []].flatMap(\.self), deadline)
-        return try read(&channel, deadline)
+        onSent?(channel.descriptor)
+        do { return try read(&channel, deadline) } catch {
+            var problem = error
+            problem.wasSent = true
+            throw problem
+        }
     }
 
     private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPProblem) -> Channel {

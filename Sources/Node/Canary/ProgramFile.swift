@@ -1,7 +1,9 @@
 // ProgramFile: the file that this process's program came from. After an upgrade another one stands there.
 
+import CLinux
 import Glibc
 import NodeBase
+import Proxy
 
 enum ProgramFile {
     private static let patienceMs: UInt64 = 10_000
@@ -26,5 +28,17 @@ enum ProgramFile {
             throw NodeProblem(description: "\(path) can't be run (\(why)): install the program again")
         }
         return String(words.dropFirst("triad ".count))
+    }
+}
+
+extension Runtime {
+    /// Replaces the stopped process with the installed binary, with the same pid and arguments. Returns only if that fails.
+    func beginAnew() {
+        // Two fences of one node must not run at once.
+        for _ in 0..<2_000 {
+            guard let process = fence?.process, !FenceSystem.reap(process) else { break }
+            usleep(1_000)
+        }
+        clinux_begin_anew(ProgramFile.path)
     }
 }

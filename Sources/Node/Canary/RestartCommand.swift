@@ -8,14 +8,14 @@ import Proxy
 
 enum RestartCommand {
     static let command = Subcommand(
-        name: "restart", summary: "restarts nodes one after the other, for a new program or settings that need it",
+        name: "restart", summary: "restarts nodes one at a time, for a new binary or settings that need it",
         positionals: [.init(name: "NODE", required: false, values: .node, isList: true)],
         options: AdminCommands.options + [
-            .flag("at-once", "leaves out that the first one serves a few clients before the others follow")
+            .flag("at-once", "skips the canary")
         ],
         details: [
-            "Without NODE all of them, the leader last, so that the VIP moves only once. Each has to be ready again before the next one's turn.",
-            "The first one serves one in twenty clients for a minute at most. If they fare worse, the others go on as they are.",
+            "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
+            "The first one is a canary: it serves one client in twenty for up to a minute. After a regression, no other node is restarted.",
         ],
         run: { (arguments) throws(UsageProblem) in try run(arguments) })
 
@@ -39,7 +39,10 @@ enum RestartCommand {
             writer.object { writer in
                 writer.field("node", node)
                 writer.field("tries", isTried)
+                writer.field("from", ChangeCommands.user)
+                writer.field("cancelOnDisconnect", true)
             }
+            if isTried { Console.error("restarting \(node); its canary takes up to a minute, and Ctrl-C cancels") }
             let request = AdminRequest.configuration(ChangeRequest(verb: .restart, body: writer.bytes))
             let begunNs = System.bootNanoseconds()
             guard let text = AdminCommands.answer(to: request, "restart", arguments, url) else { return 1 }

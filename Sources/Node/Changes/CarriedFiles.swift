@@ -1,26 +1,25 @@
-// CarriedFiles: files that a configuration names and that travel with it, such as certificates: below the folder of the configuration, with
-// their modes.
+// CarriedFiles: the files that `--with-files` sends with a configuration, such as certificates, and their stored form. Their paths are
+// relative to the configuration's directory and can't leave it.
 
 import Glibc
 import Gossip
 import NodeBase
+import NodeConfiguration
 import Proxy
 
 struct CarriedFile: Sendable, Equatable {
-    /// From the configuration's folder.
+    /// Relative to the configuration's directory.
     var path: String
     var mode: Int
     var bytes: [UInt8]
 }
 
 extension CarriedFile {
-    /// As it stands in a place; nil: there is none.
+    /// Reads it from `place`; nil if there is no regular file.
     init?(_ path: String, at place: String) throws(DiskError) {
-        var facts = stat()
-        guard stat(place, &facts) == 0 else { return nil }
+        guard let mode = Disk.mode(of: place), mode & S_IFMT == S_IFREG else { return nil }
         self.init(
-            path: path, mode: Int(clamping: facts.st_mode & 0o777),
-            bytes: try Disk().read(place, limit: History.bytesMax))
+            path: path, mode: Int(clamping: mode & 0o777), bytes: try Disk().read(place, limit: History.bytesMax))
     }
 }
 
@@ -71,45 +70,73 @@ struct CarriedFiles: Sendable, Equatable {
         if !reader.finished { return nil }
     }
 
-    /// As they stand in a folder now; without those that don't.
+    /// Their current content in a directory, without those that are missing.
     func present(in folder: String) throws -> CarriedFiles {
         CarriedFiles(try files.compactMap { try CarriedFile($0.path, at: "\(folder)/\($0.path)") })
     }
 
-    /// Puts them into a folder. One that is as it should be isn't touched.
+    /// Writes those that differ into a directory. A symlink stays, and its target is replaced.
     func write(to folder: String) throws(DiskError) {
         let disk = Disk()
+        func makeParents(of path: String) throws(DiskError) {
+            let parent = Disk.parent(of: path)
+            if Disk.mode(of: parent) != nil || parent == path { return }
+            try makeParents(of: parent)
+            _ = try disk.makeDirectory(parent)
+        }
+        var writes: [String: (path: String, bytes: [UInt8], mode: mode_t)] = [:]
         for file in files {
-            let path = "\(folder)/\(file.path)"
-            if (try? disk.read(path, limit: History.bytesMax)) == file.bytes { continue }
-            var parent = folder
-            for part in file.path.split(separator: "/").dropLast() {
-                parent += "/\(part)"
-                _ = try disk.makeDirectory(parent)
+            let target = Disk.target(of: "\(folder)/\(file.path)")
+            if (try? disk.read(target, limit: History.bytesMax)) == file.bytes { continue }
+            try makeParents(of: target)
+            writes[target] = (target, file.bytes, mode_t(truncatingIfNeeded: file.mode))
+        }
+        try disk.replace(Array(writes.values))
+    }
+
+    /// The files that a configuration names in its own directory or below, without the admin token and the gossip key.
+    /// Missing files are skipped: the nodes may have them already.
+    static func collect(namedBy text: String, file: String) throws -> [CarriedFile] {
+        let named = NamedFile.all(in: Array(text.utf8), file: file)
+        let (folder, secrets) = (Disk.parent(of: file), SecretFiles(named))
+        let places = named.flatMap { entry -> [String] in
+            guard entry.kind == .content, let names = Disk.names(in: entry.path) else { return [entry.path] }
+            return CertificateFolder.entries(entry.path, names) { Disk.names(in: $0) ?? [] }.flatMap(\.paths)
+        }
+        let files = try places.compactMap { place -> CarriedFile? in
+            guard let path = Disk.relative(place, to: folder), isPath(path), !secrets.includes(place) else {
+                return nil
             }
-            try disk.replace(path, with: file.bytes, mode: mode_t(truncatingIfNeeded: file.mode))
+            return try CarriedFile(path, at: place)
         }
+        return CarriedFiles(files.filter { !secrets.includes($0, in: folder) }).files
+    }
+}
+
+/// Recognizes the admin token and the gossip key under any name: by path, through symlinks, and as copies.
+struct SecretFiles {
+    private static let bytesMax = 64 << 10
+
+    private let targets: Set<String>
+    private let values: Set<Substring>
+
+    /// - Parameter configuration: supplies the secrets in use, which may come from environment variables.
+    init(_ named: [NamedFile], inUse configuration: Configuration? = nil) {
+        let all = [named, configuration?.source.namedFiles ?? []].joined()
+        targets = Set(all.filter { $0.kind == .secret }.map { Disk.target(of: $0.path) })
+        let stored = targets.flatMap { Self.lines((try? CarriedFile("", at: $0))?.bytes ?? []) }
+        values = Set(stored).union((configuration?.secrets ?? []).map { $0[...] })
     }
 
-    /// Runs `body` while they stand in a folder of their own, and no longer.
-    /// - Parameter body: is told where a path leads that would lead to one of them in `home`.
-    func trying<Result>(
-        insteadOf home: String, in folder: String, _ body: (@escaping @Sendable (String) -> String) -> Result
-    ) throws(DiskError) -> Result {
-        defer { Self.remove(folder) }
-        _ = try Disk().makeDirectory(folder)
-        try write(to: folder)
-        let paths = files.map(\.path)
-        return body { path in
-            guard path.hasPrefix("\(home)/") else { return path }
-            let rest = path.dropFirst(home.count + 1)
-            let isCarried = paths.contains { $0 == rest || $0.hasPrefix("\(rest)/") }
-            return isCarried ? "\(folder)/\(rest)" : path
-        }
+    func includes(_ path: String) -> Bool { targets.contains(Disk.target(of: path)) }
+
+    func includes(_ file: CarriedFile, in folder: String) -> Bool {
+        includes("\(folder)/\(file.path)")
+            || file.bytes.count <= Self.bytesMax && Self.lines(file.bytes).contains(where: values.contains)
     }
 
-    private static func remove(_ path: String) {
-        for name in Disk.names(in: path) ?? [] { remove("\(path)/\(name)") }
-        if unlink(path) < 0 { rmdir(path) }
+    private static func lines(_ bytes: [UInt8]) -> [Substring] {
+        ((try? SavedText.decode(bytes)) ?? "").split(whereSeparator: \.isNewline).map(\.trimmed)
+            .filter { !$0.isEmpty && !$0.hasPrefix("#") }
     }
 }

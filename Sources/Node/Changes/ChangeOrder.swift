@@ -1,4 +1,4 @@
-// ChangeOrder: what an operator asks the cluster to run by, as the commands send it (JSON), and what the texts of nodes have in common. Pure.
+// ChangeOrder: an operator's request to plan, apply or roll back a configuration, parsed from the JSON that the commands send. Pure.
 
 import Gossip
 import NodeBase
@@ -7,37 +7,54 @@ import NodeReport
 import Proxy
 
 struct ChangeOrder: Sendable {
+    /// Why a change that restricts current traffic is refused. The plan follows it.
+    static let consentNeeded =
+        "the change affects traffic that is served today. If that is intended, run the command again with --yes"
     private static let confirmSecondsMax = 86_400
 
-    /// `text` is that of an earlier revision; nil: of the one before the present one.
-    let isRollback: Bool
+    var isRollback = false
+    /// The revision that a rollback returns to; nil: the previous one.
     var revision: Int?
     var text: [UInt8] = []
     var files: CarriedFiles?
-    /// What messages call the text.
-    var name: String
-    var note: String
-    var from: String
-    var confirmSeconds: Int
-    /// Edits by hand may be lost.
-    var overwrites: Bool
-    /// No node tries it first.
-    var isAtOnce: Bool
+    /// The name of the configuration in messages.
+    var name = "the file"
+    var note = ""
+    var from = ""
+    /// Milliseconds since 1970.
+    var atMs: Int64 = 0
+    var confirmSeconds = 0
+    /// Manual edits may be lost.
+    var overwrites = false
+    /// No plan, no checks of servers and no canary.
+    var isAtOnce = false
+    var skipsCanary = false
+    /// The operator accepts that current traffic is refused or redirected.
+    var acceptsPlan = false
+    /// The change is refused unless this is the last revision.
+    var ifRevision: Int?
+    /// Only compute the plan.
+    var isPlan = false
+    /// The plan is refused if the change itself would be, so that the operator isn't prompted in vain.
+    var precedesApply = false
+    /// The request came from a node's own machine.
+    var isLocal = false
+}
 
-    /// It came from a node's own machine.
-    let isLocal: Bool
+extension ChangeOrder {
+    /// For example `anna (10.0.0.9)`.
+    static func author(_ json: JSONValue, client: String) -> String {
+        let name = (json["from"].text ?? "").printable
+        let author = client.isEmpty ? name : "\(name.isEmpty ? "an operator" : name) (\(client))"
+        return String(author.cut(toBytes: Revision.Limit.fromBytes))
+    }
 
-    /// - Parameters:
-    ///   - body: of `POST /admin/apply` or `/admin/rollback`.
-    ///   - client: the address that it came from; empty: a node's own machine.
-    init(_ body: [UInt8], isRollback: Bool, client: String) throws(ChangeProblem) {
-        (self.isRollback, isLocal) = (isRollback, client.isEmpty)
-        let parsed = JSON5.parse(body, bytesMax: ChangeRequest.bytesMax)
-        let json = JSONValue(parsed.value)
+    /// - Parameter client: the address that the request came from; empty: this machine.
+    init(_ json: JSONValue, _ verb: ChangeRequest.Verb, client: String) throws(ChangeProblem) {
+        self.init(
+            isRollback: verb == .rollback, atMs: System.wallMilliseconds(), isPlan: verb == .plan,
+            isLocal: client.isEmpty)
         func refuse(_ text: String) -> ChangeProblem { ChangeProblem(status: 400, description: text) }
-        if !body.isEmpty, parsed.value == nil {
-            throw refuse("body: \(parsed.problems.first?.text ?? "it isn't JSON")")
-        }
         if isRollback {
             revision = json["revision"].isMissing ? nil : Int(clamping: json["revision"].count)
         } else {
@@ -47,13 +64,16 @@ struct ChangeOrder: Sendable {
             guard text.utf8.count <= JSON5.Limit.bytes else { throw refuse("a configuration has at most 1 MiB") }
             self.text = Array(text.utf8)
         }
-        name = json["name"].text ?? "the file"
+        name = String((json["name"].text ?? name).cut(toBytes: 1_024))
         note = String((json["note"].text ?? "").printable.cut(toBytes: Revision.Limit.noteBytes))
-        let names = [(json["from"].text ?? "").printable, client.isEmpty ? "" : "(\(client))"]
-        from = String(names.filter { !$0.isEmpty }.joined(separator: " ").cut(toBytes: Revision.Limit.fromBytes))
+        from = Self.author(json, client: client)
         confirmSeconds = Int(clamping: json["confirmSeconds"].count)
         guard confirmSeconds <= Self.confirmSecondsMax else { throw refuse("\"confirmSeconds\" is more than a day") }
-        (overwrites, isAtOnce) = (json["overwrite"].flag, json["atOnce"].flag)
+        (overwrites, isAtOnce) = (json["overwrite"].flag, isRollback || json["atOnce"].flag && !isPlan)
+        (acceptsPlan, skipsCanary, precedesApply) = (
+            json["yes"].flag, json["noCanary"].flag, json["precedesApply"].flag
+        )
+        ifRevision = json["ifRevision"].isMissing ? nil : Int(clamping: json["ifRevision"].count)
         let files = try json["files"].elements.map { (file: JSONValue) throws(ChangeProblem) -> CarriedFile in
             guard let path = file["path"].text, CarriedFiles.isPath(path),
                 let bytes = (file["base64"].text).flatMap({ Base64.decode($0) })

@@ -11,18 +11,22 @@ extension Changes {
     /// - Returns: what would stop working, and which servers don't work yet; empty: none.
     func check(_ fresh: Configuration) -> (objection: String, note: String) {
         let known = checking { [self] () -> ServerPreview? in
-            guard let snapshot = wait(Limit.checkMs, { self.snapshot.table == nil ? nil : self.snapshot }),
-                let table = snapshot.table
-            else { return nil }
+            let names = fresh.names.subtracting(snapshot.configuration.names)
+            let snapshot = resolve(names)
+            guard let table = snapshot.table else { return nil }
             var preview = ServerPreview(
-                from: snapshot.configuration.located(by: snapshot.answers), to: fresh.located(by: snapshot.answers), table)
+                from: snapshot.configuration.located(by: snapshot.answers), to: fresh.located(by: snapshot.answers),
+                table)
+            for name in names where snapshot.answers[name]?.latest.isEmpty ?? true {
+                preview.take(unresolved: name, snapshot.answers[name]?.problem ?? "no response", in: fresh)
+            }
             preview.take(views(of: preview.candidates))
             return preview
         }
         guard let preview = known ?? nil else { return ("", "") }
         let waiting = preview.waiting
         return (
-            preview.losses.listed(atMost: 5),
+            preview.losses.prefix(5).joined(separator: "; "),
             waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
         )
     }
@@ -35,13 +39,18 @@ struct ServerPreview {
     private let before: ServerList
     private let after: ServerList
     /// Backends whose servers aren't all known yet: their names have to be looked up.
-    private let open: Set<String>
+    private var open: Set<String>
+    /// By backend: new host names that don't resolve, each with the reason.
+    private var unresolved: [String: [String]] = [:]
     /// Backends that clients are served by now, under their own names or as others.
     private let served: Set<String>
     private let targets: [String: ProbeTarget]
+    private let label: String
     private var views: Prober.Views = [:]
 
-    init(from old: Configuration, to new: Configuration, _ table: BackendTable) {
+    /// - Parameter label: keeps the checks of two previews apart.
+    init(from old: Configuration, to new: Configuration, _ table: BackendTable, label: String = "new") {
+        self.label = label
         (before, after) = (ServerList(configuration: old, table: table), ServerList(configuration: new, table: table))
         let known = Dictionary(before.probeTargets(configuration: old).map { ($0.id, $0) }) { first, _ in first }
         targets = Dictionary(
@@ -65,20 +74,44 @@ struct ServerPreview {
         after.backends.flatMap { $0.enumerated().filter { targets[$0.element.name] != nil } }
             .sorted { ($0.offset, $0.element.id) < ($1.offset, $1.element.id) }.prefix(Self.candidatesMax)
             .compactMap { targets[$0.element.name] }
-            .map { ProbeTarget(id: Self.name($0.id), address: $0.address, settings: $0.settings, names: $0.names) }
+            .map { ProbeTarget(id: name(of: $0.id), address: $0.address, settings: $0.settings, names: $0.names) }
     }
 
-    private static func name(_ id: String) -> String { "new server \(id.replacing("/", with: " "))" }
+    private func name(of id: String) -> String { "\(label) server \(id.replacing("/", with: " "))" }
 
     mutating func take(_ views: Prober.Views) { self.views = views }
 
+    /// A host name that the new configuration adds doesn't resolve, so its servers won't appear later.
+    mutating func take(unresolved name: HostName, _ reason: String, in new: Configuration) {
+        for backend in new.backends
+        where backend.discovery == name || backend.servers.contains(where: { $0.hostName == name }) {
+            open.remove(backend.name)
+            unresolved[backend.name, default: []].append("\(name.name) can't be resolved: \(reason)")
+        }
+    }
+
     /// nil for a server of which nothing is new.
     private func view(of server: ActiveServer) -> ProbeView? {
-        targets[server.name] == nil ? nil : views[Self.name(server.name)] ?? ProbeView(id: "", address: server.address)
+        targets[server.name] == nil ? nil : views[name(of: server.name)] ?? ProbeView(id: "", address: server.address)
     }
 
     private func isUp(_ id: ServerID) -> Bool {
         before.position(of: id).map { before.backends[$0.backend][$0.number].isUp } ?? false
+    }
+
+    /// All candidates have a result.
+    var isChecked: Bool { candidates.allSatisfy { views[$0.id].map { $0.verdict != .unknown } ?? false } }
+
+    /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check passes.
+    func table(version: UInt64, isOutHere: (String) -> Bool) -> ServerTable {
+        var table = after.table(version: version, isOutHere: isOutHere)
+        for (backend, servers) in after.backends.enumerated() {
+            for (number, server) in servers.enumerated() {
+                guard let view = view(of: server) else { continue }
+                table.backends[backend].servers[number].usable = view.verdict == .up && server.admin == .ready
+            }
+        }
+        return table
     }
 
     /// Servers that work now and wouldn't any more, and backends that would be without any.
@@ -91,7 +124,8 @@ struct ServerPreview {
             let hasHope =
                 open.contains(name) || servers.contains { view(of: $0).map { $0.verdict != .down } ?? $0.isUp }
             if served.contains(name), !hasHope, lost.isEmpty {
-                let why = failing.isEmpty ? "" : ": \(failing.map(describe).listed(atMost: 3))"
+                let reasons = (failing.map(describe) + unresolved[name, default: []]).prefix(3)
+                let why = reasons.isEmpty ? "" : ": \(reasons.joined(separator: "; "))"
                 losses.append("backend \(name) would have no server that works\(why)")
             }
         }
@@ -102,6 +136,7 @@ struct ServerPreview {
     var waiting: [String] {
         after.backends.joined().filter { view(of: $0)?.verdict == .down && !isUp($0.id) }
             .map { "\($0.name) (\($0.address): \(reason($0)))" }
+            + unresolved.sorted { $0.key < $1.key }.map { "a server of \($0) (\($1.joined(separator: "; ")))" }
     }
 
     /// `api/api_1 (10.0.0.21:9091) fails its check: connection refused`

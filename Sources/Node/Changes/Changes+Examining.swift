@@ -1,69 +1,106 @@
-// Changes+Examining: whether this node could run by a text: what `triad check` and a reload would find, without changing anything.
+// Changes+Examining: whether this node could load a proposed configuration, write its files, and restart with it. Writes only to the
+// history directory. Blocks, so it never runs on the control thread.
 
 import Gossip
 import NodeBase
 import NodeConfiguration
+import NodeFence
 import Proxy
 
 extension Changes {
-    /// Any thread but the control thread.
     func examine(_ proposal: Proposal) -> Examination {
-        noteQuestion()
+        noteExamination()
         let snapshot = snapshot
+        let file = snapshot.file
         var findings = Examination()
-        (findings.taken, findings.running) = (snapshot.file.history.record?.taken ?? 0, snapshot.running)
+        (findings.taken, findings.running) = (file.history.record?.taken ?? 0, snapshot.running)
+        let own = try? file.read().text
+        findings.fileDigest = History.hash(own ?? [])
         do {
             let text = try content(proposal.text, .text, from: proposal.asker)
-            let files = try proposal.files.flatMap { CarriedFiles(try content($0, .files, from: proposal.asker)) }
-            for hash in proposal.known where hash == snapshot.running {
-                // Whoever goes back needs it.
-                try snapshot.file.history.keep(snapshot.configuration.source.text, as: .text)
+            // A rollback needs it.
+            if proposal.known.contains(snapshot.running) {
+                try file.history.keep(snapshot.configuration.source.text, as: .text)
             }
-            if let own = try? snapshot.file.read().text, own != text, !proposal.known.contains(History.hash(own)) {
-                findings.ownText = own
+            if let own, own != text, !proposal.known.contains(findings.fileDigest) { findings.ownText = own }
+            let (plan, changes) = try filePlan(for: proposal, text, snapshot)
+            (findings.changedFiles, findings.warnings) = (changes.paths, plan.warnings)
+            // The node must have room for the files that it replaces.
+            _ = try file.history.keep(changes)
+            try plan.net.rehearse(in: file.folder)
+            try plan.net.preview(text, of: file) { result in
+                switch result {
+                case .failure(var problems):
+                    for index in problems.all.indices { problems.all[index].file = proposal.name }
+                    throw ChangeProblem(description: problems.description)
+                case .success(let fresh): try examine(fresh, proposal, plan.net, snapshot, into: &findings)
+                }
             }
-            guard let files else { return examine(text, proposal, findings, snapshot) { $0 } }
-            let (home, folder) = (
-                snapshot.file.folder, "\(snapshot.file.history.folder)/\(UInt32.random(in: 1...UInt32.max))"
-            )
-            findings = try files.trying(insteadOf: home, in: folder) { place in
-                examine(text, proposal, findings, snapshot, place)
-            }
-            findings.objection = findings.objection.replacing(folder, with: home)
-            return findings
-        } catch {
-            findings.objection = "\(error)"
-            return findings
+        } catch { findings.objection = "\(error)" }
+        return findings
+    }
+
+    /// The configuration that this node would load after the change, including the files that come with it.
+    func configuration(of proposal: Proposal) throws -> Configuration {
+        let (snapshot, text) = (snapshot, try content(proposal.text, .text, from: proposal.asker))
+        return try filePlan(for: proposal, text, snapshot).plan.net.preview(text, of: snapshot.file) { try $0.get() }
+    }
+
+    /// A digest of this node's configuration file as it is on disk now.
+    func fileDigest() -> String { History.hash((try? snapshot.file.read().text) ?? []) }
+
+    /// A plan for this node's files that starts from the disk and has no changes yet.
+    /// - Parameter text: the configuration that the node will use.
+    func filePlan(_ text: [UInt8], _ log: RevisionLog, _ record: NodeRecord, _ snapshot: NodeSnapshot) -> FilePlan {
+        FilePlan(file: snapshot.file, text: text, inUse: snapshot.configuration, log: log, record: record) { [self] in
+            CarriedFiles(try content($0, .files, from: $1))?.files ?? []
         }
     }
 
-    private func examine(
-        _ text: [UInt8], _ proposal: Proposal, _ known: Examination, _ snapshot: NodeSnapshot,
-        _ place: @escaping @Sendable (String) -> String
-    ) -> Examination {
-        var findings = known
-        var reader = ConfigurationReader(file: snapshot.configuration.file) { Environment.variable($0) }
-        reader.place = place
-        switch reader.read(text) {
-        case .failure(var problems):
-            for index in problems.all.indices { problems.all[index].file = proposal.name }
-            findings.objection = problems.description
-        case .success(let fresh):
-            let after = snapshot.configuration.after(fresh, connectionsMax: dataPlane.connectionPlaces)
-            findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
-            findings.objection =
-                snapshot.configuration.objection(to: fresh, node: snapshot.me) ?? snapshot.ports.problem(in: fresh)
-                ?? snapshot.configuration.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
-                ?? dataPlane.objection(to: after.proxySettings(workers: dataPlane.workers))?.description ?? ""
-            if findings.objection.isEmpty, !proposal.isAtOnce {
-                let servers = check(after)
-                findings.note = servers.note
-                if !servers.objection.isEmpty {
-                    findings.objection = "\(servers.objection); --at-once takes it all the same"
-                }
+    /// - Returns: all that this node would write, and the part of it that the proposal causes.
+    func filePlan(
+        for proposal: Proposal, _ text: [UInt8], _ snapshot: NodeSnapshot
+    ) throws -> (plan: FilePlan, changes: FileChanges) {
+        let (log, record) = (snapshot.log ?? RevisionLog(), snapshot.file.record(of: snapshot.node))
+        var plan = filePlan(text, log, record, snapshot)
+        try plan.catchUp(after: record.taken ?? log.last?.number ?? 0)
+        plan.warnings = []
+        let changes =
+            if let target = proposal.rollbackTarget { plan.undo(after: target) } else {
+                try plan.put(proposal.files, from: proposal.asker)
             }
-        }
-        return findings
+        return (plan, changes)
+    }
+
+    /// - Throws: the reason why this node refuses the configuration.
+    private func examine(
+        _ fresh: Configuration, _ proposal: Proposal, _ files: FileChanges, _ snapshot: NodeSnapshot,
+        into findings: inout Examination
+    ) throws(ChangeProblem) {
+        let used = snapshot.configuration
+        let after = used.after(fresh, connectionsMax: dataPlane.connectionPlaces)
+        findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
+        let objection =
+            used.objection(to: fresh, node: snapshot.me) ?? snapshot.ports.problem(in: fresh)
+            ?? used.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
+            ?? dataPlane.objection(to: after.proxySettings(workers: dataPlane.workers))?.description
+        if let objection { throw ChangeProblem(description: objection) }
+
+        let startup = StartupCheck(node: snapshot.node)
+        let problems = startup.problems(of: fresh, with: files, replacing: used)
+        let refusals = problems.filter { $0.isFatal || proposal.rollbackTarget == nil }
+        if !refusals.isEmpty { throw ChangeProblem(description: refusals.map(\.text).joined(separator: "\n")) }
+        findings.warnings += problems.map(\.text) + startup.warnings(of: fresh, replacing: used)
+
+        if proposal.isAtOnce { return }
+        let servers = check(after)
+        findings.note = servers.note
+        guard
+            let problem = servers.objection.isEmpty
+                ? used.conflict(ofVIPsIn: fresh, on: snapshot.node) : servers.objection
+        else { return }
+        throw ChangeProblem(
+            description: "\(problem). If that is intended, use --at-once, which also skips the plan and the canary")
     }
 }
 
@@ -72,12 +109,21 @@ extension Configuration {
     fileprivate func objection(to fresh: Configuration, node me: MemberID) -> String? {
         if cluster != fresh.cluster {
             return
-                "cluster has to change on all nodes at the same moment: copy the file to all, and restart them together"
+                "another `cluster` name makes it another cluster: stop all nodes, move their data away, and start them with the file"
         }
         if members.count > 1, let key = fresh.gossip.keys.first, !gossip.keys.contains(key) {
             return "the other nodes don't know the first gossip key yet: add it as the last one first"
         }
         return vipProblem(in: fresh, on: me)
+    }
+
+    /// Probes the network for the VIPs that `fresh` adds. A cloud's network responds for every address, so its VIPs are left out.
+    fileprivate func conflict(ofVIPsIn fresh: Configuration, on node: String) -> String? {
+        guard let index = fresh.index(of: node) else { return nil }
+        let added = zip(fresh.vips, fresh.fenceAddresses(on: MemberID(index))).filter { vip, _ in
+            vip.platform == nil && !vips.contains { $0.host == vip.host }
+        }
+        return AddressProbe.conflict(of: added.map(\.1), members: nodes.compactMap(\.gossipAddress))
     }
 
     /// Whoever reads the admin token on its way to another node may change what clients get, but not have nodes run programs.

@@ -13,12 +13,26 @@ struct Proposal: Sendable, Equatable {
     var asker: String
     /// What messages call the text.
     var name: String
-    /// Hashes of texts that whoever asks has: a node whose file says something else sends that.
+    /// Hashes of configurations that the asker has. A node whose file differs from them sends it back.
     var known: [String]
     /// Nobody asks servers first.
     var isAtOnce = false
     /// Whoever wants it is on a node, and so may name programs for nodes to run.
     var isLocal = false
+
+    private static let rollbackPrefix = "rollback to "
+
+    /// The revision that a rollback returns to; nil for other changes.
+    // WHY an entry of `known`: older nodes reject a request with more fields, but ignore a hash that they don't have.
+    var rollbackTarget: Int? {
+        get {
+            known.first { $0.hasPrefix(Self.rollbackPrefix) }.flatMap { Int($0.trimmingPrefix(Self.rollbackPrefix)) }
+        }
+        set {
+            known.removeAll { $0.hasPrefix(Self.rollbackPrefix) }
+            if let newValue { known.append("\(Self.rollbackPrefix)\(newValue)") }
+        }
+    }
 }
 
 /// What a node says of one.
@@ -35,6 +49,12 @@ struct Examination: Sendable, Equatable {
     var taken = 0
     /// The hash of the text that it runs by.
     var running = ""
+    /// `Changes.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older version.
+    var fileDigest = ""
+    /// The files that the change would replace, add or remove on the node.
+    var changedFiles: [String] = []
+    /// Remarks that don't stop the change, such as a file that a rollback won't restore.
+    var warnings: [String] = []
 
     init() {}
 
@@ -46,6 +66,9 @@ struct Examination: Sendable, Equatable {
         writer.block(ownText)
         writer.varint(taken)
         writer.string(running)
+        writer.string(fileDigest)
+        writer.strings(changedFiles)
+        writer.strings(warnings)
         return writer.bytes
     }
 
@@ -57,6 +80,11 @@ struct Examination: Sendable, Equatable {
         ownText = reader.block(limit: History.bytesMax)
         taken = reader.count(limit: 1 << 40)
         running = reader.string(limit: History.hashLength)
+        if reader.remaining > 0 {
+            fileDigest = reader.string(limit: History.hashLength)
+            changedFiles = reader.strings(countMax: 1 << 16)
+            warnings = reader.strings(countMax: 1 << 16)
+        }
         if reader.failed { return nil }
     }
 }

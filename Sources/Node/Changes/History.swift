@@ -58,6 +58,18 @@ struct History: Sendable {
         return bytes
     }
 
+    func keep(_ changes: FileChanges) throws(DiskError) -> FileChanges.Stored {
+        if changes.paths.isEmpty { return [] }
+        return [try keep(changes.before.bytes, as: .files), try keep(changes.after.bytes, as: .files)]
+    }
+
+    /// nil if a part is missing or damaged.
+    func changes(_ stored: FileChanges.Stored) -> FileChanges? {
+        if stored.isEmpty { return FileChanges() }
+        let sides = stored.compactMap { bytes($0, .files).flatMap { CarriedFiles($0) } }
+        return sides.count == 2 ? FileChanges(before: sides[0], after: sides[1]) : nil
+    }
+
     /// Removes what none of these hashes names.
     func forget(allBut kept: Set<String>) {
         for name in Disk.names(in: folder) ?? [] where name.utf8.count > Self.hashLength {
@@ -82,6 +94,12 @@ struct History: Sendable {
 
 /// What a node did with the cluster's revisions, and by what it runs.
 struct NodeRecord: Sendable, Equatable {
+    struct Write: Sendable, Equatable {
+        /// The configuration's hash.
+        var text: String
+        var files: FileChanges.Stored
+    }
+
     /// Whose it is: another node or file on this machine has nothing to do with it.
     var node: String
     var file: String
@@ -96,6 +114,16 @@ struct NodeRecord: Sendable, Equatable {
     var edited: String?
     /// `NodeFile.standIn` counts as long as the usual file has this hash; nil: it doesn't.
     var standsFor: String?
+    /// By revision: the files that it changed on this node. Revisions that an older version took have no entry.
+    var fileChanges: [Int: FileChanges.Stored] = [:]
+    /// The configuration and the files that this node has begun to write. It completes them after a crash.
+    var unfinished: Write?
+
+    /// All that it refers to in the history.
+    var hashes: [String] {
+        [running, former, edited, unfinished?.text].compactMap(\.self) + fileChanges.values.joined()
+            + (unfinished?.files ?? [])
+    }
 
     init(node: String, file: String) { (self.node, self.file) = (node, file) }
 
@@ -107,6 +135,11 @@ struct NodeRecord: Sendable, Equatable {
         (taken, left) = (number("taken"), number("left"))
         (running, former, edited) = (json["running"].text, json["former"].text, json["edited"].text)
         standsFor = json["standsFor"].text
+        func hashes(_ list: JSONValue) -> [String] { list.elements.compactMap(\.text).filter(History.isHash) }
+        for member in json["fileChanges"].members {
+            if let number = Int(member.key) { fileChanges[number] = hashes(JSONValue(member.value)) }
+        }
+        unfinished = json["unfinishedText"].text.map { Write(text: $0, files: hashes(json["unfinishedFiles"])) }
     }
 
     var bytes: [UInt8] {
@@ -120,41 +153,14 @@ struct NodeRecord: Sendable, Equatable {
             writer.field("former", former)
             writer.field("edited", edited)
             writer.field("standsFor", standsFor)
+            writer.object("fileChanges") { writer in
+                for (number, hashes) in fileChanges.sorted(by: { $0.key < $1.key }) {
+                    writer.array("\(number)") { writer in for hash in hashes { writer.element(hash) } }
+                }
+            }
+            writer.field("unfinishedText", unfinished?.text)
+            writer.array("unfinishedFiles") { writer in for hash in unfinished?.files ?? [] { writer.element(hash) } }
         }
         return writer.bytes + [10]
-    }
-}
-
-extension Disk {
-    /// Gives a file another content, at once and for good: whoever reads it meanwhile or after a crash finds the one or the other whole.
-    /// Its owner and mode stay; a new one has this mode.
-    func replace(_ path: String, with bytes: [UInt8], mode: mode_t = 0o600) throws(DiskError) {
-        let fresh = "\(path).\(UInt32.random(in: 1...UInt32.max)).new"
-        let file = try open(fresh, .create)
-        do throws(DiskError) {
-            defer { close(file) }
-            try write(file, bytes, at: 0)
-            try adopt(path, file, mode: mode)
-            try sync(file)
-            try rename(fresh, to: path)
-        } catch {
-            try? remove(fresh)
-            throw error
-        }
-        try syncDirectory(path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? ".")
-    }
-
-    /// Gives a new file the owner and mode of the one that it replaces.
-    private func adopt(_ path: String, _ file: File, mode: mode_t) throws(DiskError) {
-        var (former, own) = (stat(), stat())
-        let isThere = stat(path, &former) == 0
-        if isThere, fstat(file.descriptor, &own) == 0, (own.st_uid, own.st_gid) != (former.st_uid, former.st_gid),
-            fchown(file.descriptor, former.st_uid, former.st_gid) < 0
-        {
-            throw DiskError(call: "chown", path: path, code: errno)
-        }
-        if fchmod(file.descriptor, isThere ? former.st_mode & 0o777 : mode) < 0 {
-            throw DiskError(call: "chmod", path: path, code: errno)
-        }
     }
 }

@@ -29,8 +29,12 @@ struct NodeFile: Sendable {
     init(_ configuration: Configuration) { self.init(configuration.file, data: configuration.data) }
 
     /// The folder that names in it begin with.
-    var folder: String {
-        usual.lastIndex(of: "/").map { $0 == usual.startIndex ? "/" : String(usual[..<$0]) } ?? "."
+    var folder: String { Disk.parent(of: usual) }
+
+    /// The node's record; an empty one if the stored record belongs to another node or file.
+    func record(of node: String) -> NodeRecord {
+        let empty = NodeRecord(node: node, file: Disk.absolute(usual))
+        return history.record.flatMap { ($0.node, $0.file) == (empty.node, empty.file) ? $0 : nil } ?? empty
     }
 
     /// The text that counts, and where it stands.
@@ -56,10 +60,10 @@ struct NodeFile: Sendable {
     /// - Returns: for `NodeRecord.standsFor`: the hash of the usual file if that can't be written.
     func write(_ text: [UInt8]) throws(DiskError) -> String? {
         do throws(DiskError) {
-            let target = Self.target(of: usual)
+            let target = Disk.target(of: usual)
             try disk.replace(target, with: text, mode: 0o640)
             // `data` may be the folder that the file is in.
-            if Self.target(of: standIn) != target { try disk.remove(standIn) }
+            if Disk.target(of: standIn) != target { try disk.remove(standIn) }
             return nil
         } catch {
             let former = (try? disk.read(usual, limit: JSON5.Limit.bytes)).map(History.hash) ?? ""
@@ -68,11 +72,22 @@ struct NodeFile: Sendable {
         }
     }
 
-    /// What a link leads to stays a link's target.
-    private static func target(of path: String) -> String {
-        guard let found = realpath(path, nil) else { return path }
-        defer { free(found) }
-        return String(cString: found)
+    /// Writes what `record.unfinished` names, and then stores the record without it. Repeating this after a crash is safe.
+    func finishWriting(_ record: inout NodeRecord) throws {
+        guard let unfinished = record.unfinished else { return }
+        guard let text = history.bytes(unfinished.text, .text), let files = history.changes(unfinished.files) else {
+            throw ChangeProblem(description: "its files are missing from \(history.folder)")
+        }
+        var finished = record
+        let own = try? read().text
+        if let own, own != text, History.hash(own) != record.running {
+            finished.edited = try history.keep(own, as: .text)
+        }
+        try files.write(to: folder)
+        if own != text || record.standsFor != nil { finished.standsFor = try write(text) }
+        finished.unfinished = nil
+        try history.write(finished)
+        record = finished
     }
 }
 
@@ -88,11 +103,11 @@ extension NodeFile {
 
     /// - Parameter node: its id.
     static func start(_ usual: String, node: String) -> Start {
-        let found = Configuration.load(usual)
+        var found = Configuration.load(usual)
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
-        guard let record = file.history.record, record.node == node, record.file == Disk.absolute(usual) else {
-            return Start(configuration: found)
-        }
+        var record = file.record(of: node)
+        // A crash between two files may have left a new certificate beside the old key.
+        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil { found = Configuration.load(usual) }
         if let text = file.standInText(record) {
             let standIn = Configuration.read(text, of: usual, place: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }

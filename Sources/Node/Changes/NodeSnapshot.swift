@@ -1,5 +1,5 @@
-// NodeSnapshot: how things are, as the control thread tells the threads that change configurations: one value, and no way back into the
-// runtime.
+// NodeSnapshot: the state of this node as the control thread publishes it to the threads of `Changes`. A value, with no reference to
+// the runtime.
 
 import Gossip
 import NodeBase
@@ -8,66 +8,69 @@ import NodeConfiguration
 import Proxy
 
 struct NodeSnapshot: Sendable {
-    /// Another node.
     struct Peer: Sendable, Equatable {
         var id: String
         /// Its status port.
         var address: SocketAddress?
         var isAlive: Bool
-        /// Its present start.
+        /// Its current incarnation.
         var boot: UInt64
-        /// Clients don't miss it for a moment: it neither leads nor only votes.
-        var isSpare: Bool
     }
 
-    /// The one in use.
+    /// The configuration in use.
     var configuration: Configuration
-    /// This node's id, place and present start.
+    /// The proposed configuration that the data plane uses during a canary.
+    var candidate: Configuration?
+    /// This node's id, member index and incarnation.
     var node = ""
     var me = MemberID(0)
     var boot: UInt64 = 0
     var peers: [Peer] = []
-    /// The cluster's log of revisions.
-    var document: Document?
-    /// The cluster's list of machines that were admitted.
+    /// The agreed revisions; nil: a later version of Triad wrote them.
+    var log: RevisionLog? = RevisionLog()
+    /// The agreed list of machines that were admitted.
     var admissions: Document?
     var hasQuorum = false
-    var leads = false
-    /// How often the file was read again, and why the last time changed nothing.
+    /// How often the file was reloaded, and why the last reload was refused.
     var readings = 0
     var refusal: String?
-    /// What this node's own checks say, while somebody wants to know (`Changes.wantsChecks`).
+    /// This node's checks, the agreed state of the servers, and DNS results. Only set while `Changes.wantsChecks`.
     var checks: Prober.Views?
-    /// Likewise what the cluster has agreed about servers, and where names lead.
     var table: BackendTable?
     var answers: [HostName: NameAnswer] = [:]
-    /// Nodes that may run a version which can't read agreed documents, as long as there is none.
-    var unready: [String] = []
     var ports = OwnPorts()
+    /// The unconfirmed revision that this node has to undo alone.
+    var expiredRevision: Int?
+    /// Per minute.
+    var rates = TrafficRates.Counts()
 
     var living: [Peer] { peers.filter(\.isAlive) }
 
-    /// The text that this node runs by.
+    /// The hash of the configuration in use.
     var running: String { configuration.source.hash }
 
     var file: NodeFile { NodeFile(configuration) }
 
-    /// The text that this node runs by, for others: not one that it only tries.
+    /// The configuration in use, provided that the file on disk still has it.
     func ownText() throws -> [UInt8] {
         let text = configuration.source.text
         if try file.read().text == text { return text }
         throw ChangeProblem(
-            description: "\(node) doesn't run by its file now: it tries another one, or needs a `triad reload`")
+            description: "the configuration file on \(node) was edited but not loaded; run `triad reload` there")
     }
 
-    /// What nodes say to each other about changes is sealed with it.
+    /// Seals the requests between nodes.
     var vault: Vault { Vault(gossipKeys: configuration.gossip.keys, purpose: "changes") }
+}
 
-    /// nil: a later version wrote it.
-    var log: RevisionLog? {
-        guard let document else { return RevisionLog() }
-        if let known = Vault(gossipKeys: configuration.gossip.keys).open(document) { return RevisionLog(known.bytes) }
-        // A single node without a key writes it as it is. What an unknown key sealed begins anew.
-        return RevisionLog(document.bytes) ?? RevisionLog()
+extension RevisionLog {
+    /// nil: a later version of Triad wrote the document.
+    init?(_ document: Document?, keys: [[UInt8]]) {
+        if let unsealed = document.flatMap(Vault(gossipKeys: keys).open) {
+            self.init(unsealed.bytes)
+        } else {
+            // A single node without a key doesn't seal it. A log that an unknown key sealed starts again.
+            self = document.flatMap { RevisionLog($0.bytes) } ?? RevisionLog()
+        }
     }
 }

@@ -1,28 +1,37 @@
-// PeerRequest: what nodes ask each other about changes of the configuration, over their status ports.
-//
-//     POST /nodes     sealed: a number, the start of the node that is asked, the question
-//     200             sealed for that number: the answer
-//
-// Texts may hold secrets, and the status port may speak clear HTTP. So both are sealed with a key that follows from the gossip key, and
-// whoever records them can neither read them nor use them again: a question counts once, for one start of one node, and an answer for one
-// question.
+// PeerRequest: what nodes ask each other about configuration changes, canaries and restarts, and its wire format. Pure.
 
 import Gossip
 import NodeBase
-import NodeConfiguration
-import NodeReport
 import Proxy
 
 enum PeerRequest: Sendable, Equatable {
-    /// For a text or files, by their hash.
+    /// A configuration or files, by their hash.
     case content(String, History.Kind)
-    /// Whether it could run by a text.
+    /// Could the node use this configuration?
     case examine(Proposal)
-    /// To run by a text for a moment, and say how that went.
+    /// Earlier versions ask a node to load an unagreed configuration. The node acknowledges the request and does nothing.
     case attempt(text: String)
-    /// How far it is.
+    /// Which revision does the node use?
     case progress
-    case trial(TrialQuestion)
+    /// Could the node restart, and which version would it run?
+    case binary
+    case restart
+    /// Is the node ready to serve after a restart?
+    case standing
+    /// The node's sample of recent traffic.
+    case sample
+    /// The digest of the node's configuration file as it is on disk.
+    case fileDigest
+    /// To the VIP's owner: could a canary tell anything, and on which node?
+    case canaryOffer
+    case canary(CanaryRequest)
+
+    /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be reused.
+    private static let codes: [(request: PeerRequest, bytes: [UInt8])] = [
+        (.progress, [4]), (.binary, [5, 6]), (.restart, [5, 7]), (.standing, [5, 8]), (.sample, [6]),
+        (.fileDigest, [7]),
+        (.canaryOffer, [8]),
+    ]
 
     var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 512)
@@ -40,16 +49,20 @@ enum PeerRequest: Sendable, Equatable {
         case .attempt(let hash):
             writer.byte(3)
             writer.string(hash)
-        case .progress: writer.byte(4)
-        case .trial(let question):
-            writer.byte(5)
-            question.write(to: &writer)
+        case .canary(let request):
+            writer.byte(9)
+            request.write(to: &writer)
+        default: return Self.codes.first { $0.request == self }?.bytes ?? []
         }
         return writer.bytes
     }
 
-    /// nil: a later version asks this.
+    /// nil: this version doesn't know the request.
     init?(_ bytes: [UInt8]) {
+        if let known = Self.codes.first(where: { $0.bytes == bytes }) {
+            self = known.request
+            return
+        }
         var reader = ByteReader(bytes)
         let kind = reader.byte()
         let hash = kind >= 4 ? "" : reader.string(limit: History.hashLength)
@@ -67,88 +80,22 @@ enum PeerRequest: Sendable, Equatable {
                     isAtOnce: reader.flag(), isLocal: reader.flag()))
             if !files.isEmpty, !History.isHash(files) { return nil }
         case 3: self = .attempt(text: hash)
-        case 4: self = .progress
-        case 5:
-            guard let question = TrialQuestion(from: &reader) else { return nil }
-            self = .trial(question)
+        case 9:
+            guard let request = CanaryRequest(from: &reader) else { return nil }
+            self = .canary(request)
         default: return nil
         }
         if !reader.finished { return nil }
     }
 }
 
-/// How far a node is.
-struct Progress: Sendable, Equatable {
-    /// The last revision that it took.
-    var taken = 0
-    /// The hash of the text that it runs by.
-    var running = ""
-    /// Why it doesn't run by the cluster's; empty: nothing hinders it.
-    var problem = ""
-
-    init(taken: Int, running: String, problem: String) {
-        (self.taken, self.running, self.problem) = (taken, running, problem)
-    }
-
-    var bytes: [UInt8] {
-        var writer = ByteWriter()
-        writer.varint(taken)
-        writer.string(running)
-        writer.string(problem)
-        return writer.bytes
-    }
-
-    init?(_ bytes: [UInt8]) {
-        var reader = ByteReader(bytes)
-        taken = reader.count(limit: 1 << 40)
-        running = reader.string(limit: History.hashLength)
-        problem = reader.string(limit: 1 << 20)
-        if reader.failed { return nil }
-    }
-}
-
-// MARK: - Asking
-
-/// Why another node gave no answer.
+/// Why a request to a node failed.
 struct NodeProblem: Error, Sendable, Equatable, CustomStringConvertible {
     var description: String
-    /// It has begun anew since it was last heard.
+    /// The node has restarted since its last heartbeat.
     var isStale = false
-    /// Nobody answers there.
-    var isSilent = false
-}
-
-extension NodeSnapshot.Peer {
-    /// Waits for the answer. Any thread but the control thread.
-    func answer(to question: PeerRequest, in snapshot: NodeSnapshot, timeoutMs: Int) throws(NodeProblem) -> [UInt8] {
-        let number = UInt64.random(in: 1...UInt64.max)
-        var writer = ByteWriter(reserving: 512)
-        writer.fixed64(number)
-        writer.fixed64(boot)
-        writer.block(question.bytes)
-        guard let address, let sealed = snapshot.vault.seal(writer.bytes, as: "question to \(id)") else {
-            throw NodeProblem(description: "it can't be asked without OpenSSL and a gossip key")
-        }
-        let answer: HTTPAnswer
-        do {
-            answer = try HTTPCall.post(
-                sealed, to: ChangeRequest.nodesPath, at: address, usesTLS: snapshot.configuration.status.usesTLS,
-                timeoutMs: timeoutMs)
-        } catch {
-            throw NodeProblem(
-                description: "its status port (\(address)), which nodes need for this, gives no answer: \(error)",
-                isSilent: true)
-        }
-        switch answer.status {
-        case 200: break
-        case 404: throw NodeProblem(description: "its version of triad can't take part in this: upgrade it first")
-        default:
-            let text = StatusCommand.firstLine(answer.text)
-            throw NodeProblem(description: "it answers \(answer.status): \(text)", isStale: answer.status == 409)
-        }
-        guard let bytes = snapshot.vault.open(answer.body, as: "answer to \(number)") else {
-            throw NodeProblem(description: "its answer is sealed with another gossip key")
-        }
-        return bytes
-    }
+    /// Its status port doesn't respond.
+    var isUnreachable = false
+    /// Its version of Triad doesn't know the request.
+    var isUnsupported = false
 }

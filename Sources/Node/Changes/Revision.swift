@@ -10,14 +10,21 @@ struct Revision: Sendable, Equatable {
         static let noteBytes = 200
         static let fromBytes = 100
         static let sections = 16
+        static let fileNames = 32
+        static let fileNameBytes = 128
     }
 
     /// Grows by one with each change.
     var number: Int
     /// The text's hash.
     var text: String
-    /// The hash of the files that came with it, or that the next one replaced; nil: there are none.
+    /// The hash of the files that came with it; nil if there are none. When the next revision has files, this becomes the hash of the
+    /// files that it replaced on the node that was asked. Nodes that don't know `sentFiles` roll back with those.
     var files: String?
+    /// The original value of `files`, or empty for nil. It is nil in revisions that an older version stored.
+    var sentFiles: String?
+    /// The files that it replaced, added or removed on any node.
+    var fileNames: [String] = []
     /// Milliseconds since 1970.
     var atMs: Int64 = 0
     /// The node that was asked for it, and who asked.
@@ -36,6 +43,9 @@ struct Revision: Sendable, Equatable {
     var textNumber: Int { origin > 0 ? origin : number }
 
     var awaitsConfirmation: Bool { confirmSeconds > 0 && !isConfirmed }
+
+    /// The hash of the files that came with it, as far as the log still knows; nil if there are none.
+    var ownFiles: String? { sentFiles == "" ? nil : sentFiles ?? files }
 }
 
 extension Revision {
@@ -53,6 +63,9 @@ extension Revision {
         writer.varint(confirmSeconds)
         writer.flag(isConfirmed)
         writer.varint(origin)
+        // Older versions ignore the rest.
+        writer.strings(fileNames)
+        if let sentFiles { writer.string(sentFiles) }
         return writer.bytes
     }
 
@@ -70,7 +83,9 @@ extension Revision {
         confirmSeconds = reader.count(limit: Self.secondsMax)
         isConfirmed = reader.flag()
         origin = reader.count(limit: Self.numberMax)
-        // They become names of files.
-        if reader.failed || !History.isHash(text) || self.files.map(History.isHash) == false { return nil }
+        if reader.remaining > 0 { fileNames = reader.strings(countMax: Limit.fileNames) }
+        if reader.remaining > 0 { sentFiles = reader.string(limit: History.hashLength) }
+        // The hashes become file names.
+        if reader.failed || ![text, self.files, ownFiles].compactMap(\.self).allSatisfy(History.isHash) { return nil }
     }
 }

@@ -1,12 +1,11 @@
-// RevisionFollower: has a node run by the cluster's last revision. A thread of its own (`Changes.start`).
+// RevisionFollower: makes a node use the cluster's last revision. It runs on its own thread (`Runtime.followChanges`).
 //
-//   the log has a later one ──▶ its text is fetched ──▶ file written ──▶ noted as taken ──▶ read by the control thread
+//   new revision in the log ──▶ fetch its content ──▶ record what will be written ──▶ write the files ──▶ reload
 //
-// A revision is taken once. Whatever is edited by hand afterwards stays until the next one. A node that dies on the way does the rest when it
-// is back: each step may be done twice.
+// A node takes each revision once, so a later manual edit stays until the next revision, and the status reports it. After a crash, the node
+// completes the recorded writes before it loads its configuration (`NodeFile.start`).
 //
-// A revision that is to be confirmed, and isn't in time, is taken back by the leader, as another change. Where no majority is in touch each
-// node goes back by itself, and to it again if the log says later that it was confirmed.
+// Without a quorum, a node leaves an expired, unconfirmed revision by itself. It takes the revision again if it was confirmed after all.
 
 import Gossip
 import NodeBase
@@ -15,68 +14,97 @@ import Proxy
 
 struct RevisionFollower {
     private enum Limit {
-        static let pauseMs: Int32 = 500
-        /// After its time a node with a majority waits so long for the leader.
-        static let patienceNs: UInt64 = 10_000_000_000
+        static let pauseMs = 500
         /// Between two readings of a file that this node can't run by yet. It doubles.
         static let retryNs: ClosedRange<UInt64> = 5_000_000_000...3_600_000_000_000
     }
 
     private let changes: Changes
     private var record: NodeRecord
-    /// The revision that waits to be confirmed, and since when this process knows of it.
-    private var unconfirmed: (number: Int, sinceNs: UInt64)?
+    /// The last revision and the configuration in use when they were last compared.
+    private var compared: (revision: Int, running: String)?
+    private var driftedFrom = 0
     /// When the file is read again, and the pause before that; nil: nothing hinders it.
     private var retry: (atNs: UInt64, pauseNs: UInt64)?
 
     init(_ changes: Changes) {
         self.changes = changes
         let snapshot = changes.snapshot
-        let file = Disk.absolute(snapshot.file.usual)
-        let former = snapshot.file.history.record
-        let isOwn = former?.node == snapshot.node && former?.file == file
-        record = former.flatMap { isOwn ? $0 : nil } ?? NodeRecord(node: snapshot.node, file: file)
+        record = snapshot.file.record(of: snapshot.node)
+    }
+
+    /// The parts of a snapshot that call for `follow`.
+    private struct Inputs: Equatable {
+        let last: Revision?
+        let isReadable: Bool
+        let hasQuorum: Bool
+        let readings: Int
+        let expiredRevision: Int?
+
+        init(_ snapshot: NodeSnapshot) {
+            (last, isReadable, hasQuorum) = (snapshot.log?.last, snapshot.log != nil, snapshot.hasQuorum)
+            (readings, expiredRevision) = (snapshot.readings, snapshot.expiredRevision)
+        }
     }
 
     mutating func run() {
         while true {
-            changes.sleep(follow() ? Limit.pauseMs : -1)
+            let snapshot = changes.snapshot
+            let mustRetry = follow(snapshot)
+            _ = changes.wait(mustRetry ? Limit.pauseMs : .max) {
+                Inputs(changes.snapshot) == Inputs(snapshot) ? nil : true
+            }
         }
     }
 
-    /// - Returns: whether time alone may bring something.
-    private mutating func follow() -> Bool {
-        let snapshot = changes.snapshot
-        changes.endAttempt(ifDue: true)
+    /// - Returns: whether something failed and has to be retried.
+    private mutating func follow(_ snapshot: NodeSnapshot) -> Bool {
         noteRunning(snapshot)
         guard let log = snapshot.log else {
-            changes.note(
-                taken: record.taken ?? 0,
-                problem: "a later version of triad wrote the cluster's revisions: upgrade this node")
+            report("a later version of triad wrote the cluster's revisions: upgrade this node")
             return false
         }
-        changes.note(log)
-        guard let last = log.last else { return changes.isTrying }
+        guard let last = log.last else { return false }
         var problem: String?
         do {
             if try mustTake(last, snapshot) {
                 try take(last, log, snapshot)
-            } else if last.awaitsConfirmation {
-                try watch(last, log, snapshot)
+            } else if snapshot.expiredRevision == last.number, last.awaitsConfirmation, record.left != last.number {
+                try leave(last, log, snapshot)
+            } else if record.unfinished != nil {
+                try finishWriting(snapshot, lastEdit: record.edited)
             } else {
                 problem = try hindrance(last, snapshot)
+                noteDrift(from: last, snapshot)
             }
         } catch {
             problem = "\(error)"
         }
-        changes.note(
-            taken: record.taken ?? 0, problem: problem.map { "revision \(last.number) isn't used here: \($0)" })
-        return problem != nil || last.awaitsConfirmation || changes.isTrying
+        report(problem.map { "revision \(last.number) isn't used here: \($0)" })
+        return problem != nil
+    }
+
+    private func report(_ problem: String?) {
+        changes.follower = Changes.FollowerState(
+            taken: record.taken ?? 0, problem: problem, undoneAlone: record.left, driftedFrom: driftedFrom)
+    }
+
+    /// Tells the status whether this node has loaded a file that differs from the revision in more than comments.
+    private mutating func noteDrift(from last: Revision, _ snapshot: NodeSnapshot) {
+        guard compared ?? (0, "") != (last.number, snapshot.running) else { return }
+        compared = (last.number, snapshot.running)
+        // While the node switches to the revision, its file has the revision already.
+        var hasDrifted = record.left != last.number && ![snapshot.running, changes.fileDigest()].contains(last.text)
+        if hasDrifted, let text = snapshot.file.history.bytes(last.text, .text) {
+            hasDrifted = TextDifference.sections(from: text, to: snapshot.configuration.source.text) != ["comments"]
+        }
+        driftedFrom = hasDrifted ? last.number : 0
     }
 
     /// Why the file isn't in use although it says what the revision does, such as a port that another program has. It is tried again.
     private mutating func hindrance(_ last: Revision, _ snapshot: NodeSnapshot) throws -> String? {
-        guard record.taken == last.number, record.left != last.number, snapshot.running != last.text,
+        guard record.taken == last.number, record.left != last.number,
+            snapshot.running != last.text,
             let refusal = snapshot.refusal, History.hash(try snapshot.file.read().text) == last.text
         else {
             retry = nil
@@ -86,12 +114,12 @@ struct RevisionFollower {
         if let planned = retry, now < planned.atNs { return refusal }
         let pause = min(retry.map { $0.pauseNs *| 2 } ?? Limit.retryNs.lowerBound, Limit.retryNs.upperBound)
         defer { retry = (System.bootNanoseconds() +| pause, pause) }
-        return retry == nil ? refusal : changes.read()
+        return retry == nil ? refusal : changes.reload()
     }
 
     /// What a start goes on with when it can't read its file.
     private mutating func noteRunning(_ snapshot: NodeSnapshot) {
-        guard record.running != snapshot.running, !changes.isTrying else { return }
+        guard record.running != snapshot.running else { return }
         var fresh = record
         fresh.running = snapshot.running
         // A full disk may have room later.
@@ -106,7 +134,7 @@ struct RevisionFollower {
         if snapshot.running != last.text {
             var answers: [Progress] = []
             for peer in snapshot.living {
-                if let bytes = try? changes.ask(peer.id, .progress), let progress = Progress(bytes) {
+                if case .success(.progress(let progress)) = changes.request(.progress, of: peer.id) {
                     answers.append(progress)
                 }
             }
@@ -121,65 +149,66 @@ struct RevisionFollower {
     }
 
     private mutating func take(_ revision: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
-        let (file, history) = (snapshot.file, snapshot.file.history)
         let text = try changes.content(revision.text, .text, from: revision.node)
-        // With the files of others that it missed while it was away; the latest count.
-        let missed = log.revisions.filter { $0 == revision || $0.number > record.taken ?? revision.number }
-        let files = CarriedFiles(try missed.reversed().flatMap { try changes.carried(by: $0) })
-        // Whoever goes back needs what these replace, and the node that has it may be gone by then.
-        if !files.files.isEmpty, let former = log.previous { _ = try? changes.carried(by: former) }
-        if let own = try? file.read().text, own != text, log.number(ofText: History.hash(own)) == nil,
-            History.hash(own) != record.running
-        {
-            record.edited = try history.keep(own, as: .text)
-            changes.tell("the file was edited here; what it said is in \(history.folder)/\(record.edited ?? "").json5")
+        var plan = changes.filePlan(text, log, record, snapshot)
+        var next = record
+        for (number, step) in try plan.catchUp(after: record.taken ?? revision.number - 1) {
+            next.fileChanges[number] = try snapshot.file.history.keep(step)
         }
-        if snapshot.running != revision.text || changes.isTrying, record.former != record.running {
-            // Before the file says something else: whoever goes back by himself goes there.
-            record.former = record.running
-            try history.write(record)
+        next.fileChanges = next.fileChanges.filter { log[$0.key] != nil }
+        // Nodes without a record of their own roll back with these files, and the node that stored them may be gone by then.
+        if revision.files != nil, let previous = log.previous { _ = try? changes.carried(by: previous) }
+        if record.running != revision.text { next.former = record.running }
+        if record.taken != nil, let running = record.running, log.number(ofText: running) == nil {
+            next.edited = running
         }
-        try files.write(to: file.folder)
-        record.standsFor = try file.write(text)
-        (record.taken, record.left) = (revision.number, nil)
-        try history.write(record)
-        changes.forgetAttempt()
-        changes.note(taken: revision.number, problem: nil)
-        changes.tell(revision.news)
-        if let refusal = changes.read() { throw ChangeProblem(description: refusal) }
-        let texts = log.revisions.map(\.text) + log.revisions.compactMap(\.files)
-        history.forget(allBut: Set(texts + [record.running, record.former, record.edited].compactMap(\.self)))
+        (next.taken, next.left) = (revision.number, nil)
+        try write(text, plan, next, snapshot) { $0.tell(revision.news) }
+        let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
+        snapshot.file.history.forget(allBut: Set(hashes + record.hashes))
     }
 
-    // MARK: - Confirmation
-
-    private mutating func watch(_ last: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
-        let now = System.bootNanoseconds()
-        if unconfirmed?.number != last.number { unconfirmed = (last.number, now) }
-        let passed = now -| (unconfirmed?.sinceNs ?? now)
-        let due = UInt64(clamping: last.confirmSeconds) *| 1_000_000_000
-        // Whoever left it has seen its time pass, perhaps before this process began.
-        let isLeft = record.left == last.number
-        guard isLeft || passed >= due else { return }
-        if snapshot.leads, snapshot.hasQuorum { return try changes.takeBack(last, log, snapshot) }
-        if !isLeft, !snapshot.hasQuorum || passed >= due +| Limit.patienceNs { try leave(last, log, snapshot) }
-    }
-
-    /// Without the others: the log has the last word later.
+    /// Returns to the last confirmed configuration without the other nodes.
     private mutating func leave(_ revision: Revision, _ log: RevisionLog, _ snapshot: NodeSnapshot) throws {
-        let file = snapshot.file
-        guard let former = record.former, let text = file.history.bytes(former, .text) else {
-            throw ChangeProblem(description: "nobody confirmed it, and the text before it isn't here any more")
+        guard let confirmed = log.confirmed(before: revision.number),
+            let text = [confirmed.text, record.former].lazy.compactMap({
+                $0.flatMap { snapshot.file.history.bytes($0, .text) }
+            }).first
+        else {
+            throw ChangeProblem(description: "it was not confirmed, and this node lacks the configuration before it")
         }
-        if revision.files != nil, let files = try? log.previous.map({ try changes.carried(by: $0) }) {
-            try CarriedFiles(files).write(to: file.folder)
+        var plan = changes.filePlan(text, log, record, snapshot)
+        plan.undo(after: confirmed.number)
+        var next = record
+        next.left = revision.number
+        let news = "revision \(revision.number) was not confirmed: this node returns to revision \(confirmed.number)"
+        try write(text, plan, next, snapshot) { $0.tell(news, isError: true) }
+    }
+
+    /// Stores `next` with the intent to write the configuration and the files, and then writes them.
+    private mutating func write(
+        _ text: [UInt8], _ plan: FilePlan, _ next: NodeRecord, _ snapshot: NodeSnapshot, announce: (Changes) -> Void
+    ) throws {
+        let history = snapshot.file.history
+        // A node that was away during the examination may be unable to write a file. It keeps its configuration until it can.
+        try plan.net.rehearse(in: snapshot.file.folder)
+        var next = next
+        next.unfinished = NodeRecord.Write(text: try history.keep(text, as: .text), files: try history.keep(plan.net))
+        try history.write(next)
+        let edited = record.edited
+        record = next
+        announce(changes)
+        for warning in plan.warnings { changes.tell(warning) }
+        try finishWriting(snapshot, lastEdit: edited)
+    }
+
+    /// - Parameter edited: the manual edit that has been logged already.
+    private mutating func finishWriting(_ snapshot: NodeSnapshot, lastEdit edited: String?) throws {
+        try snapshot.file.finishWriting(&record)
+        if let hash = record.edited, hash != edited, snapshot.log?.number(ofText: hash) == nil {
+            changes.tell("the file was edited manually; a copy is in \(snapshot.file.history.folder)/\(hash).json5")
         }
-        record.standsFor = try file.write(text)
-        record.left = revision.number
-        try file.history.write(record)
-        changes.tell(
-            "nobody confirmed revision \(revision.number): this node goes back to the text before it", isBad: true)
-        if let refusal = changes.read() { throw ChangeProblem(description: refusal) }
+        if let refusal = changes.reload() { throw ChangeProblem(description: refusal) }
     }
 }
 
@@ -189,6 +218,8 @@ extension Revision {
         "revision \(number) at \(node)\(sections.isEmpty ? "" : ": ")\(sections.joined(separator: ", "))"
     }
 
-    /// For operators: `revision 12 at n1: frontends, by anna (new shop)`.
-    var story: String { "\(news)\(from.isEmpty ? "" : ", by \(from)")\(note.isEmpty ? "" : " (\(note))")" }
+    /// For operators: `revision 12 by anna on n1 (new shop)`.
+    var story: String {
+        "revision \(number)\(from.isEmpty ? "" : " by \(from)") on \(node)\(note.isEmpty ? "" : " (\(note))")"
+    }
 }

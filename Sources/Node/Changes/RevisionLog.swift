@@ -15,12 +15,21 @@ struct RevisionLog: Sendable, Equatable {
 
     /// The newest last.
     private(set) var revisions: [Revision] = []
+    /// The last change that began and wasn't committed. `ChangeView.pending` says whether it is still in progress.
+    private(set) var pending: PendingChange?
 
     init() {}
 
     var last: Revision? { revisions.last }
 
     subscript(number: Int) -> Revision? { revisions.first { $0.number == number } }
+
+    /// - Throws: that the log doesn't have the revision.
+    func revision(_ number: Int) throws(ChangeProblem) -> Revision {
+        if let found = self[number] { return found }
+        let known = revisions.first.map { "has \($0.number) to \(last?.number ?? 0)" } ?? "is empty"
+        throw ChangeProblem(status: 404, description: "there is no revision \(number); the history \(known)")
+    }
 
     /// What was in use before the last one.
     var previous: Revision? { revisions.dropLast().last }
@@ -38,6 +47,13 @@ struct RevisionLog: Sendable, Equatable {
         while revisions.count > Self.countMax || bytes.count > Self.bytesMax { revisions.removeFirst() }
     }
 
+    func with(_ pending: PendingChange?) -> RevisionLog {
+        var log = self
+        log.pending = pending
+        while log.bytes.count > Self.bytesMax { log.revisions.removeFirst() }
+        return log
+    }
+
     /// Somebody says that the last one was right.
     mutating func confirm() {
         guard !revisions.isEmpty else { return }
@@ -53,6 +69,8 @@ struct RevisionLog: Sendable, Equatable {
         writer.varint(revisions.count)
         // Each with its length: a later version may add to it.
         for revision in revisions { writer.block(revision.bytes) }
+        // Earlier versions ignore this. When they write the log they drop it, which stops the change.
+        if let pending { writer.block(pending.bytes) }
         return writer.bytes
     }
 
@@ -67,6 +85,7 @@ struct RevisionLog: Sendable, Equatable {
             revisions.append(revision)
         }
         if reader.failed { return nil }
+        if !reader.finished { pending = PendingChange(reader.block(limit: PendingChange.bytesMax)) }
     }
 }
 

@@ -158,6 +158,8 @@ package struct ConfigurationSource: Sendable, Equatable {
     package var place: String?
     /// Files and folders that certificates, keys and authorities are in.
     package var files: [FileState] = []
+    /// Every file that a key names.
+    package var namedFiles: [NamedFile] = []
     /// Why certificates of these aren't used (`KeptCertificates`); nil: all are.
     package var certificateProblem: String?
 

@@ -74,7 +74,8 @@ extension Configuration {
                 "id", \.id, Form("TEXT", digested: { .text($0) }) { $0.string("the key's id", &$1.report) },
                 "The key's id.", required: "the id that the authority gave you: id: \"…\"")
             Key(
-                "keyFile", elsewhere: "PATH", "A file with the HMAC key, as the authority shows it (base64url).")
+                "keyFile", elsewhere: "PATH", files: .content,
+                "A file with the HMAC key, as the authority shows it (base64url).")
         }
     }
 

@@ -11,6 +11,9 @@ extension Configuration {
         var names: [String] = []
         var order: OrderedSite?
 
+        /// The files of the certificate and its key.
+        package var paths: [String] { [file] + (keyFile.map { [$0] } ?? []) }
+
         static let keyTable = KeyTable(
             "certificates[]", "Certificates of sites. Clients get the one for the name that they ask for.",
             CertificateFile()
@@ -46,7 +49,7 @@ extension Configuration {
 
 extension Form where Value == String {
     static var file: Form {
-        Form("PATH", digested: { .text($0) }) { setting, reader in
+        Form("PATH", files: .content, digested: { .text($0) }) { setting, reader in
             setting.string("the path of a PEM file, such as \"site.pem\"", &reader.report).map { reader.resolve($0) }
         }
     }
@@ -54,7 +57,7 @@ extension Form where Value == String {
 
 extension Form where Value == TLSAuthorities {
     static var authorities: Form {
-        Form("PATH", digested: { .list($0.fingerprints) }) { setting, reader in
+        Form("PATH", files: .content, digested: { .list($0.fingerprints) }) { setting, reader in
             guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
                 return nil
             }
@@ -131,7 +134,7 @@ extension ConfigurationReader {
     mutating func certificate(
         _ entry: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
     ) -> TLSCertificate? {
-        watchedFiles += ([entry.file] + (entry.keyFile.map { [$0] } ?? [])).map { FileState($0) }
+        watchedFiles += entry.paths.map { FileState($0) }
         do throws(TLSError) {
             let certificate = try TLSCertificate(file: entry.file, keyFile: entry.keyFile)
             if let concern = certificate.concern(now: Int(System.wallMilliseconds() / 1_000), isServer: isServer) {

@@ -21,7 +21,7 @@ extension Configuration {
         static let keyTable = KeyTable("gossip", "The nodes' messages to each other.", GossipSection()) {
             Key("port", \.port, .port, "The UDP port.")
             Key(
-                "keyFile", \.keys, Form("PATH", digested: { _ in .bytes([]) }),
+                "keyFile", \.keys, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
                 """
                 A file with one key per line, made by `triad keygen`. The first key signs; all of them are accepted. `TRIAD_GOSSIP_KEY`
                 overrides it.

@@ -11,7 +11,7 @@ extension Configuration {
         package var receiver: SyslogReceiver?
         package var syslog = SyslogOptions()
         /// nil: requests aren't logged.
-        var access: AccessLogSettings?
+        package var access: AccessLogSettings?
 
         /// Of the node's own log.
         package enum Format: String, Sendable, Equatable, CaseIterable { case text, json }
@@ -114,7 +114,7 @@ extension AccessLogSettings {
                 case "stderr": .stderr
                 case "stdout": .stdout
                 case let text? where text.hasPrefix("syslog"): reader.syslogReceiver(text, setting).map { .syslog($0) }
-                case let path?: .file(Disk.absolute(reader.resolve(path)))
+                case let path?: .file(Disk.absolute(reader.locate(path)))
                 case nil: nil
                 }
             },

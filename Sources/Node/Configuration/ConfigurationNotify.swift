@@ -40,7 +40,7 @@ extension Configuration {
 
 extension Form where Value == [String] {
     static var command: Form {
-        Form("[ PATH, ARGUMENT… ]", digested: { .list($0) }, read: { $1.notifyCommand($0) })
+        Form("[ PATH, ARGUMENT… ]", files: .command, digested: { .list($0) }, read: { $1.notifyCommand($0) })
     }
 }
 

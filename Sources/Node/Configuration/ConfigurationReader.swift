@@ -26,6 +26,7 @@ package struct ConfigurationReader {
     var orderedSites: [OrderedSite] = []
     /// Files with certificates and keys, and folders of them: a running node looks whether they change.
     var watchedFiles: [FileState] = []
+    var namedFiles: [NamedFile] = []
 
     package enum Bound {
         package static let frontends = 64
@@ -128,6 +129,7 @@ package struct ConfigurationReader {
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
         configuration.source.files = watchedFiles
+        configuration.source.namedFiles = namedFiles
         configuration.setDigests()
         return configuration
     }
@@ -136,7 +138,7 @@ package struct ConfigurationReader {
     private mutating func data(_ setting: Setting?) -> String {
         if let path = environment("TRIAD_DATA"), !path.isEmpty { return Disk.absolute(path) }
         let path = setting?.string("the path of a directory", &report)
-        return path.map { Disk.absolute(resolve($0)) } ?? Configuration.keyTable.initial.data
+        return path.map { Disk.absolute(locate($0)) } ?? Configuration.keyTable.initial.data
     }
 
     /// TRIAD_WORKERS overrides the file.
@@ -148,11 +150,13 @@ package struct ConfigurationReader {
         return nil
     }
 
+    /// Where to read a file that the configuration names.
+    package func resolve(_ path: String) -> String { place(locate(path)) }
+
     /// `path` relative to the file's directory.
-    package func resolve(_ path: String) -> String {
-        if path.hasPrefix("/") { return place(path) }
-        guard let slash = file.lastIndex(of: "/") else { return place(path) }
-        return place(String(file[...slash]) + path)
+    func locate(_ path: String) -> String {
+        guard !path.hasPrefix("/"), let slash = file.lastIndex(of: "/") else { return path }
+        return String(file[...slash]) + path
     }
 }
 

@@ -212,7 +212,9 @@ extension Form where Value == String {
 
 extension Form where Value == [String: String] {
     /// Hashes are secrets.
-    fileprivate static var userFile: Form { Form("PATH", digested: { .list($0.keys.sorted()) }) { $1.users($0) } }
+    fileprivate static var userFile: Form {
+        Form("PATH", files: .content, digested: { .list($0.keys.sorted()) }) { $1.users($0) }
+    }
 }
 
 extension Form where Value == String {

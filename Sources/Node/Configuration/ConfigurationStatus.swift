@@ -8,7 +8,7 @@ extension Configuration {
         /// The one IP address to listen on; nil: the node's own and 127.0.0.1.
         package var address: String?
         /// What admin requests must carry; nil: admin requests are refused.
-        var token: String?
+        package internal(set) var token: String?
         /// Basic authentication for reading; both or neither.
         var user: String?
         package var password: String?
@@ -25,7 +25,7 @@ extension Configuration {
             ).afterRestart
             // The variable that overrides it counts without the key, too.
             Key(
-                "tokenFile", optional: \.token, Form("PATH", digested: { _ in .bytes([]) }),
+                "tokenFile", optional: \.token, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
                 "A file with the token for admin commands. Without a token they are refused. `TRIAD_TOKEN` overrides it."
             ).ownToNode
             Key(
@@ -34,7 +34,7 @@ extension Configuration {
             ).ownToNode
             Key(
                 "passwordFile", optional: \.password,
-                Form("PATH", digested: { _ in .bytes([]) }, read: { $1.password($0) }),
+                Form("PATH", files: .content, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
                 "A file with that user's password."
             ).ownToNode
             Key(
@@ -54,6 +54,20 @@ extension Configuration {
 }
 
 extension Configuration {
+    /// The admin token and the gossip keys, as their files spell them.
+    package var secrets: [String] { gossip.keys.map { Base64.encode($0) } + (status.token.map { [$0] } ?? []) }
+
+    /// Why the other nodes couldn't reach this node's status port; nil if they can.
+    package func statusAddressProblem(of node: NodeEntry) -> String? {
+        guard nodes.count > 1, let listen = status.address.flatMap({ SocketAddress(address: $0, port: 0) }),
+            let own = node.gossipAddress
+        else { return nil }
+        let isWildcard = listen.hostBytes.allSatisfy { $0 == 0 } && listen.isIPv6 == own.isIPv6
+        if isWildcard || listen.hasSameHost(as: own) { return nil }
+        return "the other nodes connect to \(node.id) at \(node.address), not at \(listen.host), so `triad apply` and "
+            + "`triad rollback` would fail after a restart; remove status.address"
+    }
+
     /// Who may ask the status port for what.
     package var statusAccess: StatusAccess {
         let inFile =
@@ -83,6 +97,12 @@ extension ConfigurationReader {
             configuration.advice.append(advice)
         }
         guard let setting else { return }
+        if let place = setting.member("address"),
+            let text = configuration.nodes.compactMap(configuration.statusAddressProblem).first
+        {
+            configuration.advice.append(
+                ConfigurationProblem(file: file, position: place.value.position, path: place.path, text: text))
+        }
         if configuration.status.usesTLS {
             if certificates.isEmpty, !hasBadCertificates, let place = setting.member("tls") {
                 report.add(
@@ -98,9 +118,12 @@ extension ConfigurationReader {
         // Said where it takes a word to mend it.
         guard configuration.status.token != nil, isOpen, !certificates.isEmpty, let place = setting.member("tokenFile")
         else { return }
+        // The nodes of a cluster need each other's status port.
+        let alternative =
+            configuration.nodes.count == 1 ? ", or status.address to \"127.0.0.1\" and run commands on the node" : ""
         let text =
-            "the token crosses the network in clear text when a command or a page is used from elsewhere: set status.tls: true, or "
-            + "status.address to \"127.0.0.1\" and run commands on the node"
+            "the token crosses the network in clear text when a command or a page is used from elsewhere: set status.tls: true"
+            + alternative
         configuration.advice.append(
             ConfigurationProblem(file: file, position: place.value.position, path: place.path, text: text))
     }

@@ -77,7 +77,7 @@ extension Configuration {
                 "Routes for packets sent from the VIP. They are set and removed with it.")
             Key(
                 "platform", optional: \.platform,
-                Form("PROGRAM", digested: { .text($0) }, read: { $1.platform($0) }),
+                Form("PROGRAM", files: .command, digested: { .text($0) }, read: { $1.platform($0) }),
                 """
                 For clouds, whose networks ignore ARP: a program that has the platform lead the address to its owner. Each node may have
                 its own.

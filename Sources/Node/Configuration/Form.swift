@@ -9,6 +9,8 @@ import NodeBase
 struct Form<Value: Equatable & Sendable>: Sendable {
     /// For the manual: `DURATION`, `"http" | "tcp"`.
     let text: String
+    /// The kind of file that the value names; nil if it names none.
+    let files: NamedFile.Kind?
     /// Says what is wrong with a value and returns nil, or returns it. nil: the code beside the table reads it.
     var read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)?
     /// A default as the file would have it; nil: there is none to be shown.
@@ -16,11 +18,12 @@ struct Form<Value: Equatable & Sendable>: Sendable {
     let digested: @Sendable (Value) -> DigestValue
 
     init(
-        _ text: String, written: @escaping @Sendable (Value) -> String? = { _ in nil },
+        _ text: String, files: NamedFile.Kind? = nil, written: @escaping @Sendable (Value) -> String? = { _ in nil },
         digested: @escaping @Sendable (Value) -> DigestValue,
         read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil
     ) {
         (self.text, self.written, self.digested, self.read) = (text, written, digested, read)
+        self.files = files
     }
 }
 

@@ -10,6 +10,8 @@ struct Key<Owner: Sendable>: Sendable {
     /// What its value looks like: `DURATION`, `"http" | "tcp"`.
     let form: String
     let meaning: String
+    /// The kind of file that its value names; nil if it names none.
+    let files: NamedFile.Kind?
     /// What to add where the key is missing; nil: it may be.
     let example: String?
     /// Its value as the file would have it; nil: nothing is done without the key, or `meaning` says what.
@@ -36,6 +38,7 @@ extension Key {
         required example: String? = nil
     ) {
         (self.name, self.form, self.meaning, self.example) = (name, form.text, meaning, example)
+        files = form.files
         written = { form.written($0[keyPath: path]) }
         if let read = form.read {
             self.read = { setting, owner, reader in
@@ -55,7 +58,8 @@ extension Key {
         _ name: String, optional path: any WritableKeyPath<Owner, Value?> & Sendable, _ form: Form<Value>,
         _ meaning: String, digested: (@Sendable (Value?) -> DigestValue)? = nil
     ) {
-        var optional = Form<Value?>(form.text, digested: digested ?? { .optional($0.map { form.digested($0).word }) })
+        var optional = Form<Value?>(
+            form.text, files: form.files, digested: digested ?? { .optional($0.map { form.digested($0).word }) })
         if let read = form.read { optional.read = { setting, reader in read(setting, &reader).map { .some($0) } } }
         self.init(name, path, optional, meaning)
     }
@@ -88,8 +92,11 @@ extension Key {
 
     /// A key that the code beside the table reads into something else than an `Owner`.
     /// - Parameter standard: its default, as the file would have it.
-    init(_ name: String, elsewhere form: String, standard: String? = nil, _ meaning: String) {
+    init(
+        _ name: String, elsewhere form: String, files: NamedFile.Kind? = nil, standard: String? = nil, _ meaning: String
+    ) {
         (self.name, self.form, self.meaning, example) = (name, form, meaning, nil)
+        self.files = files
         written = { _ in standard }
         read = nil
         isSame = { _, _ in true }
@@ -180,6 +187,7 @@ extension ConfigurationReader {
                 if let example = key.example { fields.reportMissing(key.name, example, &report) }
                 continue
             }
+            if let kind = key.files { recordFiles(setting.value, kind, key: setting.path) }
             if let refusal = key.refusal(value) {
                 report.add(setting, refusal)
             } else {

@@ -65,8 +65,8 @@ package struct StatusAccess: Sendable, Equatable {
     package func toChange(_ caller: Caller) -> Decision {
         guard token != nil else {
             return .forbidden(
-                "this node has no admin token: set status.tokenFile in its configuration, or TRIAD_TOKEN, and restart it"
-                    + " again")
+                "this node has no admin token: set status.tokenFile in its configuration file and reload it, or set "
+                    + "TRIAD_TOKEN and restart it")
         }
         if caller == .admin { return .allowed }
         let text =

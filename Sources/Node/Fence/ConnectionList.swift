@@ -8,25 +8,35 @@ import Glibc
 package import Proxy
 
 /// A connection as its packets come in.
-struct Flow: Hashable, Sendable {
+package struct Flow: Hashable, Sendable {
     var remote: SocketAddress
     var local: SocketAddress
 }
 
 package enum ConnectionList {
     /// At most about `limit` connections; fewer than there are, or none, when the kernel doesn't answer.
-    static func find(local: [SocketAddress], limit: Int) -> [Flow] {
+    package static func find(local: [SocketAddress], limit: Int) -> [Flow] {
+        find(local, isRemote: false, states: openStates, limit: limit)
+    }
+
+    /// Whether a program on this machine has an established connection to one of these addresses.
+    package static func hasClient(of remote: [SocketAddress]) -> Bool {
+        !find(remote, isRemote: true, states: 1 << 1, limit: Gate.flowsMax).isEmpty
+    }
+
+    private static func find(_ addresses: [SocketAddress], isRemote: Bool, states: UInt32, limit: Int) -> [Flow] {
         var flows: [Flow] = []
-        for address in local {
+        for address in addresses {
             // An IPv4 connection of a socket that is open for both is listed with IPv6.
             for family in address.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] where flows.count < limit {
                 guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { continue }
                 defer { System.close(socket) }
-                let question = request(family: UInt8(truncatingIfNeeded: family), local: address)
+                let question = request(
+                    family: UInt8(truncatingIfNeeded: family), local: address, orRemote: isRemote, states: states)
                 let answers = try? NetlinkMessage.dump(
                     Self.kind, body: question, sequence: 1, on: socket, limit: limit &- flows.count)
                 let found = (answers ?? []).compactMap { flow($0.body) }
-                flows.append(contentsOf: found.filter { $0.local.hasSameHost(as: address) })
+                flows.append(contentsOf: found.filter { (isRemote ? $0.remote : $0.local).hasSameHost(as: address) })
             }
         }
         return Array(flows.prefix(limit))

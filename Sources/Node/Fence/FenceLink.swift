@@ -134,6 +134,14 @@ package struct FenceLink: ~Copyable {
         put(.forward(to: route))
     }
 
+    /// Replaces the traffic split. New connections are diverted until `until`. Repeat an order that has targets: it is dropped
+    /// when the fence has no room for it, and a new fence doesn't get it.
+    package mutating func split(_ order: SplitOrder, until: Instant) {
+        let command = FenceCommand.split(order, until: until)
+        if order.targets.isEmpty { return put(command) }
+        if waiting.isEmpty { send(command) }
+    }
+
     /// The file has these VIPs now, for this fence and for those to come; only changes are passed on.
     /// - Parameter new: places of those that nobody in the cluster has had yet; see `inquire`.
     package mutating func use(_ vips: [FenceAddress], new: [Int]) {

@@ -114,6 +114,8 @@ enum FenceCommand: Sendable, Equatable {
     /// From now on TCP packets for a VIP that belong to no connection begun here go this way; nil: no more. A
     /// gate that is closed does not open before it is so, or before they wait for it.
     case forward(to: FlowRoute?)
+    /// Replaces the traffic split of a canary. New connections are diverted until this instant.
+    case split(SplitOrder, until: Instant)
 }
 
 /// Why a fence let go.
@@ -153,6 +155,7 @@ package enum FenceAnswer: Sendable, Equatable {
     case contested(String)
     /// Said by FenceLink: the fence ended and another one is started.
     case died(String)
+    case split(SplitReport)
 }
 
 extension FenceCommand {
@@ -211,6 +214,10 @@ extension FenceCommand {
                 writer.varint(detour.from.index)
                 Self.write(detour.to, to: &writer)
             }
+        case .split(let order, let until):
+            writer.byte(11)
+            Self.write(order, to: &writer)
+            writer.fixed64(until.nanoseconds)
         }
         return writer.bytes
     }
@@ -248,9 +255,34 @@ extension FenceCommand {
         case 10:
             guard let vips = vips(&reader) else { return nil }
             command = .vips(vips, new: places(&reader))
+        case 11: command = .split(splitOrder(&reader), until: Instant(nanoseconds: reader.fixed64()))
         default: return nil
         }
         return reader.finished ? command : nil
+    }
+
+    private static func write(_ order: SplitOrder, to writer: inout ByteWriter) {
+        writer.varint(order.targets.count)
+        for target in order.targets { writer.varint(target.index) }
+        write(order.selection?.target, to: &writer)
+        guard let selection = order.selection else { return }
+        writer.varint(selection.id)
+        writer.varint(selection.ports.count)
+        for port in selection.ports { writer.varint(UInt64(clamping: port)) }
+        writer.varint(selection.clients)
+        writer.varint(UInt64(clamping: selection.seed))
+    }
+
+    private static func splitOrder(_ reader: inout ByteReader) -> SplitOrder {
+        let targets = (0..<reader.count(limit: Limits.seatsMax)).map { _ in
+            MemberID(reader.count(limit: Limits.seatsMax))
+        }
+        guard let target = member(&reader) else { return SplitOrder(targets: targets) }
+        let selection = SplitOrder.Selection(
+            id: reader.varint(), target: target,
+            ports: (0..<reader.count(limit: FenceLimits.splitPortsMax)).map { _ in UInt16(clamping: reader.varint()) },
+            clients: reader.count(limit: 1 << 16), seed: UInt32(clamping: reader.varint()))
+        return SplitOrder(targets: targets, selection: selection)
     }
 
     private static func write(places: [Int], to writer: inout ByteWriter) {
@@ -409,6 +441,13 @@ extension FenceAnswer {
         case .gate(false, let reason): Self.write(11, reason, &writer)
         case .contested(let text): Self.write(12, text, &writer)
         case .hindered(let text): Self.write(13, text, &writer)
+        case .split(.lost(let reason)): Self.write(14, reason, &writer)
+        case .split(.refused(let id, let reason)):
+            Self.write(15, reason, &writer)
+            writer.varint(id)
+        case .split(.active(let id)):
+            writer.byte(16)
+            writer.varint(id)
         }
         return writer.bytes
     }
@@ -434,7 +473,8 @@ extension FenceAnswer {
             guard let cause = FenceDropCause(rawValue: reader.byte()) else { return nil }
             answer = .dropped(order: order, term: term, cause: cause)
         case 7: answer = .recovered
-        case 4...13:
+        case 16: answer = .split(.active(id: reader.varint()))
+        case 4...15:
             let text = reader.string(limit: FenceLimits.textBytesMax)
             switch kind {
             case 4: answer = .swept(text)
@@ -444,6 +484,8 @@ extension FenceAnswer {
             case 9: answer = .died(text)
             case 12: answer = .contested(text)
             case 13: answer = .hindered(text)
+            case 14: answer = .split(.lost(reason: text))
+            case 15: answer = .split(.refused(id: reader.varint(), reason: text))
             default: answer = .gate(isUsable: kind == 10, reason: text)
             }
         default: return nil
@@ -457,6 +499,7 @@ package enum FenceLimits {
     package static let vipsMax = 16
     /// Of one VIP.
     static let routesMax = 16
+    package static let splitPortsMax = 4096
     static let keysMax = 16
     static let keyBytesMax = 64
     static let gateTableBytesMax = 64

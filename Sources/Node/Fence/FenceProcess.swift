@@ -14,7 +14,7 @@ import Proxy
 package import NodeBase
 
 package struct FenceProcess: ~Copyable {
-    private enum Source: UInt8 { case link = 1, watch, tool, gate, gateTool }
+    private enum Source: UInt8 { case link = 1, watch, tool, gate, gateTool, split }
 
     /// Its VIPs also hold places of those that the file has no more, until their addresses are gone.
     private var settings: FenceSettings
@@ -27,6 +27,7 @@ package struct FenceProcess: ~Copyable {
     private var conflicts: ConflictWatch
     private var tool = FenceTool(.ip)
     private var gate: Gate
+    private var splitter: Splitter
     private let killTimer: KillTimer
     private var envelope: Envelope
     private var link: Int32?
@@ -79,6 +80,7 @@ package struct FenceProcess: ~Copyable {
             vips: settings.vips.map(Self.text), gate: settings.gate,
             lineGrace: settings.lineGrace, now: Instant(nanoseconds: start))
         gate = Gate(settings, start: start)
+        splitter = Splitter(gate: settings.gateTable, token: Token(kind: Source.split.rawValue, slot: 0))
         self.reactor = reactor
         self.watch = watch
         announcer = try? Announcer()
@@ -107,7 +109,7 @@ package struct FenceProcess: ~Copyable {
                 case .watch: hearKernel()
                 case .tool: hearTool()
                 case .gate, .gateTool: hearGate()
-                case .link, nil: break
+                case .link, .split, nil: break
                 }
             }
             elapseInquiry()
@@ -117,13 +119,14 @@ package struct FenceProcess: ~Copyable {
             step(.tick)
             act()
             if Self.now >= obstaclesAt { findObstacles() }
+            for news in splitter.run(on: reactor, keep: announcer?.socket ?? -1, now: Self.now) { report(.split(news)) }
         }
     }
 
     /// Up to a millisecond late, which is why FenceState begins to let go that much earlier.
     private var timeoutMs: Int32 {
         if mustLook || gate.isWaiting { return 1 }
-        let deadline = [state.deadline, inquiry.deadline].compactMap { $0 }.reduce(obstaclesAt) { min($0, $1) }
+        let deadline = [state.deadline, inquiry.deadline, splitter.deadline].compactMap { $0 }.reduce(obstaclesAt, min)
         let milliseconds = Self.now.duration(to: deadline).milliseconds.rounded(.up)
         return Int32(max(0, min(milliseconds, 60_000)))
     }
@@ -164,6 +167,7 @@ package struct FenceProcess: ~Copyable {
         case .forward(let route): step(.forward(to: route))
         case .vips(let vips, let new): use(vips, new: new)
         case .inquire(let vips): inquire(places(of: vips).filter { !state.isSet($0) })
+        case .split(let order, let until): splitter.accept(order, until: until, settings, now: Self.now)
         case .bye: step(.bye)
         }
     }

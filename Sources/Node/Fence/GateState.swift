@@ -114,6 +114,8 @@ struct GateState: Sendable {
         static let lateAtLeast: Duration = .milliseconds(3)
         /// Flows not written by then don't keep the gate from opening: what isn't known then waits for its repetition.
         static let remembering: Duration = .milliseconds(5)
+        /// The gate forgets a flow after an hour. A canary node may serve one for longer, and must know it when it takes over.
+        static let relearning: Duration = .seconds(GateTable.flowsHours * 1800)
     }
 
     /// `nft -i` keeps every line in its memory, half a kilobyte each; it is replaced before that adds up.
@@ -166,6 +168,7 @@ struct GateState: Sendable {
     private var serveDue: Instant?
     private var forwarding = Forwarding.none
     private var seekAt: Instant?
+    private var learnedAt = Instant(nanoseconds: 0)
     /// `noteEnds` is in force; nil: it hasn't been tried with this table.
     private var notesEnds: Bool?
     /// The table is gone for good, or as good as it gets.
@@ -357,6 +360,7 @@ struct GateState: Sendable {
 
     private mutating func learn(_ now: Instant, drops: Bool) {
         forwarding = .learning(parts: nil, next: 0, since: now, drops: drops)
+        learnedAt = now
         effects.append(.findFlows)
     }
 
@@ -516,6 +520,7 @@ struct GateState: Sendable {
         }
         if isOutdated { return .renew(notesEnds: notesEnds == true) }
         if forwarding != wantedForwarding || isSeekingDue(now) { return nextForForwarding(now) }
+        if forwarding == .to(nil), learnedAt.duration(to: now) >= Timing.relearning { return .keep }
         switch wish {
         case .open(let until) where until != openUntil && until != withheldUntil: return .open(until: until)
         default: return notesEnds == nil ? .noteEnds : nil

@@ -31,18 +31,26 @@ struct GateWatch: ~Copyable {
     private var isOurs = false
     private var line: UInt32?
 
+    /// NFNLGRP_NFTABLES.
+    private static let group: Int32 = 7
     /// Others may write large rulesets in one go.
     private static let receiveBytes: Int32 = 4 << 20
     /// Tens of thousands of announcements may wait, and the fence has more to do than to read them.
     private static let readsPerCall = 4
 
     init(table: String) throws(SystemError) {
-        descriptor = try Netlink.socket(Netlink.netfilter, groups: 1 << (7 - 1))
+        descriptor = try Netlink.socket(Netlink.netfilter, groups: 1 << UInt32(Self.group - 1))
         clinux_enlarge_receive_buffer(descriptor, Self.receiveBytes)
         tableAttribute = Netlink.attribute(1, Array(table.utf8) + [0])
     }
 
     deinit { System.close(descriptor) }
+
+    /// A watch starts subscribed. Otherwise the kernel sends it nothing.
+    func setSubscribed(_ isSubscribed: Bool) {
+        // SOL_NETLINK; NETLINK_ADD_MEMBERSHIP and NETLINK_DROP_MEMBERSHIP.
+        try? System.setOption(descriptor, 270, isSubscribed ? 1 : 2, Self.group)
+    }
 
     /// Changes since the last call, oldest first; not all of them if there are many (`hasMore`).
     mutating func takeChanges() -> [GateChange] {

@@ -26,6 +26,8 @@ final class ConfigurationLoader: Sendable {
         case refusedCertificates(String)
         /// What is wrong with the file, as much of it as an event holds.
         case refused(String)
+        /// The proposed configuration for the canary with this session id.
+        case candidate(UInt64, Result<CanaryControl.Candidate, ChangeProblem>)
         /// What the file that was taken over has changed.
         case described(String)
     }
@@ -47,20 +49,22 @@ final class ConfigurationLoader: Sendable {
     var isBusy: Bool { state.withLock { $0.isBusy } }
 
     /// Reads the file of the configuration in use anew.
-    /// - Parameters:
-    ///   - text: what to read in its place.
-    ///   - connectionsMax: what `limits.connections` can grow to.
-    func read(
-        _ used: Configuration, instead text: [UInt8]?, connectionsMax: Int, workers: Int
-    ) throws(SystemError) {
+    /// - Parameter connectionsMax: what `limits.connections` can grow to.
+    func read(_ used: Configuration, connectionsMax: Int, workers: Int) throws(SystemError) {
         try run {
-            switch text.map({ Configuration.read($0, of: used.file) }) ?? NodeFile(used).load() {
+            switch NodeFile(used).load() {
             case .success(let fresh):
                 let after = used.after(fresh, connectionsMax: connectionsMax)
                 return .read(fresh, PreparedConfiguration(after, workers: workers))
             case .failure(let problems): return .refused(Self.text(problems))
             }
         }
+    }
+
+    func prepareCandidate(_ session: UInt64, _ make: @escaping @Sendable () throws -> CanaryControl.Candidate)
+        throws(SystemError)
+    {
+        try run { .candidate(session, Result(catching: make).mapError { ChangeProblem(description: "\($0)") }) }
     }
 
     /// Reads the certificates anew that the configuration in use names.

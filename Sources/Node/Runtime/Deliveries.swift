@@ -128,10 +128,9 @@ final class Deliveries: Sendable {
 }
 
 extension Runtime {
-    /// Nobody whom this node serves in a move waits for anything any more.
+    /// No client of this node waits for anything any more. Clients that it forwards to a canary node count, too.
     func isServed(_ move: Move, now: Instant) -> Bool {
-        guard dataPlane.connections == 0 else { return false }
-        return move.deliveries.areOver(
-            from: configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) }, now: now)
+        guard dataPlane.connections == 0, canaryPath.targets.isEmpty else { return false }
+        return move.deliveries.areOver(from: vipAddresses, now: now)
     }
 }

@@ -6,11 +6,14 @@
 // former ones until the first of its own is up, or all are down. Pure.
 
 import Proxy
+import NodeBase
 import NodeConfiguration
 
 struct HeldServers: Sendable, Equatable {
     /// The servers that a backend has beside its own, by its name.
     private(set) var byBackend: [String: [ServerEntry]] = [:]
+    /// The host names of each backend. A server isn't in the list until its name is resolved.
+    private var names: [String: [HostName]] = [:]
 
     /// Notes for each backend which servers did its work so far: its own, or those of the backend that the frontends had
     /// which it serves now.
@@ -18,8 +21,9 @@ struct HeldServers: Sendable, Equatable {
     mutating func begin(from before: Configuration, to after: Configuration, table: ServerTable) {
         let tables = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
         let places = after.formerBackends(in: before)
-        byBackend = [:]
+        (byBackend, names) = ([:], [:])
         for (index, backend) in after.backends.enumerated() {
+            self.names[backend.name] = backend.servers.compactMap(\.hostName) + [backend.discovery].compactMap(\.self)
             let names = [backend.name] + (places[index] ?? []).map { before.backends[$0].name }
             let former = names.lazy.map { tables[$0, default: []].filter { $0.usable && $0.weight > 0 } }
             byBackend[backend.name] = former.first { !$0.isEmpty }
@@ -27,18 +31,23 @@ struct HeldServers: Sendable, Equatable {
     }
 
     /// `table` with the former servers where they are still needed; forgets them where they aren't.
-    mutating func complete(_ table: ServerTable, of servers: ServerList) -> ServerTable {
+    mutating func complete(_ table: ServerTable, of servers: ServerList, answers: [HostName: NameAnswer] = [:])
+        -> ServerTable
+    {
         guard !byBackend.isEmpty else { return table }
         var completed = table
         for (index, (backend, own)) in zip(table.backends, servers.backends).enumerated() {
             guard let former = byBackend[backend.name] else { continue }
-            let isUndecided = own.contains { $0.health == .unknown && $0.admin == .ready && $0.weight > 0 }
+            let isUndecided =
+                own.contains { $0.health == .unknown && $0.admin == .ready && $0.weight > 0 }
+                || names[backend.name, default: []].contains { answers[$0] == nil }
             if !isUndecided || backend.servers.contains(where: { $0.usable && $0.weight > 0 }) {
                 byBackend[backend.name] = nil
                 continue
             }
             completed.backends[index].servers += former.filter { server in !own.contains { $0.name == server.id } }
         }
+        if byBackend.isEmpty { names = [:] }
         return completed
     }
 }

@@ -75,7 +75,7 @@ package enum RunCommand {
                 let code = runtime.run()
                 runtime.endDataPlane()
                 runtime.finishCommands()
-                if runtime.trial.restarts { runtime.beginAnew() }
+                if runtime.isRestarting { runtime.beginAnew() }
                 guard code == Runtime.startsAgain else { return code }
                 FormerLife.startAgain()
                 return 1

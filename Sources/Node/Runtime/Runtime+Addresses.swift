@@ -29,7 +29,6 @@ extension Runtime {
             members: configuration.gossipAddresses, naming: configuration.naming(roster),
             keys: configuration.gossip.keys)
         platforms.outdate()
-        trial.outdateFacts()
         page.isStale = true
     }
 

@@ -75,8 +75,7 @@ extension Runtime {
     /// What the file has the cluster order, and whether that is this node's part.
     private func duty(now: Instant) -> CertificateOrders.Duty {
         CertificateOrders.Duty(
-            leads: core.hasAppliedOwnTerm && core.hasQuorum(now: now) && core.wireVersion >= WireVersion.documents
-                && !reloading.trial.isOn,
+            leads: core.hasAppliedOwnTerm && core.hasQuorum(now: now) && core.wireVersion >= WireVersion.documents,
             sites: configuration.orderedSites, acme: configuration.acme, ways: configuration.proofWays)
     }
 

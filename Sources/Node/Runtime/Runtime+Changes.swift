@@ -1,70 +1,218 @@
-// Runtime+Changes: what the control thread has to do with the cluster's one configuration: it says how things are, reads the file when it
-// is asked to, and hands out answers.
+// Runtime+Changes: the shell around `ChangeMachine`. It feeds the machine with operators' requests and the results of jobs, and hands
+// its effects to `Changes`, which runs them on other threads. Control thread.
 
 import Gossip
+import NodeBase
+import NodeCertificates
 import NodeConfiguration
 import NodeReport
 import Proxy
 
+/// The control thread's state of configuration changes.
+struct ChangeControl {
+    var machine = ChangeMachine()
+    /// The machine's input as of the last `tellChanges`.
+    var view = ChangeView()
+    /// The gossip keys that `view.log` was unsealed with.
+    var keys: [[UInt8]] = []
+    /// The machine hasn't seen this view yet.
+    var needsTick = true
+    /// Procedures that are cancelled when their client disconnects.
+    var clients: [UInt64: AdminTicket] = [:]
+    var expiredRevision: Int?
+    var restartAt: Instant?
+    var rates = TrafficRates()
+
+    var deadline: Instant? { [machine.deadline, restartAt].compactMap(\.self).min() }
+}
+
 extension Runtime {
+    /// The response to `triad restart` has to leave before the node stops.
+    private static var restartDelay: Duration { .milliseconds(300) }
+
     /// Begins to follow the cluster's revisions.
     func followChanges(now: Instant) {
+        tellChanges(now: now)
         do throws(SystemError) {
-            try changes.start(snapshot(now: now))
+            _ = try BackgroundThread(name: "changes") { [changes] in
+                var follower = RevisionFollower(changes)
+                follower.run()
+            }
         } catch {
             log.log(.error, "this node doesn't follow changes of the configuration: \(error)")
         }
     }
 
-    /// When something of it is new, and each second.
-    func tellChanges(now: Instant) { changes.update(snapshot(now: now)) }
+    /// Renews what the machine and the other threads know of this node: when something has changed, and once a second.
+    func tellChanges(now: Instant) {
+        updateView(now: now)
+        let (view, wantsChecks) = (changeControl.view, changes.wantsChecks)
+        changes.update(
+            NodeSnapshot(
+                configuration: configuration, candidate: canary.candidate?.configuration, node: view.node, me: me,
+                boot: view.boot, peers: view.peers, log: view.log,
+                admissions: core.table.documents[Admissions.document],
+                hasQuorum: view.hasQuorum, readings: reloading.count, refusal: reloading.problem,
+                checks: wantsChecks ? scout.views : nil, table: wantsChecks ? core.table : nil,
+                answers: wantsChecks ? names.answers : [:], ports: ownPorts,
+                expiredRevision: changeControl.expiredRevision, rates: changeControl.rates.perMinute))
+    }
 
-    private func snapshot(now: Instant) -> NodeSnapshot {
-        let (boots, leader) = (gossip.knownBoots, core.knownLeader(now: now))
-        let peers = core.peerStatus(now: now).map { peer in
+    private func updateView(now: Instant) {
+        let (boots, statuses) = (gossip.knownBoots, core.peerStatus(now: now))
+        var view = changeControl.view
+        (view.node, view.boot) = (configuration.nodes[me.index].id, boots[me.index])
+        view.peers = statuses.map { peer in
             let node = configuration.nodes[peer.member.index]
             return NodeSnapshot.Peer(
                 id: node.id, address: SocketAddress(address: node.address, port: node.statusPort),
-                isAlive: peer.isAlive,
-                boot: boots[peer.member.index], isSpare: peer.member != leader && !node.votesOnly)
+                isAlive: peer.isAlive, boot: boots[peer.member.index])
         }
-        let wantsChecks = changes.wantsChecks
-        return NodeSnapshot(
-            configuration: configuration, node: configuration.nodes[me.index].id, me: me, boot: boots[me.index],
-            peers: peers,
-            document: core.table.documents[RevisionLog.document],
-            admissions: core.table.documents[Admissions.document], hasQuorum: core.hasQuorum(now: now),
-            leads: core.role == .leader, readings: reloading.count, refusal: reloading.problem,
-            checks: wantsChecks ? scout.views : nil, table: wantsChecks ? core.table : nil,
-            answers: wantsChecks ? names.answers : [:],
-            unready: core.wireVersion >= WireVersion.documents
-                ? [] : peers.filter { isUnready($0.id) }.map(\.id), ports: ownPorts)
+        (view.hasQuorum, view.leads) = (core.hasQuorum(now: now), core.role == .leader)
+        view.owner = core.owner(now: now).map { configuration.nodes[$0.index].id }
+        let (document, keys) = (core.table.documents[RevisionLog.document], configuration.gossip.keys)
+        if document?.revision ?? 0 != view.version || keys != changeControl.keys {
+            (view.log, view.version) = (RevisionLog(document, keys: keys), document?.revision ?? 0)
+            (changeControl.keys, page.isStale) = (keys, true)
+        }
+        view.unready =
+            core.wireVersion >= WireVersion.documents
+            ? []
+            : statuses.filter { core.wireVersion(of: $0.member) ?? 0 < WireVersion.documents }
+                .map { configuration.nodes[$0.member.index].id }
+        (view.reloads, view.undoneAlone) = (reloading.requested, changes.follower.undoneAlone)
+        (view.canServe, view.index) = (unready(now: now) == nil, core.appliedIndex)
+        (changeControl.view, changeControl.needsTick) = (view, true)
     }
 
-    /// It isn't known that the node reads agreed documents.
-    private func isUnready(_ id: String) -> Bool {
-        let place = configuration.nodes.firstIndex { $0.id == id } ?? 0
-        return core.wireVersion(of: MemberID(place)) ?? 0 < WireVersion.documents
-    }
-
-    func takeChangeNews(now: Instant) {
-        let (answers, wishes) = changes.take()
-        for answer in answers { status.answer(answer.ticket, answer.response, now: now.nanoseconds) }
-        for wish in wishes {
-            switch wish {
-            case .read(let text):
-                changes.noteReading(after: reloading.count)
-                reloading.trial.waiting = text
-                reload(now: now)
-            case .check: published.stale = .all
-            case .tell(let text, let isBad): log.add(.reload, text, level: isBad ? .error : .info)
+    /// Once a second.
+    func noteTrafficRates(now: Instant) {
+        var totals: [Int: TrafficRates.Counts] = [:]
+        for member in configuration.members {
+            totals[member.index] = overview.figures.whole(of: member.index).map {
+                .init(requests: Int(clamping: $0.figures[.requests]), connections: Int(clamping: $0.figures[.accepted]))
             }
         }
-        tellChanges(now: now)
+        changeControl.rates.note(totals, now: now)
     }
 
+    /// A request to the status port.
     func change(_ request: ChangeRequest, _ ticket: AdminTicket, now: Instant) {
         tellChanges(now: now)
-        changes.begin(request, ticket, from: status.client(of: ticket)?.host ?? "")
+        let client = status.client(of: ticket)?.host ?? ""
+        let kind: Changes.Work = [.question, .join].contains(request.verb) ? .peer : .admin
+        changes.respond(to: ticket, as: kind) { [changes, joinServer] in
+            switch request.verb {
+            case .question: changes.respond(toPeer: request.body)
+            case .join: joinServer.respond(to: request.body)
+            case .invite: joinServer.invite(from: client)
+            default: changes.respond(toOperator: request, ticket, from: client)
+            }
+        }
+    }
+
+    func takeChangeMessages(now: Instant) {
+        tellChanges(now: now)
+        for message in changes.takeMessages() {
+            switch message {
+            case .respond(let ticket, let response): status.answer(ticket, response, now: now.nanoseconds)
+            case .start(let id, let request, let ticket):
+                do throws(ChangeProblem) {
+                    let procedure = try request.procedure(
+                        id: id, changeControl.view, drain: configuration.timeouts.drain)
+                    changeControl.clients[id] = ticket
+                    feedChanges(.start(id, procedure), now: now)
+                } catch { changes.reply(to: id, outcome: ChangeOutcome(error)) }
+            case .event(let id, let event): feedChanges(.procedure(id, event), now: now)
+            case .peerRequest(let id, let request): changes.reply(to: id, response: respond(to: request, now: now))
+            case .reload:
+                changes.noteReading(after: reloading.count)
+                reloadFile(now: now)
+            case .check:
+                published.stale = .all
+                watchNames()
+                tellChanges(now: now)
+            case .log(let text, let isError): log.add(.reload, text, level: isError ? .error : .info)
+            }
+        }
+    }
+
+    /// At the end of each turn.
+    func settleChanges(now: Instant) {
+        for (id, ticket) in changeControl.clients where status.hasDisconnected(ticket) {
+            changeControl.clients[id] = nil
+            feedChanges(.procedure(id, .cancel(reason: "the command was interrupted")), now: now)
+        }
+        let isDue = changeControl.machine.deadline.map { now >= $0 } ?? false
+        if isDue { updateView(now: now) }
+        if changeControl.needsTick || changeControl.view.canary != canaryProgress { feedChanges(.tick, now: now) }
+        if let restartAt = changeControl.restartAt, now >= restartAt {
+            changeControl.restartAt = nil
+            beginRestart(now: now)
+        }
+    }
+
+    private func feedChanges(_ event: ChangeMachine.Event, now: Instant) {
+        (changeControl.view.canary, changeControl.needsTick) = (canaryProgress, false)
+        changeControl.machine.step(event, changeControl.view, now: now)
+        while let effect = changeControl.machine.nextEffect() {
+            switch effect {
+            case .procedure(ChangeMachine.ownID, .finish(let outcome)):
+                if outcome.status == 503 { log.add(.reload, outcome.text, level: .warning) }
+            case .procedure(let id, .finish(let outcome)):
+                changeControl.clients[id] = nil
+                changes.reply(to: id, outcome: outcome)
+            case .procedure(let id, let effect): changes.start(effect, of: id, table: core.table)
+            case .canary(let demand): follow(demand, now: now)
+            case .expire(let revision):
+                changeControl.expiredRevision = revision
+                tellChanges(now: now)
+            }
+        }
+    }
+
+    /// The requests that need the control thread's state.
+    private func respond(to request: PeerRequest, now: Instant) -> Result<PeerResponse, NodeProblem> {
+        switch request {
+        case .binary:
+            if let problem = addressFact(now: now)?.problems.first {
+                return .failure(NodeProblem(description: problem.text))
+            }
+        case .restart: changeControl.restartAt = now.advanced(by: Self.restartDelay)
+        case .standing:
+            return .success(
+                .standing(.init(problem: unready(now: now) ?? "", version: version, index: core.appliedIndex)))
+        case .canaryOffer:
+            let (members, obstacle) = canaryTargets(now: now)
+            return .success(
+                .offer(CanaryOffer(nodes: members.map { configuration.nodes[$0.index].id }, obstacle: obstacle)))
+        case .canary(let request):
+            feedChanges(.canary(request), now: now)
+            return .success(.canary(CanaryReport(state: changeControl.machine.participant.state(for: request))))
+        default: break
+        }
+        return .success(.content([]))
+    }
+
+    /// Adds the revisions and the pending change to a status report.
+    func reportChanges(in report: inout StatusReport) {
+        let (view, revisions) = (changeControl.view, changeControl.view.log ?? RevisionLog())
+        report.revision = revisions.number(ofText: configuration.source.hash) ?? 0
+        report.revisions = revisions.revisions.map {
+            StatusReport.Revision(
+                number: $0.number, atMs: $0.atMs, node: $0.node, from: $0.from, note: $0.note, sections: $0.sections,
+                files: $0.fileNames, isUnconfirmed: $0.number == view.unconfirmed?.number)
+        }
+        if let pending = view.pending {
+            report.change = StatusReport.Change(
+                phase: pending.canary.isEmpty ? .checking : .canary, atMs: pending.atMs, node: pending.node,
+                from: pending.from, note: pending.note)
+            report.change?.canary = pending.canary.isEmpty ? nil : pending.canary
+        } else if let revision = view.unconfirmed {
+            report.change = StatusReport.Change(
+                phase: .unconfirmed, atMs: revision.atMs, node: revision.node, from: revision.from, note: revision.note)
+            report.change?.revision = revision.number
+            report.change?.untilMs = revision.atMs +| Int64(revision.confirmSeconds) *| 1_000
+        }
     }
 }

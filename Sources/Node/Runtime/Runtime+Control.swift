@@ -26,7 +26,8 @@ import NodeReport
 /// A planned move under way.
 struct Move {
     enum Phase {
-        case draining, moving, resigning
+        case draining(Drain)
+        case moving(until: Instant), resigning(until: Instant)
     }
 
     let target: MemberID?
@@ -36,13 +37,7 @@ struct Move {
     /// It began without, and takes the other way if that opens before this time.
     var awaitsGateUntil: Instant?
     let startedAt: Instant
-    /// When this node fell silent for the VIP and began to drain, if it keeps its connections.
-    var yieldedAt: Instant?
     var phase: Phase
-    /// The end of the present phase at the latest.
-    var deadline: Instant
-    /// Clients that outlast the drain were told so.
-    var hasAbandoned = false
     /// What the kernel still has for clients whose connections are closed.
     let deliveries = Deliveries()
 }
@@ -85,13 +80,8 @@ extension Runtime {
     private static var drainLook: Duration { .milliseconds(2) }
     private static var dropLook: Duration { .milliseconds(1) }
     private static var dropPatience: Duration { .milliseconds(60) }
-    /// Idle clients are shed after this much of a drain: those that are busy have closed by then.
-    private static var idleGrace: Duration { .milliseconds(500) }
     /// The drain begins anew with the gate, and a stop has to end within what systemd was told.
     private static var gatePatience: Duration { .seconds(5) }
-    private static var keptAtLeast: Duration { .seconds(1) }
-    /// For the resets of those that outlast a drain to reach them, while this node may still send from the VIP.
-    private static var abandonGrace: Duration { .milliseconds(50) }
 
     // MARK: Operators
 
@@ -208,10 +198,17 @@ extension Runtime {
 
     // MARK: Moves
 
+    /// Hands over, drains, and then restarts in place. Has no effect on a node that is stopping.
+    func beginRestart(now: Instant) {
+        guard exitCode == nil, moves.current?.thenExit != true else { return }
+        isRestarting = true
+        beginMove(to: nil, thenExit: true, now: now)
+    }
+
     /// - Parameter thenExit: the process ends afterwards.
     func beginMove(to target: MemberID?, thenExit: Bool, now: Instant) {
         // An election and the resignation after it, beside the drain.
-        if trial.restarts {
+        if isRestarting {
             // systemd would wait for the end of a process that stops.
             service.reloading()
         } else if thenExit {
@@ -227,15 +224,16 @@ extension Runtime {
         }
         let keepsFlows = canKeepFlows(to: target, now: now)
         // Who can't serve clients has nothing to finish for them.
-        let drain = core.condition.serves ? configuration.timeouts.drain : .zero
-        let patience = keepsFlows ? electionPatience : drain
+        let drain = Drain(
+            canaryPath.serving == nil ? .beforeMove : .afterCanary, startedAt: now,
+            deadline: now.advanced(by: core.condition.serves ? configuration.timeouts.drain : .zero))
         moves.current = Move(
             target: target, thenExit: thenExit, keepsFlows: keepsFlows,
             awaitsGateUntil: keepsFlows ? nil : now.advanced(by: Self.gatePatience), startedAt: now,
-            phase: keepsFlows ? .moving : .draining, deadline: now.advanced(by: patience))
+            phase: keepsFlows ? .moving(until: now.advanced(by: electionPatience)) : .draining(drain))
         log.add(
             .drain,
-            (trial.restarts ? "restarting" : thenExit ? "stopping" : "handing over")
+            (isRestarting ? "restarting" : thenExit ? "stopping" : "handing over")
                 + (keepsFlows ? ": what is in flight goes on here" : ": finishing what is in flight"))
         if !keepsFlows { dataPlane.setDraining(true) }
         moves.mustHandOver = keepsFlows
@@ -251,23 +249,21 @@ extension Runtime {
     func yield(order: UInt64, now: Instant) {
         fence?.yield(order: order)
         dataPlane.setDraining(true)
-        let deadline = now.advanced(by: configuration.timeouts.drain)
+        let drain = Drain(.afterMove, startedAt: now, deadline: now.advanced(by: configuration.timeouts.drain))
         if moves.current == nil {
             moves.current = Move(
-                target: nil, thenExit: false, keepsFlows: true, startedAt: now, phase: .draining, deadline: deadline)
+                target: nil, thenExit: false, keepsFlows: true, startedAt: now, phase: .draining(drain))
         }
         // Whatever the move began as: the core decides for the node that takes over.
         moves.current?.keepsFlows = true
-        moves.current?.phase = .draining
-        moves.current?.yieldedAt = now
-        moves.current?.deadline = deadline
+        moves.current?.phase = .draining(drain)
         // It will not be back.
         if moves.current?.thenExit ?? false { moves.mustResign = true }
     }
 
     /// This node owns the VIP again: the connections that it kept are like any other.
     func endDrainAsOwner(now: Instant) {
-        if let current = moves.current, current.keepsFlows, current.phase == .draining, !current.thenExit {
+        if let current = moves.current, current.keepsFlows, case .draining = current.phase, !current.thenExit {
             endMove(now: now)
         }
     }
@@ -309,66 +305,54 @@ extension Runtime {
         }
         guard let current = moves.current else { return }
         switch current.phase {
-        case .draining where current.keepsFlows: elapseKeptFlows(current, now: now)
-        case .draining where now < current.awaitsGateUntil ?? now && canKeepFlows(to: current.target, now: now):
+        case .draining
+        where !current.keepsFlows && now < current.awaitsGateUntil ?? now && canKeepFlows(to: current.target, now: now):
             log.add(.drain, "connections can move along now: what is in flight goes on here")
             moves.current?.awaitsGateUntil = nil
             moves.current?.keepsFlows = true
             handOver(to: current.target, now: now)
-        case .draining:
-            // Clients that ask meanwhile are told to close; the silent ones are shed.
-            if now >= current.startedAt.advanced(by: Self.idleGrace) { dataPlane.closeIdle() }
-            guard isServed(current, now: now) || now >= current.deadline else { return }
-            // The address stays until they are gone (`elapseDrop`).
-            abandonClients()
-            handOver(to: current.target, now: now)
-        case .moving:
+        case .draining(var drain):
+            advance(&drain, isServed: isServed(current, now: now), now: now)
+            moves.current?.phase = .draining(drain)
+            guard drain.isFinished else { return }
+            guard current.keepsFlows else { return handOver(to: current.target, now: now) }
+            feed(.drained, now: now)
+            // Others may still need this node on the way to an earlier owner.
+            if !current.thenExit || !core.keepsFlows { endMove(now: now) }
+        case .moving(let deadline):
             if core.isIdle { return endMove(now: now) }
-            guard now >= current.deadline else { return }
+            guard now >= deadline else { return }
             guard current.thenExit else { return endMove(now: now) }
-            if current.keepsFlows { return drainAsOwner(now: now) }
-            moves.current?.phase = .resigning
-            moves.current?.deadline = now.advanced(by: .seconds(1))
+            if current.keepsFlows { return drainAsOwner(current, now: now) }
+            moves.current?.phase = .resigning(until: now.advanced(by: .seconds(1)))
             feed(.resign, now: now)
-        case .resigning:
-            if core.isIdle || now >= current.deadline { endMove(now: now) }
+        case .resigning(let deadline):
+            if core.isIdle || now >= deadline { endMove(now: now) }
         }
     }
 
     private func handOver(to target: MemberID?, now: Instant) {
-        moves.current?.phase = .moving
-        moves.current?.deadline = now.advanced(by: electionPatience)
+        moves.current?.phase = .moving(until: now.advanced(by: electionPatience))
         feed(.handover(to: target), now: now)
     }
 
     /// Nobody took over, and this node stops: its clients get what time there is.
-    private func drainAsOwner(now: Instant) {
+    private func drainAsOwner(_ move: Move, now: Instant) {
+        let deadline = now.advanced(by: configuration.timeouts.drain)
         moves.current?.keepsFlows = false
-        moves.current?.phase = .draining
-        moves.current?.deadline = now.advanced(by: configuration.timeouts.drain)
+        moves.current?.phase = .draining(Drain(.beforeMove, startedAt: move.startedAt, deadline: deadline))
         dataPlane.setDraining(true)
     }
 
-    private func elapseKeptFlows(_ current: Move, now: Instant) {
-        // Who is idle near the end is told in time, while packets still get there.
-        if now >= current.deadline.advanced(by: .zero - Self.idleGrace) { dataPlane.closeIdle() }
-        // The kernel may have begun connections that no worker has seen yet (TCP_DEFER_ACCEPT).
-        let isOver =
-            now >= (current.yieldedAt ?? now).advanced(by: Self.keptAtLeast) && isServed(current, now: now)
-        guard isOver || now >= current.deadline else { return }
-        if !isOver, !current.hasAbandoned {
-            moves.current?.hasAbandoned = true
-            moves.current?.deadline = now.advanced(by: Self.abandonGrace)
-            return abandonClients()
+    /// Steps a drain and carries out its effects.
+    func advance(_ drain: inout Drain, isServed: @autoclosure () -> Bool, now: Instant) {
+        drain.step(isServed: isServed(), now: now)
+        while let effect = drain.nextEffect() {
+            switch effect {
+            case .closeIdle: dataPlane.closeIdle()
+            case .reset: dataPlane.abandon(vipAddresses)
+            }
         }
-        feed(.drained, now: now)
-        // Others may still need this node on the way to an earlier owner.
-        if !current.thenExit || !core.keepsFlows { endMove(now: now) }
-    }
-
-    /// Whoever is still here reached this node at a VIP that is about to be another's.
-    private func abandonClients() {
-        dataPlane.abandon(configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) })
     }
 
     private func endMove(now: Instant) {
@@ -436,12 +420,11 @@ extension Runtime {
             case SIGUSR1: dataPlane.reopenLog()
             default:
                 // A second one: whoever sends it doesn't want to wait.
-                let isSecond = !trial.restarts && (moves.current?.thenExit ?? false)
-                trial.restarts = false
+                let isSecond = !isRestarting && (moves.current?.thenExit ?? false)
+                isRestarting = false
                 if isSecond {
                     feed(.resign, now: now)
-                    moves.current?.phase = .resigning
-                    moves.current?.deadline = now.advanced(by: .seconds(1))
+                    moves.current?.phase = .resigning(until: now.advanced(by: .seconds(1)))
                 } else {
                     beginMove(to: nil, thenExit: true, now: now)
                 }

@@ -12,12 +12,12 @@ extension Runtime {
         let peers = core.peerStatus(now: now)
         let others = peers.map { fact(of: $0, now: now) }
         var facts: [any Fact] = [
-            vipFact(peers, others, now: now), nodeFact(peers, others, now: now),
+            vipFact(peers, others, now: now), nodeFact(peers, others, now: now), driftFact(now: now),
             FileFact(
                 problem: reloading.problem, certificateProblem: reloading.certificateProblem,
-                awaitsRestart: reloading.awaitsRestart, revisionProblem: changes.problem),
+                awaitsRestart: reloading.awaitsRestart, revisionProblem: changes.follower.problem),
             LeftOutFact(works: scout.leftOut.works),
-            NewcomerFact(names: changes.newcomers.present.map(\.id), problem: changes.newcomers.problem),
+            NewcomerFact(names: joinServer.newcomers.present.map(\.id), problem: joinServer.newcomers.problem),
         ]
         facts += processorFacts(now: now) as [any Fact]
         facts += platformFacts(now: now) as [any Fact]
@@ -125,6 +125,15 @@ extension Runtime {
     }
 
     // MARK: Other nodes
+
+    private func driftFact(now: Instant) -> DriftFact {
+        let revision = changeControl.view.log?.last?.number ?? 0
+        let drifted = configuration.members.filter { member in
+            guard revision > 0, let word = overview.figures.whole(of: member.index) else { return false }
+            return word.isFresh(now: now) && word.figures[.driftedFrom] == UInt64(revision)
+        }
+        return DriftFact(revision: revision, nodes: drifted.map(name).sorted())
+    }
 
     /// Of every node, by what it last said of itself.
     private func processorFacts(now: Instant) -> [ProcessorFact] {

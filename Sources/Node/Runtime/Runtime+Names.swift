@@ -75,15 +75,19 @@ extension SocketAddress {
 
 extension Runtime {
     func watchNames() {
-        scout.lookUp(configuration.names, asking: configuration.resolvers.servers)
+        let proposed = changes.candidateNames.union(canary.candidate?.configuration.names ?? [])
+        let wanted = configuration.names.union(proposed)
+        scout.lookUp(wanted, asking: configuration.resolvers.servers)
+        names.answers = names.answers.filter { wanted.contains($0.key) }
     }
 
     /// A name leads elsewhere, or nowhere.
     func takeNames(now: Instant) {
         guard let answers = scout.takeAnswers() else { return }
+        let configured = configuration.names
         for (name, answer) in answers.sorted(by: { $0.key.description < $1.key.description }) {
             let before = names.answers[name]?.problem
-            guard answer.problem != before else { continue }
+            guard answer.problem != before, configured.contains(name) else { continue }
             if let problem = answer.problem {
                 log.add(.names, Self.text(name, answer, problem), level: .warning)
             } else {
@@ -95,6 +99,7 @@ extension Runtime {
         published.stale = .all
         tellConfiguration(now: now)
         tellPlaces(now: now)
+        if changes.wantsChecks { tellChanges(now: now) }
     }
 
     /// As leader; again and again, until the cluster has heard it.

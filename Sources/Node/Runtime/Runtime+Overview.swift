@@ -55,14 +55,17 @@ extension Runtime {
         whole[.linkFaults] = linkFaults(now: now)
         whole[.deafTo] = deafTo(now: now)
         whole[.sharesTickets] = 1
+        whole[.canary] = canaryFlags.rawValue
         whole.processor = network.processor.fact
         whole[.shutOut] = configuration.frontends.firstIndex { $0.name == overview.shutOut }.map { UInt64($0 + 1) } ?? 0
+        whole[.driftedFrom] = UInt64(clamping: changes.follower.driftedFrom)
         whole[.stateIndex] = core.appliedIndex
         whole.stateDigest = core.table.digest
         whole[.leaseLowMs] = UInt64(max(0, overview.leaseLow?.milliseconds ?? 0))
 
         overview.figures.take([whole.row], from: me.index, boot: boot, now: now)
         overview.figures.sample(now: now)
+        noteTrafficRates(now: now)
         reporter.close(
             ServerSecond(
                 now: now, node: me.index, boot: boot, configuration: configuration, servers: servers,

@@ -13,7 +13,7 @@ import NodeReport
 struct Reloading {
     /// What the loader does, the most important first.
     enum Work: CaseIterable {
-        case file, certificates, agreedCertificates
+        case file, candidate, certificates, agreedCertificates
     }
 
     let loader: ConfigurationLoader
@@ -35,20 +35,27 @@ struct Reloading {
     var looksAgainAt = Instant(nanoseconds: 0)
     /// Operators who wait to hear what came of it.
     var tickets: [AdminTicket] = []
-    /// A text that is tried in place of the file: to be read, and in use.
-    var trial: (waiting: [UInt8]?, isOn: Bool) = (nil, false)
+    /// How often an operator has asked for a reload.
+    var requested = 0
     /// How often the file was read.
     var count = 0
 }
 
 extension Runtime {
-    /// Reads the file again, in the background.
+    /// An operator's reload. It aborts a pending change, which was checked against the previous file.
     func reload(now: Instant) {
+        reloading.requested += 1
+        tellChanges(now: now)
+        reloadFile(now: now)
+    }
+
+    /// Reads the file again, in the background.
+    func reloadFile(now: Instant) {
         service.reloading()
         load(.file, now: now)
     }
 
-    /// The same for an operator.
+    /// The same through the status port.
     func reload(for ticket: AdminTicket, now: Instant) {
         reloading.tickets.append(ticket)
         reload(now: now)
@@ -60,18 +67,18 @@ extension Runtime {
         loadNext(now: now)
     }
 
-    private func loadNext(now: Instant) {
+    func loadNext(now: Instant) {
         guard !reloading.loader.isBusy, let work = Reloading.Work.allCases.first(where: reloading.waiting.contains)
         else { return }
+        // New certificates would replace the candidate in the data plane, so they wait for the canary's end.
+        if canary.candidate != nil, work != .file { return }
         reloading.waiting.remove(work)
         do {
             switch work {
             case .file:
-                let text = reloading.trial.waiting
-                reloading.trial = (nil, text != nil)
                 try reloading.loader.read(
-                    configuration, instead: text, connectionsMax: dataPlane.connectionPlaces, workers: dataPlane.workers
-                )
+                    configuration, connectionsMax: dataPlane.connectionPlaces, workers: dataPlane.workers)
+            case .candidate: if try !loadCandidate() { loadNext(now: now) }
             case .certificates:
                 reloading.ownersDigest = ownersDigest(now: now)
                 try reloading.loader.readCertificates(
@@ -83,6 +90,7 @@ extension Runtime {
             }
         } catch {
             if work == .file { return refuseReload("the file can't be read now: \(error)", now: now) }
+            if work == .candidate { return canary.loading = .left("\(error)") }
             refuseCertificates("\(error)")
         }
     }
@@ -99,6 +107,7 @@ extension Runtime {
         if case .described(let changes) = outcome { log.add(.reload, changes) }
         switch outcome {
         case .certificates(let fresh, let news): serve(fresh, news, now: now)
+        case .candidate(let session, let result): useCandidate(result, of: session, now: now)
         case .sameCertificates: noteCertificates()
         case .refusedCertificates(let problems): refuseCertificates(problems)
         // Asked for again meanwhile, perhaps with the file as it was before it changed.
@@ -126,6 +135,7 @@ extension Runtime {
         if let problem = configuration.vipProblem(in: fresh, on: me) ?? ownPorts.problem(in: fresh) {
             return refuseReload(problem, now: now)
         }
+        leaveCanary("it reloads its file", now: now)
         var before = configuration
         before.vips = vips.file
         var after = prepared.configuration
@@ -140,9 +150,7 @@ extension Runtime {
             return refuseReload("\(error)", now: now)
         }
         (published.table, servers, published.stale) = (table, freshServers, .all)
-        // What is only tried here changes nothing between the nodes.
-        let isTrial = reloading.trial.isOn
-        if isTrial { after.leadership = before.leadership } else { propose(fresh) }
+        propose(fresh)
         after.gossip.keys = configuration.gossip.keys
         reloading.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
         reloading.problem = nil
@@ -150,11 +158,11 @@ extension Runtime {
         certificateWatch.watch(fresh.source.files)
         var shown = after
         shown.adoptDigests(of: fresh, without: Configuration.sections(named: reloading.awaitsRestart))
-        use(isTrial ? after : shown, statusTLS: prepared.statusTLS)
+        use(shown, statusTLS: prepared.statusTLS)
         if after.hasPrivateKeys { System.forbidCoreDumps() }
         takeMembers(now: now)
         followVIPs(now: now)
-        if !isTrial { feed(.wanted(fresh.wantedNodes), now: now) }
+        feed(.wanted(fresh.wantedNodes), now: now)
         if before.leadership.gateway != after.leadership.gateway { openGateway(now: now) }
         tryEchoes()
         watchNames()
@@ -163,10 +171,10 @@ extension Runtime {
         let rest =
             reloading.awaitsRestart.isEmpty
             ? "" : "; changed too, but only after a restart: \(reloading.awaitsRestart.joined(separator: ", "))"
-        let isProposal = !isTrial && vips.differs && fresh.nodes.count > 1
+        let isProposal = vips.differs && fresh.nodes.count > 1
         let proposal = isProposal ? "; the VIPs change once most nodes have this file" : ""
         reloading.loader.describe { [before, shown] in
-            (isTrial ? "tried before the cluster decides: " : "") + before.changes(to: shown) + rest + proposal
+            before.changes(to: shown) + rest + proposal
         }
     }
 

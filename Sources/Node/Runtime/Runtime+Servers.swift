@@ -43,15 +43,20 @@ extension Runtime {
     func tellServers(now: Instant) {
         guard published.stale != .none else { return }
         // Held servers stand among a backend's own.
-        if case .some(let positions) = published.stale, published.held.byBackend.isEmpty, !reloading.trial.isOn {
+        if case .some(let positions) = published.stale, published.held.byBackend.isEmpty, canary.candidate == nil {
             published.table.version += 1
             for position in positions {
                 published.table.backends[position.backend].servers[position.number] = servers.entry(
                     at: position, isOutHere: isOutHere)
             }
         } else {
-            scout.setTargets(servers.probeTargets(configuration: configuration) + changes.candidates)
-            published.table = freshTable(of: servers)
+            var targets = servers.probeTargets(configuration: configuration) + changes.candidates
+            if let candidate = canary.candidate {
+                targets += publishServers(of: candidate)
+            } else {
+                published.table = freshTable(of: servers)
+            }
+            scout.setTargets(targets)
         }
         published.stale = .none
         dataPlane.publish(published.table)
@@ -60,21 +65,11 @@ extension Runtime {
 
     /// What workers are to be told of these servers.
     func freshTable(of servers: ServerList) -> ServerTable {
-        var table = servers.table(version: published.table.version + 1, isOutHere: isOutHere)
-        if reloading.trial.isOn { trustOwnChecks(of: servers, in: &table) }
-        return published.held.complete(table, of: servers)
+        let table = servers.table(version: published.table.version + 1, isOutHere: isOutHere)
+        return published.held.complete(table, of: servers, answers: names.answers)
     }
 
-    /// A text that only this node runs by may have servers that the others don't check.
-    private func trustOwnChecks(of servers: ServerList, in table: inout ServerTable) {
-        for (backend, own) in servers.backends.enumerated() {
-            for (number, server) in own.enumerated() where server.health == .unknown && server.admin == .ready {
-                table.backends[backend].servers[number].usable = scout.verdict(of: server.name) == .up
-            }
-        }
-    }
-
-    private func isOutHere(_ name: String) -> Bool {
+    func isOutHere(_ name: String) -> Bool {
         let verdict = scout.verdict(of: name)
         return verdict == .down || verdict == .drain
     }

@@ -91,13 +91,7 @@ extension Runtime {
         report.process = ProcessFigures.current(network.processor.fact)
         report.control = turns.longest
         report.configurationFile = configuration.source.place ?? configuration.file
-        let revisions = changes.log
-        report.revision = revisions.number(ofText: configuration.source.hash) ?? 0
-        report.revisions = revisions.revisions.map {
-            StatusReport.Revision(
-                number: $0.number, atMs: $0.atMs, node: $0.node, from: $0.from, note: $0.note, sections: $0.sections,
-                isUnconfirmed: $0.awaitsConfirmation && $0.number == revisions.last?.number)
-        }
+        reportChanges(in: &report)
         report.statusPort = StatusReport.StatusPort(denied: status.denied, turnedAway: status.turnedAway)
         return report
     }

@@ -7,6 +7,8 @@ import NodeReport
 import Proxy
 
 extension Runtime {
+    var vipAddresses: [SocketAddress] { configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) } }
+
     /// In every turn.
     func agreeOnVIPs(now: Instant) {
         if vips.take(core.agreedVIPs, at: core.lastIndex) {

@@ -9,6 +9,7 @@
 //   Runtime+Gossip.swift   datagrams
 //   Runtime+Control.swift  operators' requests, signals, hand-over, stop
 //   Runtime+Reload.swift   the file has changed
+//   Runtime+Changes.swift  apply, rollback, confirm and restart: the shell around ChangeMachine
 //   Runtime+Members.swift  who belongs to the cluster, and where they are reached
 //   Runtime+VIPs.swift     which VIPs the cluster has
 //   Runtime+Status.swift   what the status port shows, as far as it doesn't grow with the servers (the rest: Reporter)
@@ -126,7 +127,10 @@ final class Runtime {
     let operations = CertificateOperations<AdminTicket>()
     /// Of the configuration that all nodes have.
     let changes: Changes
-    var trial = TrialState()
+    let joinServer: JoinServer
+    var changeControl = ChangeControl()
+    var canary = CanaryControl()
+    var canaryPath = CanaryPath()
     /// When the core is next told the time of day.
     var nextWallClock: Instant
     var mayHaveMembersFile = true
@@ -134,6 +138,8 @@ final class Runtime {
     /// Operators' changes that the cluster hasn't agreed yet.
     var proposals = Proposals()
     var moves = Moves()
+    /// The process executes its binary again when it has stopped.
+    var isRestarting = false
     var exitCode: Int32?
 
     init(parts: consuming RuntimeParts) {
@@ -166,6 +172,7 @@ final class Runtime {
         certificateWatch = parts.certificateWatch
         certificates = parts.certificates
         changes = parts.changes
+        joinServer = JoinServer(parts.changes)
         status = parts.status
         followAddresses()
         hearLinks()
@@ -250,7 +257,7 @@ final class Runtime {
         case ControlToken.certificates: takeFreshCertificates(now: now)
         case ControlToken.documents: certificates.desk.clear()
         case ControlToken.agreed: takeAgreedCertificates(now: now)
-        case ControlToken.changes: takeChangeNews(now: now)
+        case ControlToken.changes: takeChangeMessages(now: now)
         case ControlToken.reporter: takeReports(now: now)
         case ControlToken.gossip: receiveDatagrams()
         case ControlToken.gateway: gateway?.handle()
@@ -301,7 +308,7 @@ final class Runtime {
         service.elapse(now: now, isHealthy: answersClients)
         elapseFence(now: now)
         elapseMove(now: now)
-        elapseTrial(now: now)
+        elapseCanaryPath(now: now)
     }
 
     /// What the turn's events led to, done once for all of them.
@@ -313,6 +320,7 @@ final class Runtime {
         takeProbeChanges(now: now)
         takeAdminRequests(now: now)
         writeDocuments(now: now)
+        settleChanges(now: now)
         tellServers(now: now)
         // Before the views, of which a stream of events begins with the new ones: it gets each once.
         publishEvents(now: now)
@@ -330,6 +338,8 @@ final class Runtime {
         if let next = service.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = fence?.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = moveDeadline(now: now) { deadline = min(deadline, next.nanoseconds) }
+        if let next = changeControl.deadline { deadline = min(deadline, next.nanoseconds) }
+        if let next = canaryPath.deadline(now: now) { deadline = min(deadline, next.nanoseconds) }
         let left = deadline > now.nanoseconds ? deadline - now.nanoseconds : 0
         return Int32((left + 999_999) / 1_000_000)
     }
@@ -411,6 +421,7 @@ final class Runtime {
     // MARK: - Fence
 
     private func hold(until: Instant, term: UInt64, order: UInt64, now: Instant) {
+        leaveCanary("it takes the VIP", now: now)
         moves.pendingDrop = nil
         endDrainAsOwner(now: now)
         fence?.peers(boots: gossip.knownBoots)
@@ -460,8 +471,10 @@ final class Runtime {
             if !configuration.hasPlatform, let text = fenceNews.note(contest: text, now: now) {
                 log.add(.vipContested, text, level: .error)
             }
+        case .split(let report): handle(report, now: now)
         case .died(let text):
             log.add(.fenceDied, text, level: .error)
+            handle(.lost(reason: "the fence was restarted"), now: now)
             // Nobody renews the address any more; it says nothing about orders.
             feed(.fence(.dropped(order: 0)), now: now)
         }
@@ -474,6 +487,7 @@ final class Runtime {
         let verdicts = scout.takeChanges()
         guard !verdicts.isEmpty else { return }
         if changes.wantsChecks { tellChanges(now: now) }
+        if canary.candidate != nil { published.stale = .all }
         let observations = verdicts.compactMap { change in
             ServerID(change.id).map {
                 Observation(server: $0, health: change.verdict.health, reason: change.reason)

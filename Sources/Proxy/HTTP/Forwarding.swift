@@ -78,6 +78,43 @@ struct FieldPolicy: BitwiseCopyable {
     var isSecure = false
     /// The request has no X-Request-Id that can stay.
     var writesID = false
+
+    /// Sets `believed` for a request from a trusted proxy, and returns the client that the proxy names.
+    /// - Parameter written: the fields that the proxy writes itself, if the configuration lists them.
+    @inline(__always) mutating func believe(
+        _ bytes: Span<UInt8>, _ head: RequestHead, _ fields: FieldTable, peer: SocketAddress, written: ProxyFields?,
+        isTrusted: (SocketAddress) -> Bool
+    ) -> SocketAddress {
+        let readsForwarded = style == .rfc7239
+        var chain = ForwardedChain()
+        var found: ProxyFields = []
+        for index in 0..<fields.count {
+            let field = fields[index]
+            if field.name == .forwarded {
+                found.insert(.forwarded)
+                if readsForwarded { chain.addForwarded(bytes, field.value, isTrusted: isTrusted) }
+            } else if field.name == .xForwardedFor {
+                found.insert(.xFor)
+                if !readsForwarded { chain.addX(bytes, field.value, isTrusted: isTrusted) }
+            }
+        }
+        believed =
+            written
+            ?? ProxyFields(of: found, style: style, bytes, host: head.authority.isEmpty ? head.host : head.authority)
+        if trustsPeer { return chain.client ?? peer }
+        // A PROXY header has the address, and its sender adds to no list.
+        believed.subtract([.xFor, .forwarded])
+        return peer
+    }
+
+    /// Whether the client came over TLS, according to a trusted proxy or else to the connection.
+    @inline(__always) func isClientSecure(_ bytes: Span<UInt8>, _ fields: FieldTable) -> Bool {
+        guard believed.contains(.xProto) else { return isSecure }
+        for index in 0..<fields.count where fields[index].name == .xForwardedProto && fields.isLast(index) {
+            return Bytes.equal(bytes, fields[index].value, "https")
+        }
+        return isSecure
+    }
 }
 
 /// Reads the addresses that a request came through, from the field's first line to its last.

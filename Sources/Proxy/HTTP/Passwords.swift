@@ -26,7 +26,7 @@ public struct UserList: Sendable, Equatable {
     }
 
     /// - Parameter credentials: what follows `Basic`.
-    func admits(_ credentials: [UInt8]) -> Bool {
+    public func admits(_ credentials: [UInt8]) -> Bool {
         guard let plain = Base64.decode(String(decoding: credentials, as: UTF8.self)),
             let colon = plain.firstIndex(of: Bytes.colon), !plain.contains(0)
         else { return false }

@@ -38,6 +38,16 @@ extension RuleTable {
         return verdict
     }
 
+    /// The rules whose conditions hold for the usual reading of a request that `judge` has accepted. Allocates.
+    func matching(
+        _ rules: Range<Int>, _ request: RuleRequest, _ fields: FieldTable, scratch: Int32, _ pool: borrowing BufferPool
+    ) -> [Int] {
+        var request = request
+        let target = request.head.part(request.target)
+        if !target.isEmpty, request.path.buffer == scratch { Self.read(&request, target, .usual, scratch, pool) }
+        return rules.filter { fits(self.rules[$0], request, fields, pool) }
+    }
+
     /// Writes the path as servers of these habits read it.
     private static func read(
         _ request: inout RuleRequest, _ target: BufferRange, _ habits: PathHabits, _ scratch: Int32,
@@ -61,7 +71,7 @@ extension RuleTable.Verdict {
         }
         if answer != nil { return true }
         if other.answer != nil {
-            (answer, backend) = (other.answer, -1)
+            (answer, backend, decider) = (other.answer, -1, other.decider)
             return true
         }
         return (other.backend < 0 || !other.isByPath || other.backend == backend)

@@ -100,6 +100,8 @@ struct RuleTable {
         var path: PathEdit?
         /// The rule that wants to know first who it is; the others weren't asked. -1: none does.
         var asking = -1
+        /// The rule that chose the backend or the answer; -1: none did.
+        var decider: Int32 = -1
         /// The rule that chose the backend looks at paths.
         var isByPath = false
     }
@@ -126,12 +128,13 @@ struct RuleTable {
             if verdict.backend < 0, verdict.answer == nil {
                 (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
                 verdict.isByPath = rule.looksAtPaths
+                if rule.backend >= 0 || rule.answer != nil { verdict.decider = Int32(truncatingIfNeeded: index) }
             }
         }
         return verdict
     }
 
-    private func fits(
+    func fits(
         _ rule: Rule, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool
     ) -> Bool {
         for index in rule.conditions where !holds(conditions[index], request, fields, pool) { return false }
@@ -272,6 +275,34 @@ struct RuleRequest {
     var client: SocketAddress
     var isSecure = false
     var id = RequestID()
+}
+
+extension RuleRequest {
+    @inline(__always) init(
+        _ request: IncomingRequest, client: SocketAddress, _ fields: FieldTable, _ pool: borrowing BufferPool
+    ) {
+        self.init(client: client)
+        let parsed = request.head
+        (head, method, authority) = (request.from, 0..<parsed.methodEnd, parsed.authority)
+        (host, target, query) = pool.bytes(request.from) { bytes in
+            let host = RouteTable.name(bytes, parsed.authority.isEmpty ? parsed.host : parsed.authority)
+            var end = parsed.path.lowerBound
+            while end < parsed.path.upperBound, bytes[end] != UInt8(ascii: "?") { end += 1 }
+            return (host, parsed.path.lowerBound..<end, min(end + 1, parsed.path.upperBound)..<parsed.path.upperBound)
+        }
+        isSecure = pool.bytes(request.from) { request.policy.isClientSecure($0, fields) }
+    }
+
+    /// The offset at which the path continues after the prefix `start`; nil if it has another prefix.
+    func rest(behind start: BufferRange, _ pool: borrowing BufferPool) -> Int? {
+        pool.bytes(head) { bytes in
+            guard var rest = pool.bytes(start, { RequestPath.end(of: $0, in: bytes, target) }) else { return nil }
+            // Two slashes at the start of a target would begin another host for some readers.
+            let slash = UInt8(ascii: "/")
+            while rest + 1 < target.upperBound, bytes[rest] == slash, bytes[rest + 1] == slash { rest += 1 }
+            return rest
+        }
+    }
 }
 
 // MARK: laying out

@@ -20,6 +20,11 @@ public struct SourceRate: Sendable, Equatable {
         toleranceNs = intervalNs * UInt64(max(1, min(burst, 1_000_000)))
     }
 
+    /// The most events that are admitted within a period: a burst, and what the rate adds to it.
+    public func eventsMax(inMs periodMs: UInt64) -> Int {
+        Int(clamping: (toleranceNs +| periodMs *| 1_000_000) / intervalNs)
+    }
+
     /// What an event now makes of the time up to which is paid; nil when it has to be refused.
     @inline(__always) func admit(paidUntilNs: UInt64, nowNs: UInt64) -> UInt64? {
         let next = start(paidUntilNs, nowNs) + intervalNs

@@ -250,6 +250,16 @@ public enum System {
         return outcome < 0 ? nil : SocketAddress(storage)
     }
 
+    /// The address that a socket is connected to; nil if it is not connected.
+    static func peerAddress(_ descriptor: Int32) -> SocketAddress? {
+        var storage = sockaddr_storage()
+        var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
+        let outcome = withUnsafeMutablePointer(to: &storage) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(descriptor, $0, &length) }
+        }
+        return outcome < 0 ? nil : SocketAddress(storage)
+    }
+
     /// A non-blocking pipe with room for `bytes`, or for less when this process may not have that much.
     static func pipe(bytes: Int32) throws(SystemError) -> (reading: Int32, writing: Int32, bytes: Int32) {
         var ends: (Int32, Int32) = (-1, -1)

@@ -50,6 +50,33 @@ struct CertificateNames: Sendable {
     }
 }
 
+/// Selects a frontend's certificates for a client.
+struct CertificateChoice: Sendable {
+    /// Its indexes count the settings' certificates, and then their default certificates.
+    let names: CertificateNames
+    /// An index into `names.choices` for clients that name no host; nil: they are refused.
+    private let unnamed: Int?
+
+    init(_ settings: TLSServerSettings) {
+        let certificates = [settings.certificates, settings.defaultCertificates].flatMap(\.self)
+        let names = CertificateNames(
+            certificates.map { ($0.names, $0.keyKind) },
+            defaults: Array(certificates.indices.dropFirst(settings.certificates.count)))
+        let first = settings.defaultCertificates.isEmpty ? settings.firstHost.flatMap { names.choice(for: $0) } : nil
+        self.names = names
+        unnamed = settings.refusesUnnamed ? nil : first ?? names.unnamed
+    }
+
+    /// An index into `names.choices`, and whether those certificates have the name; nil if the client is refused.
+    /// - Parameter address: the local address, which counts if the client sent no server name.
+    func choose(name: String?, address: String?) -> (choice: Int, isByName: Bool)? {
+        if let known = names.choice(for: name ?? address) { return (known, known > 0) }
+        // Some clients send the address that they connect to (mbedTLS), which names no host.
+        let namesHost = name.map { SocketAddress(address: CertificateNames.plain($0), port: 0) == nil } ?? false
+        return namesHost ? nil : unnamed.map { ($0, false) }
+    }
+}
+
 extension String {
     /// A host's name as certificates and /etc/hosts have it: a dot at its end only says that it is whole (RFC 1034, 3.1).
     public var withoutFinalDot: String { hasSuffix(".") ? String(dropLast()) : self }

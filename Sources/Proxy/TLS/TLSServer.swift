@@ -9,30 +9,23 @@ import COpenSSL
 // WHY: @unchecked: nothing in it changes once it is made, and OpenSSL has locks for the rest.
 public final class TLSServer: @unchecked Sendable {
     private let template: OpaquePointer
-    private let names: CertificateNames
+    private let certificates: CertificateChoice
     private let identities: [TLSIdentity]
     private let protocols: [UInt8]
     private let tickets: TLSTicketRing?
     private let challenges: TLSChallenges?
     private let hasOwnRecords: Bool
-    /// Of `names.choices`, for clients that name no host; nil: they are refused.
-    private let unnamed: Int?
     private let askedNames: TLSAskedNames?
 
     public init(_ settings: TLSServerSettings) throws(TLSError) {
         try TLSLibrary.require()
         let certificates = settings.certificates + settings.defaultCertificates
-        let names = CertificateNames(
-            certificates.map { ($0.names, $0.keyKind) },
-            defaults: Array(certificates.indices[settings.certificates.count...]))
-        self.names = names
+        self.certificates = CertificateChoice(settings)
         identities = certificates.compactMap(TLSIdentity.init)
         protocols = TLSPolicy.list(settings.protocols)
         tickets = settings.tickets
         challenges = settings.challenges
         hasOwnRecords = settings.hasOwnRecords
-        let first = settings.defaultCertificates.isEmpty ? settings.firstHost.flatMap { names.choice(for: $0) } : nil
-        unnamed = settings.refusesUnnamed ? nil : first ?? names.unnamed
         askedNames = settings.askedNames
         template = try TLSPolicy.template(TLS_server_method(), versionMin: settings.versionMin)
         guard identities.count == certificates.count else { throw TLSPolicy.failed("no memory") }
@@ -97,11 +90,6 @@ public final class TLSServer: @unchecked Sendable {
 
     // MARK: certificates by name
 
-    /// Some clients write the address there that they connect to (mbedTLS), which names no host.
-    private static func namesHost(_ name: String?) -> Bool {
-        name.map { SocketAddress(address: CertificateNames.plain($0), port: 0) == nil } ?? false
-    }
-
     private func chooseCertificates() {
         // Called for each client, whether it names a host or not.
         SSL_CTX_set_tlsext_servername_callback(template) { ssl, alert, _ in
@@ -110,13 +98,12 @@ public final class TLSServer: @unchecked Sendable {
             let name = SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name)).map { String(cString: $0) }
             // Addresses aren't sent (RFC 6066, 3).
             let address = name == nil ? System.localAddress(state.pointee.descriptor)?.host : nil
-            let known = server.names.choice(for: name ?? address)
-            guard let choice = known ?? (TLSServer.namesHost(name) ? nil : server.unnamed) else {
+            guard let (choice, isByName) = server.certificates.choose(name: name, address: address) else {
                 state.pointee.failure = .unknownName
                 alert?.pointee = Int32(SSL_AD_UNRECOGNIZED_NAME)
                 return Int32(SSL_TLSEXT_ERR_ALERT_FATAL)
             }
-            if let name, let known, known > 0 { server.askedNames?.note(CertificateNames.plain(name)) }
+            if let name, isByName { server.askedNames?.note(CertificateNames.plain(name)) }
             state.pointee.choice = choice
             return Int32(choice == 0 ? SSL_TLSEXT_ERR_NOACK : SSL_TLSEXT_ERR_OK)
         }
@@ -127,7 +114,7 @@ public final class TLSServer: @unchecked Sendable {
                 guard let (server, state) = TLSServer.own(ssl) else { return 0 }
                 SSL_certs_clear(ssl)
                 if state.pointee.isChallenge { return server.challenge(ssl)?.add(toConnection: ssl) == true ? 1 : 0 }
-                let chosen = server.names.choices[state.pointee.choice]
+                let chosen = server.certificates.names.choices[state.pointee.choice]
                 return chosen.allSatisfy { server.identities[$0].add(toConnection: ssl) } ? 1 : 0
             }, nil)
     }

@@ -48,6 +48,13 @@ extension TLSSession {
         return count
     }
 
+    /// Calls `body` with the server name (SNI), which is empty if the client sent none. Does not allocate.
+    @inline(__always) func withServerName<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
+        let name = serverNameBytes
+        let start = name.map { UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self) }
+        return body(UnsafeBufferPointer(start: start, count: name.map { strlen($0) } ?? 0).span)
+    }
+
     /// The host that the client asked for (SNI), as it wrote it. Known to a server's side also after a failed handshake.
     public var serverName: String? { serverNameBytes.map { String(cString: $0) } }
 

@@ -80,6 +80,33 @@ extension Bytes {
         return min(at, end)
     }
 
+    // MARK: hashing
+
+    /// A fast hash of a range. It is not cryptographic: use it only where a collision does little harm.
+    @inline(__always) static func hash(_ bytes: Span<UInt8>, _ range: Range<Int>, seed: UInt64) -> UInt64 {
+        var (hash, at) = (seed &+ UInt64(truncatingIfNeeded: range.count), range.lowerBound)
+        while at >= 0, at < range.upperBound, at &+ 8 <= bytes.count {
+            let word = UInt64(
+                littleEndian: bytes.bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: at, as: UInt64.self))
+            // Bytes after the range are shifted out.
+            hash = mix(hash, word &<< UInt64(truncatingIfNeeded: 8 &* max(0, at &+ 8 &- range.upperBound)))
+            at &+= 8
+        }
+        var word: UInt64 = 0
+        while at < range.upperBound {
+            word = word >> 8 | UInt64(truncatingIfNeeded: bytes[at]) << 56
+            at &+= 1
+            if at == range.upperBound { hash = mix(hash, word) }
+        }
+        return mix(hash, 0)
+    }
+
+    /// Adds a word to a hash.
+    @inline(__always) static func mix(_ hash: UInt64, _ word: UInt64) -> UInt64 {
+        let (high, low) = (hash ^ word ^ 0xa076_1d64_78bd_642f).multipliedFullWidth(by: 0x9e37_79b9_7f4a_7c15)
+        return high ^ low
+    }
+
     // MARK: comparing
 
     /// Whether `bytes[range]` is `literal`, which is in lower case, in any case.

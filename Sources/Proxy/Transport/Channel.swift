@@ -162,6 +162,9 @@ public struct Channel: BitwiseCopyable {
     /// The address it is bound to here; nil when it isn't.
     var localAddress: SocketAddress? { System.localAddress(descriptor) }
 
+    /// The address of the other end; nil if it is not connected.
+    var peerAddress: SocketAddress? { System.peerAddress(descriptor) }
+
     /// Bytes that were sent and that the peer hasn't acknowledged.
     var unsentBytes: Int32 { System.unsentBytes(descriptor) }
 

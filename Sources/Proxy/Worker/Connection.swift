@@ -59,6 +59,10 @@ struct Connection: BitwiseCopyable {
     var trunk = ConnectionSlot.missing
     /// Its first bytes may say that it speaks HTTP/2.
     var mayShare = false
+    /// It began with a PROXY header.
+    var hasPreface = false
+    /// For the traffic sample: a hash of its local address and of how it was opened.
+    var sampleTraits: UInt16 = 0
 
     /// Bytes from the client that aren't consumed.
     var input = BufferRange()
@@ -71,6 +75,10 @@ struct Connection: BitwiseCopyable {
     var lingerEndMs: UInt64 = 0
     var lingerBytes: UInt64 = 0
     var isMidBody = false
+
+    /// For the traffic sample: the hour of its last request, and that request's host key. The key is 0 before the first request.
+    var sampleHour: UInt16 = 0
+    var sampleKey: UInt32 = 0
 
     init(_ channel: Channel, frontend: Int, peer: SocketAddress, isTCP: Bool) {
         self.channel = channel

@@ -70,6 +70,8 @@ struct Exchange: BitwiseCopyable {
     var awaitsPassword = false
     /// Its head is understood, and it counts as under way.
     var isBusy = false
+    /// It is counted in `FrontendFigure.waiting`.
+    var isWaiting = false
 
     // The response.
     /// Bytes for the client: first `ready` ones that may be sent, then those of a response head that isn't complete.

@@ -47,8 +47,8 @@ struct Mail: Sendable {
     /// What authorities are answered that ask whether a name leads here.
     var challenges: [HTTPChallenge] = []
     var closeIdle = false
-    /// Somebody waits for the sample of requests.
-    var wantsUsual = false
+    /// A reader of the traffic sample waits for the worker to add its long-lived connections.
+    var wantsSample = false
     /// Clients of these addresses are cut off, whatever they are at.
     var abandoned: [SocketAddress] = []
     /// What became of credentials.
@@ -115,7 +115,7 @@ final class Mailbox: Sendable {
             $0.content.servers = nil
             $0.content.changes = []
             $0.content.closeIdle = false
-            $0.content.wantsUsual = false
+            $0.content.wantsSample = false
             $0.content.abandoned = []
             $0.content.passwords = []
             return taken

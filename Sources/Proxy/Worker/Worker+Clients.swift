@@ -102,6 +102,7 @@ extension Worker {
         let token = token(slot)
         if namesClient {
             connections[slot].state = .preface
+            connections[slot].hasPreface = true
             timers.set(slot.timer, deadlineMs: nowMs + UInt64(clientTimeouts(slot).requestMs))
             readPreface(slot)
         } else {
@@ -131,6 +132,7 @@ extension Worker {
         if frontends[Int(connections[slot].frontend)].isSecure, connections[slot].channel.isClear {
             return openTLS(slot)
         }
+        beginSampling(slot)
         if connections[slot].isTCP {
             return frontends[Int(connections[slot].frontend)].routeCount > 0 ? routeStream(slot) : openStream(slot)
         }

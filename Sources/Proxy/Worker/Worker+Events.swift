@@ -226,7 +226,7 @@ extension Worker {
         }
         if !mail.passwords.isEmpty { takePasswords(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
-        if mail.wantsUsual { usualRequests.answer(usual.copy, of: index) }
+        if mail.wantsSample { sampleOpenConnections() }
         if !mail.abandoned.isEmpty { abandonClients(of: mail.abandoned) }
     }
 

@@ -53,9 +53,21 @@ extension Worker {
         exchanges.remove(slot)
     }
 
+    /// Counts the head of a final response.
+    @inline(__always) mutating func countResponse(_ slot: ExchangeSlot, status: Int) {
+        counters.response(status: status, frontend: exchanges[slot].frontend)
+        if exchanges[slot].isWaiting { counters.add(.waiting, frontend: Int(exchanges[slot].frontend), -1) }
+        exchanges[slot].isWaiting = false
+    }
+
     /// The request that was worked on is over, one way or another.
     @inline(__always) private mutating func endRequest(_ slot: ExchangeSlot) {
         exchanges[slot].isBusy = false
+        if exchanges[slot].isWaiting {
+            exchanges[slot].isWaiting = false
+            counters.add(.waiting, frontend: Int(exchanges[slot].frontend), -1)
+            counters.add(.abandoned, frontend: Int(exchanges[slot].frontend))
+        }
         counters.add(.inFlight, -1)
         counters.add(.inFlight, backend: Int(exchanges[slot].backend), -1)
     }

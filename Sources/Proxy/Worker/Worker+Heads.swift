@@ -163,7 +163,7 @@ extension Worker {
         exchanges[slot].ready = Int32(writer.at)
         exchanges[slot].hasResponseHead = true
         exchanges[slot].responseDone = true
-        counters.response(status: answer.status, frontend: exchanges[slot].frontend)
+        countResponse(slot, status: answer.status)
         log.note(exchanges[slot].logEntry) { $0.status = UInt16(answer.status) }
         if answer.status >= 502 && answer.status <= 504 { counters.add(.errors) }
         pumpResponse(slot)

@@ -96,31 +96,13 @@ extension Worker {
     /// Notes whom a trusted proxy names, and which of the fields that say so it wrote itself.
     private mutating func believeProxy(_ slot: ExchangeSlot, _ request: inout IncomingRequest) {
         let frontend = Int(exchanges[slot].frontend)
-        let (head, style) = (request.head, request.policy.style)
-        let readsForwarded = style == .rfc7239
-        var chain = ForwardedChain()
-        request.policy.believed = buffers.bytes(request.from) { bytes in
-            var found: ProxyFields = []
-            for index in 0..<fields.count {
-                let field = fields[index]
-                if field.name == .forwarded {
-                    found.insert(.forwarded)
-                    if readsForwarded { chain.addForwarded(bytes, field.value) { isTrusted($0, by: frontend) } }
-                } else if field.name == .xForwardedFor {
-                    found.insert(.xFor)
-                    if !readsForwarded { chain.addX(bytes, field.value) { isTrusted($0, by: frontend) } }
-                }
-            }
-            return frontends[frontend].rules.proxyFields
-                ?? ProxyFields(
-                    of: found, style: style, bytes, host: head.authority.isEmpty ? head.host : head.authority)
+        let (head, peer, written) = (request.head, request.peer, frontends[frontend].rules.proxyFields)
+        var policy = request.policy
+        let client = buffers.bytes(request.from) { bytes in
+            policy.believe(bytes, head, fields, peer: peer, written: written) { isTrusted($0, by: frontend) }
         }
-        if request.policy.trustsPeer {
-            exchanges[slot].client = chain.client ?? request.peer
-        } else {
-            // A PROXY header has the address, and its sender adds to no list.
-            request.policy.believed.subtract([.xFor, .forwarded])
-        }
+        request.policy = policy
+        exchanges[slot].client = client
     }
 
     func isTrusted(_ address: SocketAddress, by frontend: Int) -> Bool {
@@ -176,6 +158,7 @@ extension Worker {
     }
 
     private mutating func takeBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+        sampleRequest(slot, request, status: 0)
         finishHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)
@@ -190,7 +173,6 @@ extension Worker {
     mutating func finishHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         take(slot, request.head)
         logHead(slot, request.head, request.from)
-        if nowMs >= usual.dueMs { noteUsual(slot, request) }
         connections[exchanges[slot].connection].input.start += Int32(request.from.count)
     }
 
@@ -200,7 +182,9 @@ extension Worker {
         counters.add(.inFlight)
         counters.add(.inFlight, backend: Int(exchanges[slot].backend))
         backends[Int(exchanges[slot].backend)].budget.request()
+        counters.add(.waiting, frontend: Int(exchanges[slot].frontend))
         exchanges[slot].isBusy = true
+        exchanges[slot].isWaiting = true
         // A stream has one request.
         exchanges[slot].keepsAlive = head.keepsAlive && !connections[exchanges[slot].connection].trunk.isThere
         exchanges[slot].isVersion10 = head.minorVersion == 0
@@ -223,6 +207,9 @@ extension Worker {
         _ slot: ExchangeSlot, _ answer: LocalAnswer, _ request: IncomingRequest, line: BufferRange = BufferRange(),
         text: AnswerText? = nil
     ) {
+        // Only ACME challenges have a text of their own, and no configuration changes their response.
+        if text == nil { sampleRequest(slot, request, status: answer.status) }
+        counters.ruleResponse(status: answer.status, frontend: exchanges[slot].frontend)
         finishHead(slot, request)
         if answer.status >= 400 { logCause(slot, .proxy, .request) }
         self.answer(slot, answer, keepingAlive: true, line: line, text: text)

@@ -311,7 +311,7 @@ extension Worker {
         exchanges[slot].responseFramer.trailerBytesMax = UInt32(limits.headBytesMax)
         exchanges[slot].linkIsReusable = head.keepsAlive
         noteHints(slot, head)
-        counters.response(status: head.status, frontend: exchanges[slot].frontend)
+        countResponse(slot, status: head.status)
         logResponse(slot, status: head.status)
         if exchanges[slot].unsentRequest.isEmpty { buffers.release(&exchanges[slot].request) }
         if exchanges[slot].request.hasBuffer == false { exchanges[slot].requestSent = 0 }
@@ -418,7 +418,7 @@ extension Worker {
             badResponse(slot, .protocolSwitch)
             return false
         }
-        counters.response(status: 101, frontend: exchanges[slot].frontend)
+        countResponse(slot, status: 101)
         logResponse(slot, status: 101)
         guard rewrite(slot, head, from, .switches) != nil else { return false }
         buffers.release(&exchanges[slot].request)

@@ -6,14 +6,15 @@ extension Worker {
     mutating func askRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         let frontend = Int(exchanges[slot].frontend)
         if frontends[frontend].ruleCount == 0 { return true }
-        var asked = ruleRequest(slot, request)
+        var asked = RuleRequest(request, client: exchanges[slot].client, fields, buffers)
+        asked.id = exchanges[slot].id
         let first = Int(frontends[frontend].firstRule)
         let rules = first..<first + Int(frontends[frontend].ruleCount)
         var admitted = -1
         while true {
             guard let verdict = tables.rules.judge(rules, &asked, fields, admitted: admitted, scratch: scratch, buffers)
             else {
-                refuse(slot, .pathReadings)
+                refuseByRule(slot, .pathReadings)
                 return false
             }
             guard verdict.asking >= 0 else {
@@ -26,7 +27,7 @@ extension Worker {
                 admitted = verdict.asking
                 continue
             case .awaited: break
-            case .unclear: refuse(slot, .credentialsCount)
+            case .unclear: refuseByRule(slot, .credentialsCount)
             case .refused: answer(slot, .unauthorized, request, line: asking.challenge)
             case .busy: answer(slot, .tooManyRequests, request)
             }
@@ -44,9 +45,9 @@ extension Worker {
             return false
         }
         if verdict.backend >= 0 { exchanges[slot].backend = verdict.backend }
-        guard let edit = verdict.path, let rest = rest(of: asked, behind: edit.from) else { return true }
+        guard let edit = verdict.path, let rest = asked.rest(behind: edit.from, buffers) else { return true }
         if buffers.bytes(request.from, { RequestPath.climbs($0, rest..<asked.target.upperBound) }) {
-            refuse(slot, .pathReadings)
+            refuseByRule(slot, .pathReadings)
             return false
         }
         request.head.path = rest..<request.head.path.upperBound
@@ -54,46 +55,10 @@ extension Worker {
         return true
     }
 
-    /// What rules may ask of a request, and say of it.
-    private func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
-        let head = request.head
-        var asked = RuleRequest(client: exchanges[slot].client)
-        asked.id = exchanges[slot].id
-        asked.head = request.from
-        asked.method = 0..<head.methodEnd
-        asked.authority = head.authority
-        (asked.host, asked.target, asked.query) = buffers.bytes(request.from) { bytes in
-            let host = RouteTable.name(bytes, head.authority.isEmpty ? head.host : head.authority)
-            var end = head.path.lowerBound
-            while end < head.path.upperBound, bytes[end] != UInt8(ascii: "?") { end += 1 }
-            return (host, head.path.lowerBound..<end, min(end + 1, head.path.upperBound)..<head.path.upperBound)
-        }
-        asked.isSecure = isSecure(request.policy, request.from)
-        return asked
-    }
-
-    /// Whether the client came over TLS, as a trusted proxy says, or as we see it.
-    private func isSecure(_ policy: FieldPolicy, _ from: BufferRange) -> Bool {
-        guard policy.believed.contains(.xProto) else { return policy.isSecure }
-        return buffers.bytes(from) { bytes in
-            for index in 0..<fields.count where fields[index].name == .xForwardedProto && fields.isLast(index) {
-                return Bytes.equal(bytes, fields[index].value, "https")
-            }
-            return policy.isSecure
-        }
-    }
-
-    /// Where the request's path goes on behind this beginning; nil when it has another.
-    private func rest(of request: RuleRequest, behind start: BufferRange) -> Int? {
-        buffers.bytes(request.head) { bytes in
-            guard var rest = buffers.bytes(start, { RequestPath.end(of: $0, in: bytes, request.target) }) else {
-                return nil
-            }
-            // Two slashes at the start of a target would begin another host for some readers.
-            let slash = UInt8(ascii: "/")
-            while rest + 1 < request.target.upperBound, bytes[rest] == slash, bytes[rest + 1] == slash { rest += 1 }
-            return rest
-        }
+    /// Refuses a request that the frontend's rules cannot be applied to.
+    private mutating func refuseByRule(_ slot: ExchangeSlot, _ refusal: Refusal) {
+        counters.ruleResponse(status: refusal.status, frontend: exchanges[slot].frontend)
+        refuse(slot, refusal)
     }
 
     /// Answers as a rule says.
@@ -102,7 +67,7 @@ extension Worker {
     ) {
         var line = BufferRange()
         if ruled.target != nil {
-            if ruled.needsHost, asked.host.isEmpty { return refuse(slot, .hostCount) }
+            if ruled.needsHost, asked.host.isEmpty { return refuseByRule(slot, .hostCount) }
             line.buffer = buffers.take()
             var writer = HeadWriter(buffers, line.buffer)
             writer.append(buffers, "Location: ")
@@ -112,7 +77,7 @@ extension Worker {
             // It has to fit our answer.
             guard !writer.overflowed, writer.at <= buffers.smallBytes / 2 else {
                 buffers.release(&line)
-                return refuse(slot, .targetLength)
+                return refuseByRule(slot, .targetLength)
             }
         }
         answer(slot, ruled.answer, request, line: line)

@@ -21,7 +21,7 @@ extension Worker {
             let input = connections[slot].input
             if !input.isEmpty {
                 switch buffers.bytes(input, ClientHello.parse) {
-                case .name(let name): return openStream(slot, backend: backend(forHost: name, slot))
+                case .name(let name): return openStream(slot, backend: backend(forHost: name, slot), serverName: name)
                 case .needMore(let count):
                     guard count <= buffers.size(input.buffer) - Int(input.start) else { return openStream(slot) }
                 }

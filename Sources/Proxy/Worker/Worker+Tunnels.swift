@@ -25,7 +25,8 @@ struct Tunnel: BitwiseCopyable {
 extension Worker {
     /// A connection of a TCP frontend: connects it to a server.
     /// - Parameter chosen: the slot of a backend; nil: the frontend's own.
-    mutating func openStream(_ slot: ConnectionSlot, backend chosen: Int32? = nil) {
+    /// - Parameter serverName: from the ClientHello, if TLS passes through and the frontend has read it.
+    mutating func openStream(_ slot: ConnectionSlot, backend chosen: Int32? = nil, serverName: [UInt8]? = nil) {
         let exchange = openExchange(slot, .connecting)
         if let chosen { exchanges[exchange].backend = chosen }
         let backend = Int(exchanges[exchange].backend)
@@ -35,6 +36,7 @@ extension Worker {
         counters.add(.inFlight)
         counters.add(.inFlight, backend: backend)
         backends[backend].budget.request()
+        sampleConnection(slot, backend: exchanges[exchange].backend, serverName: serverName)
         findKey(exchange)
         beginLog(exchange, isConnection: true)
         awaitClient(slot)

@@ -2,8 +2,8 @@
 //
 // Shares nothing with other workers; hears from the control thread through its mailbox and speaks through counters and
 // suspicions. One clock read per turn of the loop. The request path allocates nothing, touches no reference and takes
-// no lock: everything it uses is a slot in a flat table or a number. What requests need is `mutating` also where it only reads: Swift
-// hands other methods a copy of the whole worker. The verbs are in the extensions:
+// no lock (except for the few requests that are sampled): everything it uses is a slot in a flat table or a number. What requests need is
+// `mutating` also where it only reads: Swift hands other methods a copy of the whole worker. The verbs are in the extensions:
 //   Worker+Phases    a request's way from its head to its server, step by step
 //   Worker+Clients   accept connections, close them
 //   Worker+Heads     read request heads, answer by ourselves
@@ -26,7 +26,7 @@
 //   Worker+Events    readiness, deadlines, mail
 //   Worker+Protection limits per source, slow clients
 //   Worker+Log       what the access log is told
-//   Worker+Usual     what clients ask for most
+//   Worker+Sample    the traffic sample
 //   Worker+Queues    limits on connections, requests that wait for a server
 //   Worker+Outliers  servers that fail again and again
 //   Worker+Settings  new settings while it runs
@@ -132,9 +132,10 @@ struct Worker: ~Copyable {
     let scratch: Int32
     var fields: FieldTable
     var timers: TimerWheel
-    /// What clients usually ask for, and who wants to know it.
-    var usual = UsualSample()
-    let usualRequests: UsualRequests
+    /// Keeps the memory that `sample` changes, for all workers.
+    let sampleStore: SampleStore
+    let sample: SampleTable
+    var sampleGate: SampleGate
     var log: RequestLog
     /// Wakes the log's thread.
     let logWake: Int32
@@ -188,7 +189,9 @@ struct Worker: ~Copyable {
         idStart = generator.next()
         idHash = SipHash(key0: generator.next(), key1: generator.next())
         wakes = shared.wakes
-        usualRequests = shared.usual
+        sampleStore = shared.sample
+        sample = shared.sample.table
+        sampleGate = SampleGate(workers: shared.wakes.count, seed: generator.next())
         log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionPlaces)
         logWake = shared.log.wake
         nowUs = System.bootNanoseconds() / 1_000

@@ -23,7 +23,7 @@ struct WorkerShares: Sendable {
     let log: AccessLog
     let concurrency: ConcurrencyTable
     let passwords: Passwords
-    let usual: UsualRequests
+    let sample: SampleStore
     /// Of the workers' mailboxes.
     let wakes: [Int32]
 }

@@ -29,21 +29,44 @@ enum DocumentFuzz {
             let document = Document(name: "order.x", revision: 1, bytes: bytes)
             try require(vault.open(document) == nil, "bytes that nobody sealed are opened")
         case UInt8(ascii: "r"):
+            if let pending = PendingChange(bytes) {
+                try require(PendingChange(pending.bytes) == pending, "a pending change differs after a round trip")
+            }
             guard let log = RevisionLog(bytes) else { return }
             try require(RevisionLog(log.bytes) == log, "written and read again they are other revisions")
         case UInt8(ascii: "q"):
-            if let question = PeerRequest(bytes) {
-                try require(PeerRequest(question.bytes) == question, "written and read again it is another question")
-            }
-            _ = (Examination(bytes), Progress(bytes))
+            try peerMessage(bytes)
             if let files = CarriedFiles(bytes) {
                 try require(files.files.allSatisfy { CarriedFiles.isPath($0.path) }, "a file leaves its folder")
             }
         case UInt8(ascii: "j"):
-            let order = try? ChangeOrder(bytes, isRollback: false, client: "")
+            let order = try? ChangeOrder(JSONValue(JSON5.parse(bytes).value), .apply, client: "")
             if let order { _ = TextDifference.sections(from: order.text, to: bytes) }
         case UInt8(ascii: "i"): try JoinFuzz.run(bytes)
         default: break
+        }
+    }
+
+    /// Reads the bytes as a request, and as the response to each kind of request.
+    private static func peerMessage(_ bytes: [UInt8]) throws {
+        if let request = PeerRequest(bytes) {
+            try require(PeerRequest(request.bytes) == request, "a request differs after a round trip")
+        }
+        let proposal = Proposal(text: "", asker: "", name: "", known: [])
+        let requests: [PeerRequest] = [
+            .examine(proposal), .progress, .binary, .restart, .standing, .canaryOffer,
+            .canary(.serve(CanarySession(id: 1))),
+        ]
+        for request in requests {
+            guard let response = try? PeerResponse(bytes, to: request) else { continue }
+            _ = PeerResponse.encode(.success(response), to: request)
+            guard case .canary(let report) = response else { continue }
+            // The coordinator computes with a peer's counters, on either side of the comparison.
+            let usual = TrafficStats(ports: report.stats.ports.mapValues { _ in .init(requests: 100, handshakes: 100) })
+            for (baseline, canary) in [(report.stats, usual), (usual, report.stats), (report.stats, report.stats)] {
+                _ = CanaryAnalysis(baseline: baseline, canary: canary.since(usual)).result(
+                    on: "n1", after: .seconds(60))
+            }
         }
     }
 

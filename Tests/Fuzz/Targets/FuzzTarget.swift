@@ -11,7 +11,7 @@ struct FuzzFinding: Error, CustomStringConvertible {
 enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, configuration, gossip, proxy, hello, records, hpack, frames
     case checks, answers, authority, names, figures, documents, imports
-    case status, rules, worker, calls, entries, storage, files
+    case status, rules, worker, calls, entries, storage, files, samples
 
     /// Bytes that make sense as one input; the fuzzer stays below.
     static let inputBytesMax = 4096
@@ -51,6 +51,7 @@ enum FuzzTarget: String, CaseIterable {
         case .entries: try EntryFuzz.run(input)
         case .storage: try StorageFuzz.run(input)
         case .files: try FileFuzz.run(input)
+        case .samples: try SampleFuzz.run(input)
         }
     }
 }

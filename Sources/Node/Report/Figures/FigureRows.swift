@@ -46,6 +46,10 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
     /// Processors that its process may use, and the part of the machine's time that its host took, in thousandths; how often the
     /// kernel made it stand still at that limit; 1 while requests wait for it: see `ProcessorFact`.
     case cpuLimit, cpuStandstills, cpuStolen, cpuShort
+    /// The revision that it took and then replaced with a different file; 0 if there is none.
+    case driftedFrom
+    /// The node's part in canaries: see `CanaryFlags`.
+    case canary
 
     package static let count = allCases.count
 

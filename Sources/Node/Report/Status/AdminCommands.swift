@@ -97,11 +97,6 @@ package enum AdminCommands {
             return try send(.forceLeader(node: node), "force-leader", arguments)
         })
 
-    /// A node answers when its `timeouts.drain` is over at the latest, whatever that is; if it dies, the connection ends.
-    static let moveTimeoutMs = Int(StatusServer.Limit.moveNs / 1_000_000) + 5000
-    private static let moveNotice =
-        "the leader lets its clients finish first, for timeouts.drain at most; Ctrl-C ends this waiting, not the move"
-
     private static func command(
         _ name: String, _ summary: String, _ request: @escaping @Sendable (ServerID) -> AdminRequest
     ) -> Subcommand {
@@ -165,33 +160,14 @@ package enum AdminCommands {
         -> String?
     {
         do throws(HTTPProblem) {
-            // Longer than a node takes to say that the cluster doesn't answer.
-            var client = HTTPClient(url: url, timeoutMs: 20_000, token: try token(arguments["token-file"]))
-            if case .handover = request {
-                client.timeoutMs = moveTimeoutMs
-                client.onSilence = (5000, { Console.error(moveNotice) })
-            }
-            if case .configuration(let change) = request {
-                client.timeoutMs = Int(ChangeRequest.patienceNs / 1_000_000) + 5000
-                if change.verb.isTried { client.onSilence = (5000, { Console.error(trialNotice) }) }
-            }
-            let answer = try client.send(request.path, body: request.body)
-            let json = JSON5.parse(answer.body, bytesMax: HTTPClient.bodyBytesMax).value
-            let text = json?["text"].text ?? StatusCommand.firstLine(answer.text)
-            if (200..<300).contains(answer.status), json?["ok"].flag == true { return text }
-            let isTokenless = answer.status == 401 && client.token == nil
-            Console.error(
-                "triad \(name): "
-                    + (isTokenless
-                        ? "an admin token is needed: --token-file FILE or TRIAD_TOKEN" : Printable.lines(text)))
-            if answer.status == 503 { Console.error("'triad status' shows what this node hears, and what is wrong") }
+            let response = try AdminResponse(to: request, name, arguments, url)
+            if response.isOK { return response.text }
+            response.print()
         } catch {
             Console.error("triad \(name): \(error)")
         }
         return nil
     }
-
-    private static let trialNotice = "one node serves a few clients by it first, for a minute at most …"
 
     /// Of the file if one is given, else of the environment or this machine's own node; nil without any, and the node says what
     /// it thinks of that.

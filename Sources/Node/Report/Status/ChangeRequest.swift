@@ -3,14 +3,11 @@
 
 package struct ChangeRequest: Sendable, Equatable {
     package enum Verb: String, Sendable, CaseIterable {
-        case apply, rollback, confirm, show, restart, invite
+        case apply, rollback, confirm, show, restart, invite, plan, explain, cancel
         /// Another node's, which is sealed and needs no token.
         case question
         /// A machine's that joins, which needs a code.
         case join
-
-        /// One node serves some clients by it, before the others follow.
-        var isTried: Bool { self == .apply || self == .rollback || self == .restart }
 
         /// Words of the paths below `/admin/`.
         package static let admin = allCases.filter { ![.question, .join].contains($0) }.map(\.rawValue)

@@ -12,6 +12,8 @@ package struct HTTPClient {
     var token: String?
     /// Called once when there is no answer yet after so many milliseconds.
     var onSilence: (afterMs: Int, tell: () -> Void)?
+    /// Called with the socket once the request has been sent.
+    var onSent: ((Int32) -> Void)?
 
     package init(url: StatusURL, timeoutMs: Int = 5000, token: String? = nil) {
         (self.url, self.timeoutMs, self.token) = (url, timeoutMs, token)
@@ -22,21 +24,28 @@ package struct HTTPClient {
         let deadline = HTTPCall.deadline(afterMs: max(1, timeoutMs))
         var problem = HTTPProblem(description: "no address")
         let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
-        let call = HTTPCall(timeoutMs: timeoutMs, onSilence: onSilence)
+        var call = HTTPCall(timeoutMs: timeoutMs, onSilence: onSilence)
+        call.onSent = onSent
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
             do throws(HTTPProblem) {
                 let tls = try trust.map(Self.client)
                 return try call.send(head(path, body), body, to: address, over: tls, deadline: deadline) { peer in
                     trust?.accepts(peer) == false ? "its certificate isn't one of this machine's configuration" : nil
                 }
-            } catch { problem = error }
+            } catch {
+                problem = error
+                // A change must not be sent twice.
+                if body != nil, error.wasSent { break }
+            }
         }
         if problem.isRefused {
             problem.description +=
                 " (does a node run there? `journalctl -u triad -n 20` says why not; --url names another)"
         }
         if problem.isTrust { problem.description += "; \(NodeTrust.remedy)" }
-        throw HTTPProblem(description: "no answer from \(url.text): \(problem)")
+        var failure = HTTPProblem(description: "no answer from \(url.text): \(problem)")
+        failure.wasSent = problem.wasSent
+        throw failure
     }
 
     private func head(_ path: String, _ body: [UInt8]?) -> String {

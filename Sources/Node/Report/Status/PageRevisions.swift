@@ -6,6 +6,16 @@ import NodeBase
 enum PageRevisions {
     private static let shownMax = 10
 
+    /// The pending change, with a button that cancels it.
+    static func writeChange(_ report: StatusReport, to page: inout HTMLWriter) {
+        guard let change = report.change else { return }
+        page.raw("<div id=\"change\" class=\"lead odd\"><p>")
+        page.text("\(change.text) ")
+        page.raw("<span class=\"act\">")
+        page.button("Cancel", ["data-act": "cancel", "aria-disabled": report.canChange ? "false" : "true"])
+        page.raw("</span></p></div>")
+    }
+
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         guard let last = report.revisions.last else { return }
         page.raw("<h2>Configuration ")
@@ -28,7 +38,7 @@ enum PageRevisions {
                     }
                 }
                 page.cell("when", "\(StatusText.date(revision.atMs)) UTC")
-                page.cell("changed", revision.sections.joined(separator: ", "))
+                page.cell("changed", revision.changed)
                 page.cell("by", revision.from.isEmpty ? revision.node : "\(revision.from) at \(revision.node)")
                 page.cell("note", revision.note, "wide")
                 page.cell("", "acts") { page in
@@ -36,7 +46,7 @@ enum PageRevisions {
                     if act.isEmpty { return }
                     page.raw("<span class=\"act\">")
                     page.button(
-                        act == "confirm" ? "Confirm" : "Go back",
+                        act == "confirm" ? "Confirm" : "Roll back",
                         [
                             "data-act": act, "data-revision": "\(revision.number)",
                             "aria-disabled": report.canChange ? "false" : "true",

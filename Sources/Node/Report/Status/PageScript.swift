@@ -84,7 +84,7 @@ enum PageScript {
           const button = event.target.closest("button[data-act]");
           if (!button || button.ariaDisabled === "true") return;
           action = { ...button.dataset };
-          const subject = action.server || action.to || `revision ${action.revision}`;
+          const subject = action.server || action.to || (action.revision ? `revision ${action.revision}` : "the pending change");
           byId("ask-title").textContent = `${button.textContent.trim()}: ${subject}`;
           byId("ask-what").textContent = {
             drain: "It gets no new requests, from any node; those under way end.",
@@ -92,7 +92,8 @@ enum PageScript {
             maint: "It gets no requests, and its checks decide nothing.",
             weight: "Its share of the requests.",
             handover: "Leadership and VIP move there. No connection breaks where the gate keeps them.",
-            rollback: "All nodes run by that configuration again.",
+            rollback: "All nodes return to that configuration at once.",
+            cancel: "All nodes keep the last confirmed configuration, or return to it.",
             confirm: "It stays. Otherwise all nodes go back to the one before it.",
           }[action.act] + (action.last && action.act !== "ready"
             ? " It is the last server that can serve: without it, clients get errors." : "");

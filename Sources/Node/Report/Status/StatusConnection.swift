@@ -40,6 +40,8 @@ struct StatusConnection {
     var source = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
     /// It comes from this machine.
     var isMachine = false
+    /// The client has closed its side of the connection.
+    var isPeerClosed = false
     var openedNs: UInt64 = 0
     var place = Place.any
     var phase = Phase.reading

@@ -45,6 +45,7 @@ enum StatusPage {
         var page = HTMLWriter()
         page.open("main", ["data-title": title(report)])
         writeHead(report, to: &page)
+        PageRevisions.writeChange(report, to: &page)
         PageWay.write(report, to: &page)
         writeFacts(report, to: &page)
         if report.backends.reduce(0, { $0 + $1.servers.count }) > findFrom { page.raw(find) }

@@ -16,6 +16,9 @@ extension StatusReport {
         report.unserved = unserved.map(Printable.lines)
         if !seesClients {
             for index in revisions.indices { (report.revisions[index].from, report.revisions[index].note) = ("", "") }
+            for index in revisions.indices { report.revisions[index].files = [] }
+            report.change?.from = ""
+            report.change?.note = ""
         }
         return report
     }

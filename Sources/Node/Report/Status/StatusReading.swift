@@ -51,6 +51,7 @@ extension StatusReport {
         }
         leftOut = root["leftOut"].elements.compactMap(\.text)
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
+        change = Change(root["change"])
         let work = root["clusterTraffic"]
         self.work.figures = NodeRow(sums: FigureTables.traffic, in: work)
         self.work.requestsPerSecond = work["requestsPerSecond"].number

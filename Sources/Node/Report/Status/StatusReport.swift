@@ -79,6 +79,7 @@ package struct StatusReport: Sendable, Equatable {
     package var revision = 0
     /// The last changes of the cluster's configuration, the newest last.
     package var revisions: [Revision] = []
+    package var change: Change?
 
     package init(
         node: String, cluster: String, version: String, uptimeSeconds: Double, role: String, term: UInt64,
@@ -433,6 +434,7 @@ extension StatusReport {
         writer.fields(FigureTables.node, of: self)
         writer.field("configurationFile", configurationFile)
         writer.array("revisions") { writer in for revision in revisions { revision.write(to: &writer) } }
+        if let change { writer.object("change") { change.write(to: &$0) } } else { writer.null("change") }
     }
 }
 

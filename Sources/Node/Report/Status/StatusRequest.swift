@@ -37,7 +37,7 @@ struct StatusRequest: Sendable, Equatable {
         case refused(status: Int, text: String)
     }
 
-    static let uploadPath = "/admin/\(ChangeRequest.Verb.apply.rawValue)"
+    static let uploadPaths = [ChangeRequest.Verb.apply, .plan].map { "/admin/\($0.rawValue)" }
 
     /// Looks for a request at the start of `bytes`.
     /// - Parameter searched: bytes that earlier calls have searched for the head's end, so that a head that comes byte by
@@ -155,8 +155,9 @@ private struct Head {
         if minor == 1, host == nil { return StatusRequest.malformed("no Host field") }
         let length = length ?? 0
         let isLong = length > StatusRequest.Limit.bodyBytes
-        if isLong, path != StatusRequest.uploadPath || length > ChangeRequest.bytesMax {
-            let limit = path == StatusRequest.uploadPath ? "8 MiB" : "48 KiB"
+        let isUpload = StatusRequest.uploadPaths.contains(path)
+        if isLong, !isUpload || length > ChangeRequest.bytesMax {
+            let limit = isUpload ? "8 MiB" : "48 KiB"
             return .refused(status: 413, text: "request body over \(limit)")
         }
         let awaitsLeave = isLong && !mayUpload

@@ -141,6 +141,7 @@ package struct StatusServer: ~Copyable {
         guard slot < connections.count, connections[slot].isOpen, connections[slot].generation == token.generation
         else { return }
         if readiness.contains(.failed) || readiness.contains(.hungUp) { return close(slot) }
+        if readiness.contains(.peerClosed) { connections[slot].isPeerClosed = true }
         pump(slot, now: now)
     }
 
@@ -207,6 +208,11 @@ package struct StatusServer: ~Copyable {
             connections[slot].phase == .waitingForAnswer
         else { return }
         reply(slot, response, now: now)
+    }
+
+    /// The client has closed the connection, or only its own side of it.
+    package func hasDisconnected(_ ticket: AdminTicket) -> Bool {
+        connections[ticket.slot].generation != ticket.generation || connections[ticket.slot].isPeerClosed
     }
 
     /// Where whoever asked for a change is; nil: on this machine.

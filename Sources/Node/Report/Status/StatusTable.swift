@@ -33,7 +33,7 @@ struct StatusTable {
         var rows: [[Cell]] = (notice.map { [[Cell($0, .bad)]] } ?? [])
         // What people have to know first, and other outages; the rest of the problems stands below.
         let first = report.problems.filter { $0.level == .outage || $0 == report.worst }
-        rows += first.flatMap(problem) + heading(report)
+        rows += first.flatMap(problem) + heading(report) + change(report)
         rows += report.problems.filter { !first.contains($0) }.flatMap(problem)
         rows.append([])
         rows += aligned(
@@ -94,20 +94,26 @@ struct StatusTable {
 
     /// The newest first.
     func revisions(of report: StatusReport) -> [String] {
-        if report.revisions.isEmpty { return ["no revision yet: `triad apply FILE` makes the first one"] }
+        let pending = change(report).map(line)
+        if report.revisions.isEmpty { return pending + ["no revision yet: `triad apply FILE` makes the first one"] }
         let rows = report.revisions.reversed().map { revision in
             let isInUse = revision.number == report.revision
             let state = revision.isUnconfirmed ? "unconfirmed" : isInUse ? "in use" : ""
             return [
                 Cell(String(revision.number), .strong), Cell(state, revision.isUnconfirmed ? .odd : .good),
                 Cell(StatusText.date(revision.atMs)), Cell(revision.node),
-                Cell(revision.from), Cell(revision.sections.joined(separator: ", ")), Cell(revision.note),
+                Cell(revision.from), Cell(revision.changed, isWhole: true), Cell(revision.note),
             ]
         }
-        return aligned([titles("REVISION", "", "WHEN (UTC)", "NODE", "BY", "CHANGED", "NOTE")] + rows).map(line)
+        return pending
+            + aligned([titles("REVISION", "", "WHEN (UTC)", "NODE", "BY", "CHANGED", "NOTE")] + rows).map(line)
     }
 
     // MARK: - What is shown
+
+    private func change(_ report: StatusReport) -> [[Cell]] {
+        report.change.map { [[Cell("\($0.text);", .odd, isWhole: true), Cell($0.commands, isWhole: true)]] } ?? []
+    }
 
     private func heading(_ report: StatusReport) -> [[Cell]] {
         var first = [Cell(report.cluster, .strong), Cell("seen from \(report.node):")]

@@ -1,0 +1,53 @@
+// VIPConnections: whether the kernel has TCP connections to or at the VIPs.
+//
+// The kernel walks its whole connection table to answer (sock_diag), which takes milliseconds. So each query runs on a
+// short-lived thread, as in `Deliveries`, and the control thread never waits.
+
+import Gossip
+import NodeFence
+import Proxy
+import Synchronization
+
+final class VIPConnections: Sendable {
+    enum Side: Sendable {
+        /// Established connections whose remote address is a VIP.
+        case toVIP
+        /// Connections whose local address is a VIP, until the client has acknowledged their end.
+        case atVIP
+    }
+
+    private struct Query: Sendable {
+        var isRunning = false
+        var startedAt = Instant(nanoseconds: 0)
+        var isEmpty: Bool?
+    }
+
+    /// An older result says nothing about the present.
+    private static let validity: Duration = .milliseconds(500)
+
+    private let side: Side
+    private let query = Mutex(Query())
+
+    init(_ side: Side) { self.side = side }
+
+    /// True when a recent query found no connection. Starts the next query if the last one is older than `interval`.
+    func areAbsent(_ vips: [SocketAddress], interval: Duration, now: Instant) -> Bool {
+        query.withLock { query in
+            let age = query.startedAt.duration(to: now)
+            if query.isEmpty == true, age < Self.validity { return true }
+            if query.isRunning || age < interval { return false }
+            let thread = try? BackgroundThread(name: "vip connections") { [self] in run(vips) }
+            query = Query(isRunning: thread != nil, startedAt: now)
+            return false
+        }
+    }
+
+    private func run(_ vips: [SocketAddress]) {
+        let isEmpty =
+            switch side {
+            case .toVIP: !ConnectionList.hasClient(of: vips)
+            case .atVIP: ConnectionList.find(local: vips, limit: 1).isEmpty
+            }
+        query.withLock { ($0.isRunning, $0.isEmpty) = (false, isEmpty) }
+    }
+}

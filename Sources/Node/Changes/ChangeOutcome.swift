@@ -1,0 +1,63 @@
+// ChangeOutcome: the result of an operator's request, as text and as the JSON that `--json` prints. Pure.
+
+import NodeBase
+import NodeReport
+
+struct ChangeOutcome: Sendable {
+    enum Result: String, Sendable {
+        /// Every reachable node uses the revision.
+        case applied
+        /// The revision is agreed, but a reachable node doesn't use it yet.
+        case agreed
+        /// All nodes already used the configuration.
+        case unchanged
+        /// Nothing changed.
+        case refused, cancelled
+        /// The quorum was lost before the cluster acknowledged the change.
+        case unknown
+        /// Of requests other than apply and rollback.
+        case done
+    }
+
+    var result: Result
+    var status = 200
+    var text: String
+    /// The last agreed revision; 0: there is none.
+    var revision: Int?
+    var inUse: [String] = []
+    var notYetInUse: [String] = []
+    var files: [String] = []
+    var plan: Plan?
+    var canary: CanaryResult?
+
+    var response: StatusResponse { StatusResponse(status, type: "application/json", body: json) }
+
+    var json: [UInt8] {
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("ok", status < 300)
+            writer.field("text", text)
+            writer.field("result", result.rawValue)
+            writer.field("revision", revision)
+            for (name, list) in [("inUse", inUse), ("notYetInUse", notYetInUse), ("files", files)] {
+                writer.array(name) { writer in for element in list { writer.element(element) } }
+            }
+            if let plan { writer.object("plan") { plan.write(to: &$0) } }
+            if let canary {
+                writer.object("canary") { writer in
+                    writer.field("result", canary.name)
+                    writer.field("text", canary.text)
+                }
+            }
+        }
+        return writer.bytes + [10]
+    }
+}
+
+extension ChangeOutcome {
+    init(nothingChanged problem: ChangeProblem, _ result: Result = .refused) {
+        self.init(result: result, status: problem.status, text: "nothing changed: \(problem)")
+    }
+
+    init(_ problem: ChangeProblem) { self.init(result: .refused, status: problem.status, text: problem.description) }
+}

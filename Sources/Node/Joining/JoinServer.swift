@@ -1,0 +1,257 @@
+// JoinServer: how a node of the cluster admits machines (`POST /join`, `triad invite`), and how they come into the file of all. Each
+// request has a thread of its own.
+//
+// A cluster has an odd number of nodes. So a machine that was admitted shows that it is there, and as soon as there are two, the cluster gets a
+// file that names both, the way of `triad apply`.
+
+import Gossip
+import NodeBase
+import NodeCertificates
+import NodeConfiguration
+import NodeReport
+import Proxy
+
+struct JoinServer: Sendable {
+    let newcomers = Newcomers()
+    private let changes: Changes
+
+    init(_ changes: Changes) { self.changes = changes }
+
+    private var snapshot: NodeSnapshot { changes.snapshot }
+
+    /// A new code for two machines.
+    /// - Parameter client: the address of whoever asks; empty: this machine.
+    func invite(from client: String) -> StatusResponse {
+        do { return .admin(200, try code(for: client)) } catch { return .admin(error.status, error.description) }
+    }
+
+    private func code(for client: String) throws(ChangeProblem) -> String {
+        let configuration = snapshot.configuration
+        if !client.isEmpty, !configuration.status.usesTLS {
+            throw ChangeProblem(
+                description:
+                    "whoever reads the code on its way gets the cluster's keys: run this on a node, or switch on "
+                    + "`status: { tls: true }`")
+        }
+        guard let key = configuration.gossip.keys.first else {
+            throw ChangeProblem(
+                description:
+                    "a cluster of several nodes needs a gossip key: `triad keygen > gossip.key`, gossip: { keyFile: "
+                    + "\"gossip.key\" } in the file, and a restart")
+        }
+        if let problem = TLSLibrary.problem { throw ChangeProblem(status: 503, description: "\(problem)") }
+        if let only = configuration.status.address, SocketAddress(address: only, port: 0)?.isLoopback == true {
+            throw ChangeProblem(description: "other machines can't reach the status port: status.address is \(only)")
+        }
+        let own = configuration.nodes[snapshot.me.index]
+        guard let address = SocketAddress(address: configuration.status.address ?? own.address, port: own.statusPort)
+        else { throw ChangeProblem(description: "this node has no address") }
+        return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key).text
+    }
+
+    /// What another machine says. Nothing of it counts before it has shown that it knows a code or the gossip key.
+    func respond(to body: [UInt8]) -> StatusResponse {
+        switch JoinMessage(body) {
+        case .hello(let code, let key, let proof): welcome(code, key, proof)
+        case .request(let key, let sealed): admit(key, sealed)
+        case .presence(let sealed): attend(sealed)
+        case nil: StatusResponse(400, "triad \(Version.text) doesn't know this question")
+        }
+    }
+
+    // MARK: By a code
+
+    private func welcome(_ code: UInt64, _ key: [UInt8], _ proof: [UInt8]) -> StatusResponse {
+        let secrets = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }
+        let secret = secrets.first {
+            equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
+        }
+        guard let secret else { return StatusResponse(403, "no such code") }
+        if JoinCode.isOver(code) { return StatusResponse(410, "the code counted until \(JoinCode.end(of: code))") }
+        guard let own = try? KeyExchange() else { return StatusResponse(503, "it takes OpenSSL 3") }
+        newcomers.begin(Newcomers.Exchange(own: own, peer: key, code: code))
+        return StatusResponse(
+            sealed: [own.publicKey, JoinSide.node.proof(secret, code: code, keys: [key, own.publicKey])].flatMap(\.self)
+        )
+    }
+
+    private func admit(_ key: [UInt8], _ sealed: [UInt8]) -> StatusResponse {
+        guard let exchange = newcomers.take(key), let bytes = exchange.own.open(sealed, from: key),
+            let request = JoinRequest(bytes)
+        else { return StatusResponse(403, "nobody has said hello with this key") }
+        var admission = Admission()
+        do { admission = try answer(to: request.address, by: exchange.code) } catch { admission.problem = "\(error)" }
+        return StatusResponse(sealed: exchange.own.seal(admission.bytes, for: key))
+    }
+
+    private func answer(to address: String, by code: UInt64) throws -> Admission {
+        let text = try SavedText.decode(snapshot.configuration.source.text)
+        let nodes = NodeList.nodes(in: text)
+        try require(address, beside: nodes)
+        var admission = Admission()
+        admission.file = try sharedFile()
+        let (node, admissions) = try name(address, by: code, beside: nodes)
+        admission.node = node
+        // Who came by the same code a moment ago hasn't shown yet that it waits.
+        let others = Set(newcomers.present.map(\.id)).union(admissions.nodes(by: code)).subtracting(nodes.map(\.id))
+        admission.waits =
+            !nodes.contains(NodeList.Machine(id: node, address: address))
+            && others.subtracting([node]).count.isMultiple(of: 2)
+        return admission
+    }
+
+    /// It can be a node's.
+    private func require(_ address: String, beside nodes: [NodeList.Machine]) throws(ChangeProblem) {
+        let first = nodes.first.flatMap { SocketAddress(address: $0.address, port: 0) }
+        guard let own = SocketAddress(address: address, port: 0), own.unusableKind == nil,
+            first.map({ $0.isIPv6 == own.isIPv6 && $0.isLoopback == own.isLoopback }) ?? true
+        else {
+            throw ChangeProblem(
+                description: "\(address) isn't an address by which the other nodes reach this machine, as "
+                    + "\(first?.host ?? "theirs") is: name another one with --address")
+        }
+        let (node, living) = (snapshot.node, snapshot.living.map(\.id))
+        if let twin = nodes.first(where: { $0.address == address }), twin.id == node || living.contains(twin.id) {
+            throw ChangeProblem(
+                description:
+                    "node \(twin.id) runs with the address \(address) already: stop it first, or name another address of "
+                    + "this machine with --address")
+        }
+        if nodes.count >= Limits.membersMax, !nodes.contains(where: { $0.address == address }) {
+            throw ChangeProblem(
+                description:
+                    "the cluster has \(nodes.count) nodes, and can't have more. Take some out of the file and `triad "
+                    + "apply` it first")
+        }
+    }
+
+    /// Under which name the cluster admits a machine: agreed on, so that no other node gives it away.
+    private func name(
+        _ address: String, by code: UInt64, beside nodes: [NodeList.Machine]
+    ) throws(ChangeProblem) -> (String, Admissions) {
+        for _ in 0..<5 {
+            let snapshot = snapshot
+            guard snapshot.hasQuorum else {
+                throw ChangeProblem(
+                    description:
+                        "the node that was asked isn't in touch with a majority of its cluster: `triad status` there says why"
+                )
+            }
+            let vault = Vault(gossipKeys: snapshot.configuration.gossip.keys)
+            let known = snapshot.admissions.map { vault.open($0).flatMap { Admissions($0.bytes) } } ?? Admissions()
+            guard var admissions = known else {
+                throw ChangeProblem(
+                    description:
+                        "the cluster's list of admissions is sealed with a key that this node doesn't know, or a later version "
+                        + "of triad wrote it: ask another node")
+            }
+            let former = admissions
+            guard let name = admissions.admit(address, by: code, beside: nodes) else {
+                throw ChangeProblem(
+                    description:
+                        "\(Admissions.perCode) other machines have used this code: `triad invite` on a node prints another "
+                        + "line")
+            }
+            if admissions == former { return (name, admissions) }
+            do throws(DocumentProblem) {
+                guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else { break }
+                _ = try changes.desk.change(
+                    Admissions.document, to: bytes, replacing: snapshot.admissions?.revision ?? 0)
+                return (name, admissions)
+            } catch {
+                if !error.isOvertaken {
+                    throw ChangeProblem(description: "the cluster can't agree on anything now: \(error)")
+                }
+                // Another machine was admitted at the same time.
+                let seen = snapshot.admissions?.revision
+                _ = changes.wait(Changes.Limit.heartbeatMs) { self.snapshot.admissions?.revision == seen ? nil : true }
+            }
+        }
+        throw ChangeProblem(description: "the cluster is busy: repeat the command")
+    }
+
+    /// What this node runs by, with the keys and files that belong to it.
+    private func sharedFile() throws -> SharedFile {
+        let configuration = snapshot.configuration
+        var file = SharedFile()
+        file.text = try snapshot.ownText()
+        let json = JSONValue(JSON5.parse(Array(try SavedText.decode(file.text).utf8)).value)
+        // Whichever revision brought them, as they are now. `join` says which are missing.
+        let travelled = (snapshot.log?.revisions ?? []).flatMap { (try? changes.carried(by: $0)) ?? [] }
+        file.others = try CarriedFiles(travelled).present(in: snapshot.file.folder)
+        let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
+        var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
+        if let name = json["status"]["tokenFile"].text {
+            let path = ConfigurationReader(file: configuration.file) { _ in nil }.resolve(name)
+            secrets.append((name, try Disk().read(path, limit: 4_096)))
+        }
+        for (name, bytes) in secrets {
+            let folder = "\(snapshot.file.folder)/"
+            let path = name.map { $0.hasPrefix(folder) ? String($0.dropFirst(folder.count)) : $0 }
+            guard let path, CarriedFiles.isPath(path) else {
+                throw ChangeProblem(
+                    description:
+                        "this cluster's keys don't stand beside its file (\(name ?? "they are in variables")), so they "
+                        + "can't be sent: set the machine up by hand")
+            }
+            file.others.files.append(CarriedFile(path: path, mode: 0o600, bytes: bytes))
+        }
+        return file
+    }
+
+    // MARK: With the gossip key
+
+    private func attend(_ sealed: [UInt8]) -> StatusResponse {
+        let vault = Vault.joining(snapshot.configuration)
+        guard let presence = vault.open(sealed, as: "presence").flatMap({ Presence($0) }) else {
+            return StatusResponse(403, "it isn't sealed with this cluster's gossip key")
+        }
+        var answer: PresenceAnswer
+        do {
+            let own = NodeList.Machine(id: presence.newcomer.id, address: presence.newcomer.address)
+            if NodeList.nodes(in: try SavedText.decode(snapshot.configuration.source.text)).contains(own) {
+                newcomers.forget(own.id)
+                answer = .belongs(try sharedFile())
+            } else {
+                answer = .waits(ticket: newcomers.note(presence), problem: newcomers.problem)
+                grow()
+            }
+        } catch { answer = .waits(ticket: newcomers.note(presence), problem: "\(error)") }
+        return StatusResponse(sealed: vault.seal(answer.bytes, as: "answer to \(presence.number)"))
+    }
+
+    /// Has the cluster take in newcomers, as soon as there are two.
+    private func grow() {
+        guard newcomers.present.count > 1, newcomers.beginGrowth() else { return }
+        do {
+            _ = try BackgroundThread(name: "grows") {
+                var problem = ""
+                do { try takeIn(newcomers.present) } catch { problem = "\(error)" }
+                if newcomers.endGrowth(problem), !problem.isEmpty { changes.tell(problem, isError: true) }
+            }
+        } catch { newcomers.endGrowth("\(error)") }
+    }
+
+    private func takeIn(_ present: [Newcomer]) throws {
+        // As it is now: others may have been taken in a moment ago.
+        let text = try SavedText.decode(snapshot.ownText())
+        let nodes = NodeList.nodes(in: text)
+        let missing = present.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
+        let chosen = Array(missing.prefix(min(missing.count, Limits.membersMax -| nodes.count) / 2 * 2))
+        if chosen.isEmpty { return }
+        let names = chosen.map(\.id).listed
+        func problem(_ text: String) -> ChangeProblem {
+            ChangeProblem(description: "the cluster can't take in \(names): \(text)")
+        }
+        guard let fresh = NodeList.text(text, with: chosen) else {
+            let entries = chosen.map(\.entry).joined(separator: ", ")
+            throw problem("no place was found in `nodes` of its file: write \(entries) there, and `triad apply` it")
+        }
+        // The health of servers has nothing to do with new members.
+        let order = ChangeOrder(
+            text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: "triad join",
+            atMs: System.wallMilliseconds(), isAtOnce: true, isLocal: true)
+        let outcome = changes.perform(.apply(order))
+        if outcome.status != 200 { throw problem(outcome.text) }
+    }
+}

@@ -1,0 +1,143 @@
+// Comparison+Settings: the parts of a plan that no single request shows: limits per source, the state of servers, unused listeners.
+
+import Gossip
+import NodeBase
+import NodeConfiguration
+import Proxy
+
+extension Comparison {
+    /// With fewer observations of a client, its weights say too little about its rate.
+    private static let hitsForEstimate = 16
+
+    /// The clients of one node whose average rate exceeds a new limit; one change for each frontend and kind of limit.
+    func rateLimitChanges(in sample: TrafficSample, total: Double) -> [Plan.Change] {
+        new.dryRun.settings.frontends.enumerated().flatMap { index, frontend -> [Plan.Change] in
+            guard frontend.sources != nil else { return [] }
+            let entries = sample.entries.filter { $0.weight > 0 && new.dryRun.frontend(at: $0.request.local) == index }
+            let byClient = Dictionary(grouping: entries) { new.dryRun.run($0.request) { _ in false }.client }
+            let byPeer = Dictionary(
+                grouping: entries.filter { $0.request.traits.contains(.opensConnection) }, by: \.request.peer)
+            return [
+                change(byClient, frontend, \.requestRate, "request", "get 429 because of perSource.requestRate", total),
+                change(
+                    byPeer, frontend, \.connectionRate, "connection", "be closed because of perSource.connectionRate",
+                    total),
+            ].compactMap(\.self)
+        }
+    }
+
+    private func change(
+        _ clients: [SocketAddress: [SampleEntry]], _ frontend: FrontendSettings,
+        _ rate: KeyPath<SourceLimits, SourceRate?>,
+        _ noun: String, _ effect: String, _ total: Double
+    ) -> Plan.Change? {
+        let excesses = clients.compactMap {
+            client, entries -> (count: Int, client: SocketAddress, example: SampledRequest)? in
+            guard let example = entries.first?.request else { return nil }
+            let hits = entries.reduce(0) { $0 + $1.hits }
+            let count = hits < Self.hitsForEstimate ? hits : entries.reduce(0) { $0 + $1.weight }
+            let spanMs = (entries.map(\.lastMs).max() ?? 0) -| (entries.map(\.firstMs).min() ?? 0)
+            func excess(_ limits: SourceLimits?) -> Int {
+                guard let limits, let rate = limits[keyPath: rate],
+                    !limits.exempt.contains(where: { $0.contains(client) })
+                else { return 0 }
+                return max(0, count - rate.eventsMax(inMs: spanMs))
+            }
+            let former = old.dryRun.frontend(at: example.local).flatMap { old.dryRun.settings.frontends[$0].sources }
+            let added = excess(frontend.sources) - excess(former)
+            return added > 0 ? (added, client, example) : nil
+        }
+        guard let largest = excesses.max(by: { $0.count < $1.count }) else { return nil }
+        let count = excesses.reduce(0) { $0 + $1.count }
+        let text =
+            "about \(Plan.counted(count, noun)) to port \(frontend.address.port) would \(effect) (from \(largest.client.host))"
+        return Plan.Change(
+            kind: .rateLimited, text: text, share: min(1, Double(count) / total), isDisruptive: true,
+            example: largest.example)
+    }
+
+    /// The VIPs and ports that would go although the samples have no traffic for them.
+    func unusedListenerChanges(_ used: Set<SocketAddress>) -> [Plan.Change] {
+        let (hosts, ports) = (Set(used.map(\.host)), Set(used.map(\.port)))
+        let vips = Set(old.configuration.vips.map(\.host)).subtracting(new.configuration.vips.map(\.host))
+        let closed = Set(old.configuration.frontends.map(\.port)).subtracting(new.configuration.frontends.map(\.port))
+        return vips.subtracting(hosts).sorted().map {
+            Plan.Change(kind: .vipRemoved, text: "VIP \($0) would go; the sample has no traffic for it")
+        }
+            + closed.subtracting(ports).sorted().map {
+                Plan.Change(kind: .portClosed, text: "port \($0) would close; the sample has no traffic for it")
+            }
+    }
+
+    /// Without an admin token, the operator couldn't roll the change back.
+    var adminChanges: [Plan.Change] {
+        let (before, after) = (old.configuration.status.token, new.configuration.status.token)
+        guard before != after, before != nil else { return [] }
+        let text =
+            after == nil
+            ? "the nodes would have no admin token, and would refuse `triad rollback` and all other changes (status.tokenFile)"
+            : "the admin token would change (status.tokenFile)"
+        return [Plan.Change(kind: .adminToken, text: text, isDisruptive: after == nil)]
+    }
+
+    /// The nodes that would join or leave the cluster.
+    var memberChanges: [Plan.Change] {
+        let (before, after) = (Set(old.configuration.nodes.map(\.id)), Set(new.configuration.nodes.map(\.id)))
+        // The configuration in use has an empty entry for each free member index.
+        let (leaving, joining) = (before.subtracting(after).subtracting([""]), after.subtracting(before))
+        let alone = after.count == 1 ? ", so the VIP would have no standby node" : ""
+        return [(leaving, "leave the cluster\(alone)"), (joining, "join the cluster")].filter { !$0.0.isEmpty }.map {
+            Plan.Change(kind: .members, text: "\($0.sorted().listed) would \($1)")
+        }
+    }
+
+    /// The run-time state of a server belongs to its name. A server that keeps its address under another name loses that state.
+    func serverChanges(_ table: BackendTable?) -> [Plan.Change] {
+        let fresh = new.servers.backends.joined().filter { old.servers.position(of: $0.id) == nil }
+        let kept = Set(new.configuration.serverIDs)
+        let files = Dictionary(
+            zip(old.configuration.serverIDs, old.configuration.backends.flatMap(\.servers)), uniquingKeysWith: { $1 })
+        return (table?.records ?? []).compactMap { record in
+            let id = record.id
+            let hasBackend = new.servers.names.contains(id.backend)
+            guard old.servers.names.contains(id.backend), !kept.contains(id), new.servers.position(of: id) == nil else {
+                return nil
+            }
+            let address = record.address.flatMap { SocketAddress($0) } ?? files[id]?.address
+            let candidates = fresh.filter { $0.address == address || !hasBackend && $0.id.server == id.server }
+            guard let heir = candidates.first(where: { $0.address == address }) ?? candidates.first else {
+                guard record.origin == .operator, !record.isRemoved else { return nil }
+                let text = "server \(id), which was added at run time, would go with its backend"
+                return Plan.Change(kind: .serverState, text: text)
+            }
+            let loss: String
+            if record.isRemoved {
+                loss = "was removed at run time and returns"
+            } else if record.admin != .ready, heir.admin == .ready {
+                loss = record.admin == .maint ? "leaves maintenance" : "stops draining"
+            } else if let weight = record.weight, weight != heir.weight {
+                loss = "loses its run-time weight of \(weight)"
+            } else {
+                return nil
+            }
+            let renamed = heir.id.backend == id.backend ? "it" : "its backend"
+            return Plan.Change(
+                kind: .serverState, text: "server \(id) \(loss), because \(renamed) is renamed (\(heir.id))")
+        }
+    }
+
+    /// What the plan cannot tell.
+    var notes: [String] {
+        var notes = new.dryRun.settings.frontends.filter { frontend in
+            let former = old.dryRun.frontend(at: frontend.address).map { old.dryRun.settings.frontends[$0] }
+            return frontend.sources != nil && frontend.sources != former?.sources
+        }.map {
+            "perSource changes on port \($0.address.port). The sample shows average rates, but no bursts or concurrent connections."
+        }
+        if missesFields {
+            notes.append(
+                "Some requests were too long for the sample. Rules on their headers or queries may match differently.")
+        }
+        return notes
+    }
+}

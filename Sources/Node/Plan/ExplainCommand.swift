@@ -1,0 +1,39 @@
+// ExplainCommand: `triad explain URL` shows how a node, or a configuration file, would treat one request.
+
+package import NodeBase
+import NodeConfiguration
+import NodeReport
+
+package enum ExplainCommand {
+    package static let command = Subcommand(
+        name: "explain", summary: "shows the frontend, the matching rules and the backend or response for a request",
+        positionals: [.init(name: "URL")],
+        options: [
+            .value("method", "METHOD", "the request's method; by default GET"),
+            .value("header", "'NAME: VALUE'", "a header of the request; put several on separate lines"),
+            .value("from", "ADDRESS", "the client's IP address; by default \(Explanation.defaultClient)"),
+            .value("config", "FILE", "uses this configuration file, and needs no node", .file),
+        ] + AdminCommands.options,
+        details: [
+            "URL begins with http://, https:// or, for a frontend of mode tcp, tcp://. The request is not sent to any server.",
+            "Limits per source and the health of servers are not considered.",
+        ],
+        run: { (arguments) throws(UsageProblem) in
+            let explanation = try Explanation(
+                url: arguments.required("URL"), method: arguments["method"],
+                fields: (arguments["header"] ?? "").split(whereSeparator: \.isNewline).map(String.init),
+                client: arguments["from"])
+            guard let file = arguments["config"] else {
+                let request = ChangeRequest(verb: .explain, body: explanation.body)
+                return try AdminCommands.send(.configuration(request), "explain", arguments)
+            }
+            switch Configuration.load(file) {
+            case .success(let configuration):
+                Console.out(explanation.text(configuration))
+                return 0
+            case .failure(let problems):
+                Console.error(problems.description)
+                return 1
+            }
+        })
+}
