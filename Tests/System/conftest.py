@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, Cluster
+from harness import ROOT, Cluster, Site
 from harness.network import run
 
 # The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
@@ -72,6 +72,13 @@ def cluster(binary: Path, tmp_path: Path) -> Iterator[Cluster]:
     cluster = Cluster(binary, tmp_path)
     yield cluster
     cluster.close()
+
+
+@pytest.fixture
+def site(cluster: Cluster) -> Iterator[Site]:
+    site = Site(cluster)
+    yield site
+    site.close()
 
 
 @pytest.fixture

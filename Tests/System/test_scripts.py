@@ -19,9 +19,7 @@ def script(command, *programs, mark=pytest.mark.long):
     [
         script("Tests/Page/run", "chromium", "curl", "openssl"),
         script("Tests/HotPath/run", "cc"),
-        script("Tests/Changes/run", "curl"),
         script("Tests/Compatibility/run", "curl", "wrk", "hey", "ab"),
-        script("Tests/Trial/run", "curl", "nft", "openssl"),
         script("Tests/Differential/run", "haproxy", "nginx"),
         script("cluster/soak --seconds 15"),
         script("Tests/Page/metrics", "prometheus", "prometheus-haproxy-exporter", mark=pytest.mark.slow),

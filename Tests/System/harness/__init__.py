@@ -2,5 +2,6 @@
 
 from harness.cluster import SERVERS, TOKEN, VIP, Cluster, Config, Node
 from harness.network import ROOT, Host, Process, Result, program, wait
+from harness.site import Site
 
-__all__ = ["ROOT", "SERVERS", "TOKEN", "VIP", "Cluster", "Config", "Host", "Node", "Process", "Result", "program", "wait"]
+__all__ = ["ROOT", "SERVERS", "TOKEN", "VIP", "Cluster", "Config", "Host", "Node", "Process", "Result", "Site", "program", "wait"]

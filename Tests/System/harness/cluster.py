@@ -1,5 +1,6 @@
 """A Triad cluster on one switch: nodes (10.80.0.11 and up), a host for servers (.21), a client (.50) and a VIP (.100)."""
 
+import itertools
 import json
 import signal
 from collections.abc import Iterable, Iterator
@@ -57,6 +58,14 @@ class Node(Host):
         """Runs a command on this node, with the admin token."""
         return self.run(self.cluster.binary, *arguments, TRIAD_URL=self.url, TRIAD_TOKEN=TOKEN)
 
+    def apply(self, *options: Word, **sections: object) -> Result:
+        return self.triad("apply", self.cluster.save(**sections), *options)
+
+    def spawn_triad(self, *arguments: Word) -> Process:
+        """Starts a command in the background, as the operator anna."""
+        environment = {"TRIAD_URL": self.url, "TRIAD_TOKEN": TOKEN, "USER": "anna", "SUDO_USER": "anna"}
+        return self.spawn(f"{self.name}-command{len(self.processes)}", self.cluster.binary, *arguments, **environment)
+
     def status(self) -> Config:
         """The node's /status; empty while it doesn't respond."""
         text = self.get(f"{self.url}/status") if self.url else ""
@@ -82,6 +91,7 @@ class Cluster:
 
     def __init__(self, binary: Path, folder: Path) -> None:
         self.binary, self.folder = binary, folder
+        self.numbers = itertools.count(1)
         self.hosts: list[Host] = []
         self.nodes: list[Node] = []
         self.config: Config = {
@@ -161,6 +171,21 @@ class Cluster:
     def text(self, **sections: object) -> str:
         """The configuration as a file, with these sections replaced. None removes a section."""
         return json.dumps({key: value for key, value in (self.config | sections).items() if value is not None}, indent=1) + "\n"
+
+    def save(self, **sections: object) -> Path:
+        """Writes the configuration with these sections replaced to a new file in the operator's directory, `desk`."""
+        file = self.folder / f"desk/{next(self.numbers)}.json5"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(self.text(**sections))
+        return file
+
+    def uses(self, nodes: list[Node] | None = None, /, **sections: object) -> bool:
+        """Whether the nodes (all by default) have this configuration in their files and in use, with no change pending."""
+        text, nodes = self.text(**sections), nodes or self.nodes
+        if any(node.file.read_text() != text or node.triad("show").out != text for node in nodes):
+            return False
+        statuses = [node.status() for node in nodes]
+        return all(status and status["change"] is None and status["revision"] == statuses[0]["revision"] for status in statuses)
 
     def start_api(self, number: int = 1, port: int = 8080, address: str = SERVERS) -> Process:
         """Starts a server whose responses contain `API #number`."""
