@@ -60,7 +60,7 @@ WRONG = [
     (frontends(perSource={"requestRate": "1/m"}), "rate-limited!", "would get 429"),
     ({"certificates": [SHOP]}, "no-certificate!", "no certificate would cover blog.example"),
     ({"vip": {"address": "10.80.0.110/32", "interface": "eth0"}}, "vip-removed!", "10.80.0.100 is in use and would go"),
-    (api(servers=[{"id": "a", "address": f"{SERVERS}:{GOOD}", "weight": 0}]), "no-servers!", "no server with weight"),
+    (api(servers=[{"id": "a", "address": f"{SERVERS}:{GOOD}", "weight": 0}]), "no-servers!", "no server that is ready"),
     (frontends(rules=[]), "allowed", "get through to backend api instead of 403 (GET /admin/flush)"),
     (frontends(routes=[{"host": "blog.example", "backend": "old"}]), "rerouted", "blog.example would go to backend old"),
     (rule(path="/", replacePath="/v2/"), "rewritten", "-> /v2/"),

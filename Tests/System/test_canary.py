@@ -81,6 +81,7 @@ def test_a_correct_change_passes_and_cuts_no_connection(cluster, site):
         change = json.loads(node.get(f"{node.url}/status", Authorization=f"Bearer {TOKEN}"))["change"]
         assert change.items() >= {"node": coordinator.name, "from": "anna", "note": "new server", "canary": canary.name}.items()
         assert "anna" not in json.dumps(node.status())
+        assert f"canary on {canary}" in (page := node.get(node.url + "/")) and 'data-act="cancel"' in page and "anna" not in page
         for view in ("status", "history"):
             assert "anna" in (text := node.triad(view).text) and "canary" in text, text
     cluster.owner().apply(log={"level": "debug"}).expect(f"anna on {coordinator} (new server)", "triad cancel", code=1)

@@ -65,7 +65,8 @@ def test_explain_asks_a_node_or_reads_a_file(cluster, site):
 
     node.triad(*request).expect("frontend: http", "response 403 (rule 1)")
     node.triad(*request, "--from", "10.1.1.1").expect("response 401")
-    text = node.triad(*request, "--from", "10.1.1.1", "--header", password).expect("rule 2", "rewritten to /cart", "backend api")
+    headers = ["--header", password, "--header", "Accept: */*"]
+    text = node.triad(*request, "--from", "10.1.1.1", *headers).expect("rule 2", "rewritten to /cart", "backend api")
     assert password.split()[-1] not in text
     cluster.client.run(cluster.binary, *request, "--url", f"http://{node.address}:8084", TRIAD_TOKEN="wrong").expect(code=1)
     cluster.client.run(cluster.binary, *request, "--config", node.file).expect("response 403 (rule 1)")

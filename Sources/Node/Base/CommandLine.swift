@@ -36,6 +36,8 @@ package struct Subcommand: Sendable {
         package var variable: String?
         var required = false
         package var values = Values.any
+        /// It may be given several times. Its values are joined by line feeds.
+        var isRepeatable = false
 
         package static func flag(_ name: String, _ summary: String) -> Option { Option(name: name, summary: summary) }
 
@@ -45,6 +47,10 @@ package struct Subcommand: Sendable {
         ) -> Option {
             Option(
                 name: name, value: value, summary: summary, variable: variable, required: required, values: values)
+        }
+
+        package static func repeatable(_ name: String, _ value: String, _ summary: String) -> Option {
+            Option(name: name, value: value, summary: summary, isRepeatable: true)
         }
 
         /// `--config FILE`
@@ -135,7 +141,8 @@ package struct Subcommand: Sendable {
             let near = Nearest.match(given, in: options.map { "--\($0.name)" })
             throw UsageProblem("unknown option \(given)" + (near.map { "; did you mean \($0)?" } ?? ""))
         }
-        if values[option.name] != nil || flags.contains(option.name) {
+        let earlier = values[option.name]
+        if earlier != nil && !option.isRepeatable || flags.contains(option.name) {
             throw UsageProblem("\(given) is given twice")
         }
         guard let value = option.value else {
@@ -152,7 +159,9 @@ package struct Subcommand: Sendable {
         } else {
             throw UsageProblem("\(given) needs a value: \(given) \(value)")
         }
-        if let word = values[option.name] { try Self.check(word, given, option.values) }
+        guard let word = values[option.name] else { return }
+        try Self.check(word, given, option.values)
+        if let earlier { values[option.name] = "\(earlier)\n\(word)" }
     }
 
     private static func check(_ word: String, _ name: String, _ values: Values) throws(UsageProblem) {

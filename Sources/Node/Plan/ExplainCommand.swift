@@ -10,7 +10,7 @@ package enum ExplainCommand {
         positionals: [.init(name: "URL")],
         options: [
             .value("method", "METHOD", "the request's method; by default GET"),
-            .value("header", "'NAME: VALUE'", "a header of the request; put several on separate lines"),
+            .repeatable("header", "'NAME: VALUE'", "a header of the request; may be repeated"),
             .value("from", "ADDRESS", "the client's IP address; by default \(Explanation.defaultClient)"),
             .value("config", "FILE", "uses this configuration file, and needs no node", .file),
         ] + AdminCommands.options,
