@@ -33,6 +33,8 @@ def triad(binary: Path, folder: Path, origins: list[int]) -> Proxy:
         {
             "name": f"b{version}",
             "http2": bool(version),
+            # The HTTP/1.1 server closes each connection without notice, and a POST that meets the close can't be retried.
+            "reuse": "safe" if version else "never",
             "check": {"type": "tcp"},
             "servers": [{"id": "s", "address": f"127.0.0.1:{port}"}],
         }
