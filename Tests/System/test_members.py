@@ -56,7 +56,7 @@ def test_three_nodes_become_five_when_most_files_agree(cluster, nodes, three):
         assert n3.sees(three)
         reload(nodes, n3)
         cluster.wait_until_healthy()
-        assert n1.reports("n1: n1, n2 and n3")
+        wait("n1 to report its own file", lambda: n1.reports("n1: n1, n2 and n3"))
         reload(nodes, n1)
 
 
