@@ -42,8 +42,9 @@ struct NodeFolder: Sendable {
         return name.isEmpty ? nil : String(name)
     }
 
-    /// The package's file, which anybody may replace.
-    private static let examples = [FirstFile.packaged, FirstFile.example.text].map { Array($0.utf8) }
+    /// The package's file, which anybody may replace. The archive's copy names paths in /usr/local.
+    private static let examples = [FirstFile.packaged, FirstFile.example.text]
+        .flatMap { [$0, $0.replacing("/usr/", with: "/usr/local/")] }.map { Array($0.utf8) }
     private var ownText: [UInt8]? { try? disk.read(file, limit: JSON5.Limit.bytes) }
 
     /// What this machine says to the cluster until that names it; nil: it doesn't wait.
