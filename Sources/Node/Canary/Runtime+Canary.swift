@@ -11,7 +11,6 @@ import Proxy
 
 struct CanaryControl {
     struct Candidate: Sendable {
-        let session: UInt64
         let configuration: Configuration
         let proxy: ProxySettings
         let agreedProxy: ProxySettings
@@ -64,7 +63,7 @@ extension Runtime {
             // Sticky cookies are signed with the keys, and must stay valid on the other nodes.
             candidate.gossip.keys = used.gossip.keys
             return CanaryControl.Candidate(
-                session: session.id, configuration: candidate, proxy: candidate.proxySettings(workers: workers),
+                configuration: candidate, proxy: candidate.proxySettings(workers: workers),
                 agreedProxy: used.proxySettings(workers: workers))
         }
         return true

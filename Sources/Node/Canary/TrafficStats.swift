@@ -99,6 +99,9 @@ extension TrafficStats.Counts {
         [\.requests, \.configured, \.refused, \.failed, \.handshakes, \.failedHandshakes, \.abandoned, \.redirected]
     }
 
+    /// The counters and the gauges, in the order in which they are sent.
+    fileprivate static var wireFields: [WritableKeyPath<Self, Int>] { counters + [\.coldConnections, \.waiting] }
+
     fileprivate init(_ counted: Tally<FrontendFigure>) {
         func sum(_ figures: FrontendFigure...) -> Int { figures.reduce(0) { $0 +| counted[$1] } }
         requests = sum(.responses2, .responses3, .responses4, .responses5)
@@ -130,7 +133,7 @@ extension TrafficStats {
             writer.string(port.address)
             writer.varint(Int(clamping: port.number))
             writer.flag(port.isTLS)
-            for counter in Counts.counters + [\.coldConnections, \.waiting] { writer.varint(counts[keyPath: counter]) }
+            for counter in Counts.wireFields { writer.varint(counts[keyPath: counter]) }
             for count in counts.latency.counts { writer.varint(count) }
         }
     }
@@ -141,7 +144,7 @@ extension TrafficStats {
                 address: reader.string(limit: 64), number: UInt16(clamping: reader.count(limit: 65_535)),
                 isTLS: reader.flag())
             var counts = Counts()
-            for counter in Counts.counters + [\.coldConnections, \.waiting] {
+            for counter in Counts.wireFields {
                 counts[keyPath: counter] = reader.count(limit: 1 << 62)
             }
             counts.latency.counts = counts.latency.counts.map { _ in reader.varint() }

@@ -4,20 +4,20 @@ import Gossip
 import NodeBase
 import Proxy
 
-/// A text that the cluster is to run by.
+/// A configuration that an operator proposes to the cluster.
 struct Proposal: Sendable, Equatable {
-    /// Hashes.
+    /// The hashes of the configuration and of its files.
     var text: String
     var files: String?
     /// The node that has both.
     var asker: String
-    /// What messages call the text.
+    /// The name of the configuration in messages.
     var name: String
     /// Hashes of configurations that the asker has. A node whose file differs from them sends it back.
     var known: [String]
-    /// Nobody asks servers first.
+    /// The nodes don't check new servers and VIPs first.
     var isAtOnce = false
-    /// Whoever wants it is on a node, and so may name programs for nodes to run.
+    /// The request came from a node's own machine, so it may name new scripts.
     var isLocal = false
 
     private static let rollbackPrefix = "rollback to "
@@ -35,19 +35,19 @@ struct Proposal: Sendable, Equatable {
     }
 }
 
-/// What a node says of one.
+/// One node's findings about a proposal.
 struct Examination: Sendable, Equatable {
-    /// Why it can't run by it; empty: it can.
+    /// Why the node can't use the configuration; empty: it can.
     var objection = ""
     /// Servers that don't work yet, and why.
     var note = ""
-    /// What of it waits for a restart there, as paths in the file.
+    /// The keys that take effect only after a restart of the node.
     var awaitsRestart: [String] = []
-    /// What its file says, if nobody knows that.
+    /// The content of the node's file, if the coordinator doesn't have it.
     var ownText: [UInt8] = []
     /// The last revision that it took.
     var taken = 0
-    /// The hash of the text that it runs by.
+    /// The hash of the configuration that the node uses.
     var running = ""
     /// `Changes.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older version.
     var fileDigest = ""
