@@ -40,7 +40,7 @@ let parts = [
     part("Certificates", on: ["Base", "Configuration"]),
     part(
         "Report", on: ["Base", "Configuration", "Certificates"],
-        exclude: ["Figures/DESIGN.md", "Problems/DESIGN.md", "Status/DESIGN.md"]),
+        exclude: ["Metrics/DESIGN.md", "Problems/DESIGN.md", "Status/DESIGN.md"]),
     part("Lab", on: ["Base", "Configuration", "Report"]),
 ]
 

@@ -1,7 +1,7 @@
 // ClusterConfiguration: what a member must know of its cluster, and the relations between its times.
 
 /// How long things take (Ongaro's dissertation, ch. 3 and 6.4.1). Members need not have the same: a leader says what its rounds bind
-/// others to (`Bond`).
+/// others to (`LeaseTerms`).
 public struct Timing: Equatable, Sendable {
     /// Between two heartbeat rounds of the leader.
     public var heartbeat: Duration
@@ -35,7 +35,7 @@ public struct Timing: Equatable, Sendable {
     /// line's timeout counts from its execution, so a gate may be open this much longer than the lease.
     public var lineGrace: Duration { electionTimeoutMin / 5 }
     /// What answers to this member's rounds mean.
-    var bond: Bond { Bond(lease: lease, promise: electionTimeoutMin) }
+    var bond: LeaseTerms { LeaseTerms(lease: lease, promise: electionTimeoutMin) }
 }
 
 /// What keeps a VIP from having two owners when a node stops whole, and how much a new leader waits for it.

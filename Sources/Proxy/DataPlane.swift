@@ -1,4 +1,4 @@
-// DataPlane: the balancer's front door for the control thread: start, publish the servers, drain, read figures, stop.
+// DataPlane: the balancer's front door for the control thread: start, publish the servers, drain, read metrics, stop.
 //
 // It owns the worker threads and what they share with the control thread: a mailbox and a block of counters each, and
 // one box of suspicions. Workers share nothing with each other. No method waits for a worker except `stop`.
@@ -253,48 +253,48 @@ public final class DataPlane: Sendable {
     public var connections: Int { counters.reduce(0) { $0 + $1.read(.connections) } }
 
     /// The workers' own counters: what costs little however many servers there are.
-    public var totals: Tally<WorkerFigure> {
-        var totals = Tally<WorkerFigure>()
+    public var totals: Tally<WorkerMetric> {
+        var totals = Tally<WorkerMetric>()
         for block in counters { block.add(to: &totals) }
         return totals
     }
 
     /// All counters, as they stand.
-    public var figures: Figures {
-        var figures = Figures()
-        figures.totals = totals
-        figures.accessLog = log.figures
+    public var metrics: Metrics {
+        var metrics = Metrics()
+        metrics.totals = totals
+        metrics.accessLog = log.metrics
         let (ids, backends, frontends) = shared.withLock {
             ($0.servers.ids, $0.slots.backendSlots, $0.slots.frontendSlots)
         }
         for (frontend, slot) in frontends {
-            var counted = Tally<FrontendFigure>()
+            var counted = Tally<FrontendMetric>()
             for block in counters { block.add(to: &counted, frontend: slot) }
-            figures.frontends[frontend.name] = counted
+            metrics.frontends[frontend.name] = counted
         }
-        for backend in backends { figures.backends[backend.name] = self.figures(ofBackend: backend.slot) }
-        for (slot, id) in ids.enumerated() { figures.servers[id] = self.figures(ofServer: slot) }
-        return figures
+        for backend in backends { metrics.backends[backend.name] = self.metrics(ofBackend: backend.slot) }
+        for (slot, id) in ids.enumerated() { metrics.servers[id] = self.metrics(ofServer: slot) }
+        return metrics
     }
 
-    private func figures(ofBackend slot: Int) -> BackendFigures {
-        var figures = BackendFigures()
-        for block in counters { block.add(to: &figures.counted, backend: slot) }
+    private func metrics(ofBackend slot: Int) -> BackendMetrics {
+        var metrics = BackendMetrics()
+        for block in counters { block.add(to: &metrics.counted, backend: slot) }
         if let first = concurrency.limits.first(.backend(slot)) {
             let now = System.bootNanoseconds() / 1_000
-            figures.longestWaitMs = Int((now - min(now, first.sinceUs)) / 1_000)
+            metrics.longestWaitMs = Int((now - min(now, first.sinceUs)) / 1_000)
         }
-        return figures
+        return metrics
     }
 
-    private func figures(ofServer slot: Int) -> ServerFigures {
-        var figures = ServerFigures()
+    private func metrics(ofServer slot: Int) -> ServerMetrics {
+        var metrics = ServerMetrics()
         for block in counters {
-            block.add(to: &figures.counted, slot: slot)
-            block.add(to: &figures.latency, slot: slot)
+            block.add(to: &metrics.counted, slot: slot)
+            block.add(to: &metrics.latency, slot: slot)
         }
-        figures.errorsInRow = concurrency.limits.failures(server: slot)
-        return figures
+        metrics.errorsInRow = concurrency.limits.failures(server: slot)
+        return metrics
     }
 
     /// The sample of recent requests and connections. Waits up to 200 ms for the workers, so the control thread must not call it.
@@ -349,7 +349,7 @@ public final class DataPlane: Sendable {
     public func reopenLog() { log.reopen() }
 
     /// Why lines of the access log are being lost now; nil when none are.
-    public var logProblem: String? { log.figures.problem }
+    public var logProblem: String? { log.metrics.problem }
 
     /// Closes every connection and listener and waits for the workers to end. Nothing works afterwards.
     public func stop() {

@@ -2,7 +2,7 @@
 // counting is two additions. Written by workers through Counters, read by the control thread.
 
 /// Answers by the time from the choice of the server to its response's head, connecting included.
-public struct LatencyFigures: Sendable, Equatable {
+public struct LatencyMetrics: Sendable, Equatable {
     /// The buckets' upper bounds in microseconds, inclusive; a last bucket has what took longer.
     public static let boundsUs: [UInt64] = [
         100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,

@@ -297,7 +297,7 @@ public struct ProxyLimits: Sendable, Equatable {
     public static let errorPageRoom = 1_024
     /// More than the cores of any machine this runs on.
     public static let workersMax = 256
-    /// Servers known at one time, all backends together; their figures stay in stable places.
+    /// Servers known at one time, all backends together; their metrics stay in stable places.
     public static let serversMax = 4_096
     /// Frontends and backends, with those that were removed and whose connections or requests haven't ended.
     public static let frontendsMax = 1_024

@@ -1,4 +1,4 @@
-// ServerRegistry: gives every server id a slot that stays its own, so that figures survive changes of the table
+// ServerRegistry: gives every server id a slot that stays its own, so that metrics survive changes of the table
 // and workers name servers by a number. Owned by `DataPlane`, under its lock.
 
 struct ServerRegistry: Sendable {

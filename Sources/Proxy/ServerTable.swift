@@ -27,7 +27,7 @@ public struct BackendServers: Sendable, Equatable {
 
 /// One server as the data plane sees it.
 public struct ServerEntry: Sendable, Equatable {
-    /// Unique, `backend/server`: figures are kept under it.
+    /// Unique, `backend/server`: metrics are kept under it.
     public var id: String
     public var address: SocketAddress
     /// 0 ... 256; 0 gets no new requests.

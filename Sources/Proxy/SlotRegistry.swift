@@ -271,7 +271,7 @@ struct SlotRegistry {
     }
 }
 
-/// What the workers still use, as their figures tell.
+/// What the workers still use, as their metrics tell.
 struct SlotUsage {
     /// Every worker runs by these settings or by newer ones.
     let generation: Int

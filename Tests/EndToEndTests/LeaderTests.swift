@@ -19,7 +19,7 @@ extension ClusterTests {
                 try story.waitForTakeOver(from: first)
             }.require("kill -9 of the main process", .init(outageMs: 50 * EndToEnd.slack, keptMayFail: true))
             let successor = try cluster.view(try cluster.waitForOwner())
-            let served = successor.servers.filter { $0.figures[.requests] > 0 }.map(\.id).sorted()
+            let served = successor.servers.filter { $0.metrics[.requests] > 0 }.map(\.id).sorted()
             try story.holds(served == ["api_1", "api_2", "api_4", "api_5"], "the new leader asks no dead server")
             try cluster.startAPI(3)
             try cluster.bringBack(first)

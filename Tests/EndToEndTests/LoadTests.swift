@@ -24,15 +24,15 @@ import Testing
     }
 
     @Test func resultsAreJudgedInTheOrderOfTheirStarts() {
-        var figures = LoadFigures()
+        var metrics = LoadMetrics()
         // The request that started second fails last: the third one's success ends its outage all the same.
-        figures.add(result(0, 1_000_000, .answered), number: 0)
-        figures.add(result(10_000_000, 11_000_000, .answered), number: 2)
-        #expect(figures.outages.count == 0)
-        figures.add(result(5_000_000, 255_000_000, .answerTimeout), number: 1)
-        #expect(figures.outages.all == [LoadOutage(start: 5_000_000, end: 10_000_000, failed: 1)])
-        #expect(figures.requests == 3 && figures.failed == 1)
-        #expect(figures.longestWithoutSuccess == 10_000_000)
+        metrics.add(result(0, 1_000_000, .answered), number: 0)
+        metrics.add(result(10_000_000, 11_000_000, .answered), number: 2)
+        #expect(metrics.outages.count == 0)
+        metrics.add(result(5_000_000, 255_000_000, .answerTimeout), number: 1)
+        #expect(metrics.outages.all == [LoadOutage(start: 5_000_000, end: 10_000_000, failed: 1)])
+        #expect(metrics.requests == 3 && metrics.failed == 1)
+        #expect(metrics.longestWithoutSuccess == 10_000_000)
     }
 
     @Test func percentilesAreWithinTwoPercent() {

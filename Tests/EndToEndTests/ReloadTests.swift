@@ -114,7 +114,7 @@ extension OperationTests {
                 }
                 try lab.wait("the added frontend answers, the new servers serve") {
                     let served = try report(cluster, of: leader)?.backends.first?.servers.allSatisfy {
-                        $0.figures[.requests] > 0
+                        $0.metrics[.requests] > 0
                     }
                     return try answersExtra(cluster) && served == true
                 }

@@ -30,7 +30,7 @@ import Testing
     private static func work(_ target: FuzzTarget) -> (([UInt8]) throws -> Void)? {
         switch target {
         case .gossip, .checks, .answers, .status: { try target.run($0) }
-        case .figures: { try FigureFuzz.hear($0) }
+        case .metrics: { try MetricFuzz.hear($0) }
         // Certificates are read elsewhere.
         case .documents: { if $0.first == UInt8(ascii: "t") { try DocumentFuzz.run($0) } }
         default: nil

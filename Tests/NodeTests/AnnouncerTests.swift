@@ -107,7 +107,7 @@ struct AnnouncerWireTests {
         bench.leads = true
         var times: [Double] = []
         bench.live(waitMsMax) { bench in
-            while case .bytes(let frame) = FenceSystem.read(wire, max: 2048) {
+            while case .bytes(let frame) = Subprocess.read(wire, max: 2048) {
                 // Target fd88::100, to ff02::1.
                 if frame.count >= 86, Array(frame[12..<14]) == [0x86, 0xdd], frame[53] == 1, [frame[54]] == kind,
                     Array(frame[62..<64]) == [0xfd, 0x88], Array(frame[76..<78]) == [0x01, 0x00]
@@ -164,7 +164,7 @@ struct AnnouncerWireTests {
         bench.leaseMs = 10_000
         bench.leads = true
         #expect(bench.awaits { $0.has(.answer(.held(term: 7))) })
-        let bytes = try #require(FenceSystem.interface("eth0")).hardware
+        let bytes = try #require(Subprocess.interface("eth0")).hardware
         let hardware = [bytes.0, bytes.1, bytes.2, bytes.3, bytes.4, bytes.5].map { byte in
             let text = String(byte, radix: 16)
             return text.count == 1 ? "0" + text : text

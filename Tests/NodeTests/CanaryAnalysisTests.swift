@@ -98,7 +98,7 @@ import Testing
     @Test func onlyANoticeableSlowdownOfWarmConnectionsFails() {
         func counts(_ requests: Int, us: UInt64, cold: Int = 0) -> Counts {
             var counts = Counts(requests: requests, coldConnections: cold)
-            counts.latency.counts[LatencyFigures.bucket(us: us)] = UInt64(requests)
+            counts.latency.counts[LatencyMetrics.bucket(us: us)] = UInt64(requests)
             return counts
         }
         let baseline = counts(1_000, us: 3_000)
@@ -137,13 +137,13 @@ import Testing
         var tcp = configuration.frontends[0]
         (tcp.settings.name, tcp.port, tcp.settings.mode) = ("db", 5432, .tcp)
         configuration.frontends.append(tcp)
-        var tally = Tally<FrontendFigure>()
+        var tally = Tally<FrontendMetric>()
         (tally[.responses2], tally[.responses4], tally[.responses5]) = (10, 5, 3)
         (tally[.ruleResponses4], tally[.ruleResponses5]) = (4, 1)
         func stats(named name: String) -> TrafficStats {
-            var figures = Figures()
-            (configuration.frontends[0].settings.name, figures.frontends) = (name, [name: tally, "db": tally])
-            return TrafficStats(figures, configuration, workers: 1)
+            var metrics = Metrics()
+            (configuration.frontends[0].settings.name, metrics.frontends) = (name, [name: tally, "db": tally])
+            return TrafficStats(metrics, configuration, workers: 1)
         }
         #expect(Array(stats(named: "old").ports.values) == [Counts(requests: 18, configured: 5, refused: 1, failed: 2)])
         #expect(stats(named: "old") == stats(named: "new"))

@@ -61,7 +61,7 @@ import Testing
 
     @Test func shortagesAreToldOnceAndWhenTheyAreOver() {
         var shortages = Shortages()
-        var accepting = Tally<WorkerFigure>()
+        var accepting = Tally<WorkerMetric>()
         #expect(shortages.news(accepting, logProblem: nil).isEmpty)
         accepting[.acceptPausesSystem] = 3
         accepting[.acceptPaused] = 1

@@ -96,7 +96,7 @@ import Testing
         report.backends[0].queue.counted[.queued] = 3
         report.backends[0].queue.longestWaitMs = 1500
         report.backends[0].servers[0].maxConnections = 10
-        report.backends[0].servers[0].figures.counted[.outlier] = 2
+        report.backends[0].servers[0].metrics.counted[.outlier] = 2
         let metrics = String(decoding: StatusMetrics.text(report), as: UTF8.self)
         for line in [
             "triad_backend_panic{backend=\"api\"} 1", "triad_backend_queue_length{backend=\"api\"} 3",

@@ -39,7 +39,7 @@ struct EventCommandTests {
             "on-event", "echo \"$1|$TRIAD_EVENT|$TRIAD_TEXT\" >\(out).new; cat >>\(out).new; mv \(out).new \(out)\n")
         let command = EventCommand()
         command.submit(job([path, "two words"], environment: ["TRIAD_EVENT=a", "TRIAD_TEXT=b; $(c)"], input: "{}\n"))
-        try wait("the end") { command.figures.done == 1 }
+        try wait("the end") { command.metrics.done == 1 }
         #expect(String(decoding: scratch.bytes("out"), as: UTF8.self) == "two words|a|b; $(c)\n{}\n")
         #expect(command.takeProblem() == nil)
     }
@@ -49,7 +49,7 @@ struct EventCommandTests {
         let command = EventCommand()
         for number in 1...20 { command.submit(job([path], environment: ["N=\(number)"])) }
         try wait("all of them") { command.isIdle }
-        #expect(command.figures.done == 20)
+        #expect(command.metrics.done == 20)
         let order = String(decoding: scratch.bytes("order"), as: UTF8.self).split(separator: "\n").compactMap {
             Int($0)
         }
@@ -67,7 +67,7 @@ struct EventCommandTests {
         command.submit(job([script("dies", "kill -9 $$\n")]))
         try wait("the end") { command.isIdle }
         #expect(command.takeProblem()?.contains("ended by signal 9") == true)
-        #expect(command.figures.failed == 3)
+        #expect(command.metrics.failed == 3)
         #expect(command.takeProblem() == nil)
     }
 
@@ -82,8 +82,8 @@ struct EventCommandTests {
             command.submit(job([script("after", "exit 0\n")]))
             try wait("the end of both") { command.isIdle }
             killed += 1
-            #expect(command.figures.killed == killed)
-            #expect(command.figures.done == killed, "the next event's command ran")
+            #expect(command.metrics.killed == killed)
+            #expect(command.metrics.done == killed, "the next event's command ran")
             child = Int32(String(decoding: scratch.bytes("child"), as: UTF8.self).trimmed) ?? 0
         }
         try #require(child > 1)
@@ -97,7 +97,7 @@ struct EventCommandTests {
         command.submit(job([script("endless", "yes >&2\n")], timeoutMs: 300))
         command.submit(job([script("tells", "echo first >&2; echo 'no such \tmachine' >&2; exit 4\n")]))
         try wait("the end of all") { command.isIdle }
-        #expect(command.figures == EventCommandFigures(done: 1, failed: 1, killed: 1, dropped: 0))
+        #expect(command.metrics == EventCommandMetrics(done: 1, failed: 1, killed: 1, dropped: 0))
         #expect(command.takeProblem()?.hasSuffix("tells exited with 4: no such ?machine") == true)
     }
 
@@ -114,10 +114,10 @@ struct EventCommandTests {
         command.submit(job([path], timeoutMs: 60_000))
         // One runs, or is about to; `queueMax` wait.
         for _ in 0..<(EventCommand.queueMax + 10) { command.submit(job(["/bin/true"])) }
-        #expect((10...11).contains(command.figures.dropped), "\(command.figures)")
+        #expect((10...11).contains(command.metrics.dropped), "\(command.metrics)")
         scratch.write("gate", "")
         try wait("all of them") { command.isIdle }
-        #expect(command.figures.done + command.figures.dropped == UInt64(EventCommand.queueMax + 11))
+        #expect(command.metrics.done + command.metrics.dropped == UInt64(EventCommand.queueMax + 11))
     }
 
     private func event(_ kind: EventKind, _ text: String) -> StatusEvent {
@@ -131,16 +131,16 @@ struct EventCommandTests {
         command.submit(job([path]), for: event, retryMs: 10)
         try wait("the third run") {
             command.repeatFailed { _ in job([path]) }
-            return command.figures.done == 1
+            return command.metrics.done == 1
         }
-        #expect(command.figures.failed == 2)
+        #expect(command.metrics.failed == 2)
         // A former owner must not act as the owner.
         command.submit(job(["/bin/false"]), for: event, retryMs: 10)
-        try wait("its end") { command.isIdle && command.figures.failed == 3 }
+        try wait("its end") { command.isIdle && command.metrics.failed == 3 }
         usleep(20_000)
         command.repeatFailed { _ in nil }
         command.repeatFailed { _ in job(["/bin/false"]) }
-        #expect(command.isIdle && command.figures.failed == 3)
+        #expect(command.isIdle && command.metrics.failed == 3)
     }
 
     @Test func whatEndsAnEvent() {

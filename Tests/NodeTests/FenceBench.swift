@@ -181,7 +181,7 @@ final class FenceBench {
     private func note(_ kind: FenceRecord.Kind) { record.append(FenceRecord(atMs: nowMs, kind: kind)) }
 
     private func hearDatagrams() {
-        while case .bytes(let bytes) = FenceSystem.read(udp, max: 1500) {
+        while case .bytes(let bytes) = Subprocess.read(udp, max: 1500) {
             if case .message(_, 1000, Array("released".utf8), true) = envelope.open(bytes) { note(.datagram) }
         }
     }
@@ -271,5 +271,5 @@ final class FenceBench {
     }
 }
 
-/// The middle one, for printed figures.
+/// The middle one, for printed metrics.
 func median(_ values: [Double]) -> Double { values.isEmpty ? .nan : values.sorted()[values.count / 2] }

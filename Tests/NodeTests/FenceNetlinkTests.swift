@@ -15,12 +15,12 @@ import Testing
 
     /// What a dump comes to when the kernel answers each question with the next of these.
     private func dump(_ answers: [[UInt8]]) throws -> [UInt8] {
-        let (ours, kernel) = try FenceSystem.pair(packets: true)
+        let (ours, kernel) = try Subprocess.pair(packets: true)
         defer {
             System.close(ours)
             System.close(kernel)
         }
-        for answer in answers { #expect(FenceSystem.write(kernel, answer) == .moved(answer.count)) }
+        for answer in answers { #expect(Subprocess.write(kernel, answer) == .moved(answer.count)) }
         return try NetlinkMessage.dump(20, body: [], sequence: 5, on: ours, limit: .max).compactMap(\.body.first)
     }
 

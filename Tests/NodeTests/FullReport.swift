@@ -30,47 +30,47 @@ struct FullReport {
     }
 
     /// What this node's data plane counted.
-    var figures: Figures {
-        var figures = Figures()
-        let own: [WorkerFigure] = [
+    var metrics: Metrics {
+        var metrics = Metrics()
+        let own: [WorkerMetric] = [
             .connections, .idle, .inFlight, .accepted, .requests, .responses0, .responses1, .responses2, .responses3,
             .responses4, .responses5, .retries, .retriesDenied, .errors, .refused, .aborted, .bytesIn, .bytesOut,
             .slowHeads, .slowBodies, .slowReaders, .sourceConnections, .sourceConnectionRate, .sourceRequestRate,
             .acceptPaused, .acceptPausesSystem, .acceptPausesFull,
         ]
-        for (number, figure) in own.enumerated() { figures.totals[figure] = 100 + number }
-        (figures.accessLog.written, figures.accessLog.dropped) = (130, 131)
+        for (number, figure) in own.enumerated() { metrics.totals[figure] = 100 + number }
+        (metrics.accessLog.written, metrics.accessLog.dropped) = (130, 131)
         for (number, frontend) in configuration.frontends.enumerated() {
-            var counted = Tally<FrontendFigure>()
+            var counted = Tally<FrontendMetric>()
             counted[.connections] = 140 + 10 * number
             counted[.paused] = 141 + 10 * number
             counted[.pauses] = 142 + 10 * number
             counted[.accepted] = 103 + 41 * number
-            figures.frontends[frontend.name] = counted
+            metrics.frontends[frontend.name] = counted
         }
-        var backend = BackendFigures()
+        var backend = BackendMetrics()
         backend.counted[.queued] = 160
         backend.counted[.everQueued] = 161
         backend.counted[.queueTimeouts] = 162
         backend.counted[.queueFull] = 163
         backend.longestWaitMs = 164
-        figures.backends["api"] = backend
+        metrics.backends["api"] = backend
         for (number, server) in servers.backends.joined().enumerated() {
             let first = 200 + 50 * number
-            let counted: [ServerFigure] = [.sessions, .connections, .requests, .retries, .errors, .outlier]
-            var some = ServerFigures()
+            let counted: [ServerMetric] = [.sessions, .connections, .requests, .retries, .errors, .outlier]
+            var some = ServerMetrics()
             for (number, figure) in counted.enumerated() { some.counted[figure] = first + number }
             some.errorsInRow = first + 6
             some.latency.sumUs = UInt64(first + 7)
-            some.latency.counts = (0..<LatencyFigures.bucketCount).map { UInt64(first + 10 + $0) }
-            figures.servers[server.name] = some
+            some.latency.counts = (0..<LatencyMetrics.bucketCount).map { UInt64(first + 10 + $0) }
+            metrics.servers[server.name] = some
         }
-        return figures
+        return metrics
     }
 
     /// What this node tells of itself.
-    var ownRow: FigureRow {
-        var whole = NodeRow(figures.totals)
+    var ownRow: MetricRow {
+        var whole = NodeRow(metrics.totals)
         whole[.uptimeMs] = 3000
         whole[.leadsMs] = 3001
         whole[.ownsMs] = 3002
@@ -86,26 +86,26 @@ struct FullReport {
     }
 
     /// What this node tells of the servers.
-    var serverRows: [FigureRow] {
+    var serverRows: [MetricRow] {
         var ledger = ServerLedger(nodeCount: 3)
         let second = ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: servers)
-        return ledger.close(second, figures).flatMap { payload -> [FigureRow] in
-            guard case .figures(let rows) = Bulletin.decode(payload) else { return [] }
+        return ledger.close(second, metrics).flatMap { payload -> [MetricRow] in
+            guard case .metrics(let rows) = Bulletin.decode(payload) else { return [] }
             return rows
         }
     }
 
     /// What the nodes told: nothing a second ago, and just now a number for each place.
-    private var told: ClusterFigures {
-        var told = ClusterFigures(nodeCount: 3)
+    private var told: ClusterMetrics {
+        var told = ClusterMetrics(nodeCount: 3)
         told.keep(servers.backends.joined().map(\.name))
         for node in 0..<3 {
             let places = (0..<40).map { UInt64(1000 * (node + 1) + $0) }
-            var rows = [FigureRow(name: "", values: places)]
+            var rows = [MetricRow(name: "", values: places)]
             for (number, server) in servers.backends.joined().enumerated() {
-                rows.append(FigureRow(name: server.name, values: places.map { $0 + 100 * UInt64(number + 1) }))
+                rows.append(MetricRow(name: server.name, values: places.map { $0 + 100 * UInt64(number + 1) }))
             }
-            let nothing = rows.map { FigureRow(name: $0.name, values: []) }
+            let nothing = rows.map { MetricRow(name: $0.name, values: []) }
             told.take(nothing, from: node, boot: 1, now: now.advanced(by: .milliseconds(-1200)))
             told.take(rows, from: node, boot: 1, now: now.advanced(by: .milliseconds(-200)))
         }
@@ -170,7 +170,7 @@ struct FullReport {
         var report = ReportDraft(
             report: draft, now: now, wallMs: 1_767_225_600_000, configuration: configuration, core: core,
             servers: servers, checks: prober.views, situation: Situation(facts: [KnownFact()])
-        ).complete(figures, told, CertificateFact())
+        ).complete(metrics, told, CertificateFact())
         for number in report.backends[0].servers.indices {
             report.backends[0].servers[number].complete(number)
         }

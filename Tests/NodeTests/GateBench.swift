@@ -116,7 +116,7 @@ final class GateBench {
         }
         // AF_PACKET and ETH_P_ALL.
         observer = socket(17, Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue), 0x0300)
-        guard observer >= 0, let bridge = FenceSystem.interface("br0") else {
+        guard observer >= 0, let bridge = Subprocess.interface("br0") else {
             throw SystemError(call: "packet socket", code: clinux_errno())
         }
         clientIndex = bridge.index
@@ -297,7 +297,7 @@ final class GateBench {
     private func send(_ frame: [UInt8]) { _ = clinux_send_frame(observer, clientIndex, frame, frame.count) }
 
     private func hear() {
-        while case .bytes(let frame) = FenceSystem.read(observer, max: 2048) {
+        while case .bytes(let frame) = Subprocess.read(observer, max: 2048) {
             guard frame.count >= 42, frame[0..<6].elementsEqual(clientHardware) else { continue }
             let from = Array(frame[6..<12])
             let isARP =
@@ -349,8 +349,8 @@ final class GateBench {
         }
         let mark = node.hardware.last ?? 0
         for descriptor in node.accepted {
-            if case .bytes(let bytes) = FenceSystem.read(descriptor, max: 65536) {
-                _ = FenceSystem.write(descriptor, [mark] + bytes)
+            if case .bytes(let bytes) = Subprocess.read(descriptor, max: 65536) {
+                _ = Subprocess.write(descriptor, [mark] + bytes)
             }
         }
     }
@@ -381,8 +381,8 @@ final class GateBench {
         var sent = false
         var answer: Int?
         live(withinMs) { _ in
-            if !sent { sent = FenceSystem.write(descriptor, word) == .moved(1) }
-            switch FenceSystem.read(descriptor, max: 100) {
+            if !sent { sent = Subprocess.write(descriptor, word) == .moved(1) }
+            switch Subprocess.read(descriptor, max: 100) {
             case .bytes(let bytes):
                 answer = Int(bytes[0])
                 return true

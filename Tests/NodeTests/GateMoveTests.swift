@@ -32,7 +32,7 @@ extension GateBench {
 
 @Suite(
     .serialized, .ownThread,
-    .enabled(if: geteuid() == 0 && FenceSystem.find("nft") != nil, "needs root, to make network namespaces, and nft"))
+    .enabled(if: geteuid() == 0 && Subprocess.find("nft") != nil, "needs root, to make network namespaces, and nft"))
 struct GateMoveTests {
     /// - Parameter leaseMs: long, unless a test is about its end: this thread may stand still for longer than a real one.
     private func bench(
@@ -164,7 +164,7 @@ struct GateMoveTests {
         #expect(bench.inside(a, "nft list ruleset").contains("40000"), "remembered")
         for server in a.accepted { System.shutdownWrite(server) }
         for connection in first {
-            #expect(bench.awaits { _ in FenceSystem.read(connection, max: 1) == .ended })
+            #expect(bench.awaits { _ in Subprocess.read(connection, max: 1) == .ended })
             Glibc.close(connection)
         }
         // Less than a flow stays whose client ended it first.
@@ -197,7 +197,7 @@ struct GateMoveTests {
         for connection in first { #expect(bench.talk(connection) == 1) }
         for server in node.accepted { System.shutdownWrite(server) }
         for connection in first {
-            #expect(bench.awaits { _ in FenceSystem.read(connection, max: 1) == .ended })
+            #expect(bench.awaits { _ in Subprocess.read(connection, max: 1) == .ended })
             Glibc.close(connection)
         }
         #expect(bench.awaits { _ in !remembers(["flows4", "flows6"]) })
@@ -230,9 +230,9 @@ struct GateMoveTests {
                 ["flows4", "flows6"].allSatisfy { !bench.inside(b, "\(set) \($0)").contains("9000") }
             }, "remembered as closing only")
         for word in 1...20 as ClosedRange<UInt8> {
-            for server in b.accepted { #expect(FenceSystem.write(server, [word]) == .moved(1)) }
+            for server in b.accepted { #expect(Subprocess.write(server, [word]) == .moved(1)) }
             for connection in listening {
-                #expect(bench.awaits { _ in FenceSystem.read(connection, max: 1) == .bytes([word]) })
+                #expect(bench.awaits { _ in Subprocess.read(connection, max: 1) == .bytes([word]) })
             }
         }
         for connection in listening { Glibc.close(connection) }

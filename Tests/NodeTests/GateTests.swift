@@ -26,7 +26,7 @@ private let bothVIPs = [GateBench.vip, GateBench.vip6]
 
 @Suite(
     .serialized, .ownThread,
-    .enabled(if: geteuid() == 0 && FenceSystem.find("nft") != nil, "needs root, to make network namespaces, and nft"))
+    .enabled(if: geteuid() == 0 && Subprocess.find("nft") != nil, "needs root, to make network namespaces, and nft"))
 struct GateTests {
     @Test func answersWhileItHoldsAndOnlyThen() throws {
         let bench = try GateBench.standing(vips: bothVIPs)

@@ -168,7 +168,7 @@ extension GossipSocket {
         #expect(take(&socket).count == 1)
         var greeting = envelope(1, boot: 200)
         let start = System.bootNanoseconds()
-        while System.bootNanoseconds() < start + Spell.lasting + 200_000_000 {
+        while System.bootNanoseconds() < start + Episode.lasting + 200_000_000 {
             try send([greeting.seal([1], to: MemberID(0))], from: "127.0.0.2", to: target)
             #expect(take(&socket) == [])
             usleep(100_000)

@@ -71,7 +71,7 @@ import Testing
 
     @Test("when most handshakes fail, clients can't connect, and the main reason is named") func handshakes() throws {
         var watch = LastMinute()
-        var counted = Tally<FrontendFigure>()
+        var counted = Tally<FrontendMetric>()
         func problems(_ second: Int) -> [String] {
             watch.take(["https": counted], [:], now: Instant(nanoseconds: UInt64(second) * 1_000_000_000))
             return watch.facts.flatMap { $0.problems }.map(\.text)

@@ -19,7 +19,7 @@ struct LinkCheckTests {
             before:
                 "ip link set lo up; ip addr add fd88::11/64 dev eth0 nodad; ip route add 10.99.0.0/24 via 10.88.0.13")
         defer { bench.close() }
-        let interface = UInt32(try #require(FenceSystem.interface("eth0")).index)
+        let interface = UInt32(try #require(Subprocess.interface("eth0")).index)
         var links = try LinkCheck()
         for own in ["10.88.0.11", "fd88::11"] {
             let route = links.route(to: try host(own))

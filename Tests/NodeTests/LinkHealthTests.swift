@@ -95,7 +95,7 @@ import Testing
         let faults = LinkFault.noCarrier.rawValue << (15 * LinkFault.bits) | LinkFault.off.rawValue
         #expect(LinkFault.at(0, of: faults) == .off && LinkFault.at(15, of: faults) == .noCarrier)
         #expect((1..<15).allSatisfy { LinkFault.at($0, of: faults) == nil })
-        #expect(faults < 1 << 62, "as a row of figures takes it")
+        #expect(faults < 1 << 62, "as a row of metrics takes it")
         #expect(LinkFault.at(0, of: 7) == nil, "of a later version")
     }
 }

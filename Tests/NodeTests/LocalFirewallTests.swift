@@ -10,7 +10,7 @@ import Testing
 @Suite struct LocalFirewallTests {
     private static func door(
         _ transport: String, _ port: UInt16, isIPv6: Bool = false, on interface: String = "eth0"
-    ) -> FirewallRules.Door {
+    ) -> FirewallRules.Port {
         .init(transport: transport, port: port, isIPv6: isIPv6, interface: interface)
     }
 
@@ -19,7 +19,7 @@ import Testing
         try Project.text("Tests/NodeTests/Fixtures/\(program).nft")
     }
 
-    private func warnings(_ rules: String, _ doors: FirewallRules.Door...) -> [String] {
+    private func warnings(_ rules: String, _ doors: FirewallRules.Port...) -> [String] {
         LocalFirewall.warnings(about: doors.map { .init(purpose: "test", door: $0) }, FirewallRules(rules))
     }
 

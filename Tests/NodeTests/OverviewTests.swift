@@ -1,4 +1,4 @@
-// OverviewTests: what the nodes tell each other of their work: bulletins as bytes, figures added up, rates across
+// OverviewTests: what the nodes tell each other of their work: bulletins as bytes, metrics added up, rates across
 // restarts, and who led since when.
 
 import Gossip
@@ -13,19 +13,19 @@ import Testing
 @Suite struct OverviewTests {
     private func at(_ seconds: Double) -> Instant { Instant(nanoseconds: UInt64((1000 + seconds) * 1e9)) }
 
-    private func row(_ name: String, requests: UInt64, errors: UInt64 = 0, sessions: UInt64 = 0) -> FigureRow {
-        var figures = ServerRow()
-        figures[.requests] = requests
-        figures[.errors] = errors
-        figures[.sessions] = sessions
-        return figures.row(of: name)
+    private func row(_ name: String, requests: UInt64, errors: UInt64 = 0, sessions: UInt64 = 0) -> MetricRow {
+        var metrics = ServerRow()
+        metrics[.requests] = requests
+        metrics[.errors] = errors
+        metrics[.sessions] = sessions
+        return metrics.row(of: name)
     }
 
-    private func whole(requests: UInt64, connections: UInt64 = 0) -> FigureRow {
-        var figures = NodeRow()
-        figures[.requests] = requests
-        figures[.connections] = connections
-        return figures.row
+    private func whole(requests: UInt64, connections: UInt64 = 0) -> MetricRow {
+        var metrics = NodeRow()
+        metrics[.requests] = requests
+        metrics[.connections] = connections
+        return metrics.row
     }
 
     private func item(_ sequence: UInt64, _ text: String = "api/api_1 is down: connection refused") -> NewsItem {
@@ -36,37 +36,37 @@ import Testing
 
     @Test func bulletinsSurviveTheirBytes() throws {
         let bulletins: [Bulletin] = [
-            .figures([whole(requests: 12_345), row("api/api_1", requests: 7, errors: 1), row("api/api_2", requests: 0)]
+            .metrics([whole(requests: 12_345), row("api/api_1", requests: 7, errors: 1), row("api/api_2", requests: 0)]
             ),
-            .figures([]), .news([item(1), item(2, "grün 🚀")]), .outages(["nobody can connect", "grün 🚀"]),
+            .metrics([]), .news([item(1), item(2, "grün 🚀")]), .outages(["nobody can connect", "grün 🚀"]),
         ]
         for bulletin in bulletins {
             let bytes = bulletin.encode()
             let read = try #require(Bulletin.decode(bytes))
             #expect(read.encode() == bytes)
-            if case .figures = bulletin {} else { #expect(read == bulletin) }
+            if case .metrics = bulletin {} else { #expect(read == bulletin) }
             // To the cluster's core it is no message, nor is a message a bulletin.
             #expect(Message.decode(bytes) == nil)
         }
         #expect(Bulletin.decode(Message.released(term: 3).encode()) == nil)
         #expect(Bulletin.decode([]) == nil)
-        var figures = NodeRow()
-        (figures[.uptimeMs], figures[.ownsMs], figures[.leaseLowMs], figures[.bytesOut]) = (5, 4, 3, 1 << 50)
-        (figures[.responses1], figures[.responses5]) = (1, 5)
-        (figures[.stateIndex], figures.stateDigest, figures[.datagramsSent]) = (9, .max - 2, 77)
-        (figures[.version], figures[.wireVersion]) = (Version.number, 2)
-        (figures[.linkFaults], figures[.deafTo], figures[.sharesTickets]) = (3, 15, 1)
+        var metrics = NodeRow()
+        (metrics[.uptimeMs], metrics[.ownsMs], metrics[.leaseLowMs], metrics[.bytesOut]) = (5, 4, 3, 1 << 50)
+        (metrics[.responses1], metrics[.responses5]) = (1, 5)
+        (metrics[.stateIndex], metrics.stateDigest, metrics[.datagramsSent]) = (9, .max - 2, 77)
+        (metrics[.version], metrics[.wireVersion]) = (Version.number, 2)
+        (metrics[.linkFaults], metrics[.deafTo], metrics[.sharesTickets]) = (3, 15, 1)
         // A row leaves out zeros at its end.
-        figures[try #require(NodePlace.allCases.last)] = 2
-        guard case .figures(let rows) = Bulletin.decode(Bulletin.figures([figures.row]).encode()) else {
-            Issue.record("no figures")
+        metrics[try #require(NodePlace.allCases.last)] = 2
+        guard case .metrics(let rows) = Bulletin.decode(Bulletin.metrics([metrics.row]).encode()) else {
+            Issue.record("no metrics")
             return
         }
-        #expect(rows.map { NodeRow($0) } == [figures])
+        #expect(rows.map { NodeRow($0) } == [metrics])
         // One of before this number was added, and one of after the next.
-        let former = NodeRow(FigureRow(name: "", values: Array(rows[0].values.prefix(23))))
+        let former = NodeRow(MetricRow(name: "", values: Array(rows[0].values.prefix(23))))
         #expect(former[.version] == 0 && former[.wireVersion] == 0)
-        #expect(NodeRow(FigureRow(name: "", values: rows[0].values + [1, 2])) == figures)
+        #expect(NodeRow(MetricRow(name: "", values: rows[0].values + [1, 2])) == metrics)
     }
 
     @Test func aVersionGoesThroughANumber() {
@@ -82,8 +82,8 @@ import Testing
     }
 
     @Test func damagedBulletinsAreReadWholeOrNotAtAll() {
-        let bytes = Bulletin.figures([whole(requests: 300), row("api/api_1", requests: 7)]).encode()
-        let tail = Bulletin.figures([row("api/api_1", requests: 7)]).encode().count - 1
+        let bytes = Bulletin.metrics([whole(requests: 300), row("api/api_1", requests: 7)]).encode()
+        let tail = Bulletin.metrics([row("api/api_1", requests: 7)]).encode().count - 1
         for length in 1..<bytes.count where length != bytes.count - tail && length != 1 {
             #expect(Bulletin.decode(Array(bytes.prefix(length))) == nil, "\(length)")
         }
@@ -102,12 +102,12 @@ import Testing
         var told: [String] = []
         var rounds = 0
         while told.count < rows.count {
-            let (payloads, count) = Bulletin.figures(of: rows, from: told.count)
+            let (payloads, count) = Bulletin.metrics(of: rows, from: told.count)
             #expect(payloads.count <= Bulletin.Limit.datagramsPerSecond)
             #expect(payloads.allSatisfy { $0.count <= Envelope.payloadBytesMax })
             let before = told.count
             for payload in payloads {
-                guard case .figures(let rows) = Bulletin.decode(payload) else {
+                guard case .metrics(let rows) = Bulletin.decode(payload) else {
                     Issue.record("unreadable")
                     return
                 }
@@ -119,8 +119,8 @@ import Testing
         #expect(Set(told) == Set(names))
         #expect(rounds > 1 && rounds < 30)
         // Few servers: one datagram, the same every time.
-        #expect(Bulletin.figures(of: Array(rows.prefix(9)), from: 3).payloads.count == 1)
-        #expect(Bulletin.figures(of: [], from: 0).payloads.isEmpty)
+        #expect(Bulletin.metrics(of: Array(rows.prefix(9)), from: 3).payloads.count == 1)
+        #expect(Bulletin.metrics(of: [], from: 0).payloads.isEmpty)
     }
 
     @Test func aSecondsWorkIsToldAndAddedUp() throws {
@@ -129,23 +129,23 @@ import Testing
         let servers = ServerList(configuration: configuration, table: BackendTable())
         var ledger = ServerLedger(nodeCount: 2)
         func second(_ number: Int, own: Int, other: UInt64) -> (payloads: [[UInt8]], load: Double?) {
-            var figures = Figures()
-            figures.servers["api/api_1"] = ServerFigures()
-            figures.servers["api/api_1"]?.counted[.requests] = own
+            var metrics = Metrics()
+            metrics.servers["api/api_1"] = ServerMetrics()
+            metrics.servers["api/api_1"]?.counted[.requests] = own
             let second = ServerSecond(
                 now: at(Double(number)), node: 0, boot: 1, configuration: configuration, servers: servers)
             ledger.take(
                 [row("api/api_1", requests: other), row("api/gone", requests: 9)], from: 1, boot: 1, at: second.now)
-            let payloads = ledger.close(second, figures)
+            let payloads = ledger.close(second, metrics)
             return (payloads, ledger.loads(second)["api"])
         }
         _ = second(0, own: 0, other: 0)
         _ = second(1, own: 10, other: 100)
         let (payloads, load) = second(2, own: 30, other: 150)
         #expect(load == 70)
-        #expect(payloads == [Bulletin.figures([row("api/api_1", requests: 30)]).encode()])
-        #expect(ledger.figures.figures(of: "api/api_1", now: at(2)).figures[.requests] == 180)
-        #expect(ledger.figures.figures(of: "api/gone", at: 1) == nil)
+        #expect(payloads == [Bulletin.metrics([row("api/api_1", requests: 30)]).encode()])
+        #expect(ledger.metrics.metrics(of: "api/api_1", now: at(2)).metrics[.requests] == 180)
+        #expect(ledger.metrics.metrics(of: "api/gone", at: 1) == nil)
     }
 
     @Test func newsKeepToOneDatagramAndTheLatestWin() throws {
@@ -183,60 +183,60 @@ import Testing
 
     // MARK: Adding up
 
-    @Test func figuresOfAllNodesAddUp() throws {
-        var figures = ClusterFigures(nodeCount: 3)
-        figures.keep(["api/a"])
+    @Test func metricsOfAllNodesAddUp() throws {
+        var metrics = ClusterMetrics(nodeCount: 3)
+        metrics.keep(["api/a"])
         for second in 0...4 {
             let count = UInt64(second)
             let now = at(Double(second))
-            figures.take(
+            metrics.take(
                 [whole(requests: 100 * count), row("api/a", requests: 90 * count, sessions: 2)], from: 0, boot: 5,
                 now: now)
-            figures.take(
+            metrics.take(
                 [row("api/a", requests: 10 * count, errors: count, sessions: 3), row("api/unknown", requests: 9)],
                 from: 1, boot: 6, now: now)
-            figures.sample(now: now)
+            metrics.sample(now: now)
         }
-        let total = figures.figures(of: "api/a", now: at(4.5))
-        #expect(total.figures[.requests] == 400 && total.figures[.errors] == 4 && total.figures[.sessions] == 5)
+        let total = metrics.metrics(of: "api/a", now: at(4.5))
+        #expect(total.metrics[.requests] == 400 && total.metrics[.errors] == 4 && total.metrics[.sessions] == 5)
         #expect(abs(total.requestsPerSecond - 100) < 0.01 && abs(total.errorsPerSecond - 1) < 0.01)
-        #expect(figures.traces["api/a"]?.requests == [100, 100])
-        #expect(figures.traces["api/a"]?.errors == [1, 1])
-        #expect(figures.total.requests == [100, 100])
-        #expect(figures.figures(of: "api/unknown", at: 1) == nil)
-        let word = try #require(figures.word(of: 0, now: at(4.5)))
-        #expect(word.ageMs == 500 && word.figures[.requests] == 400 && abs(word.requestsPerSecond - 100) < 0.01)
-        #expect(figures.word(of: 2, now: at(4.5)) == nil)
+        #expect(metrics.traces["api/a"]?.requests == [100, 100])
+        #expect(metrics.traces["api/a"]?.errors == [1, 1])
+        #expect(metrics.total.requests == [100, 100])
+        #expect(metrics.metrics(of: "api/unknown", at: 1) == nil)
+        let word = try #require(metrics.word(of: 0, now: at(4.5)))
+        #expect(word.ageMs == 500 && word.metrics[.requests] == 400 && abs(word.requestsPerSecond - 100) < 0.01)
+        #expect(metrics.word(of: 2, now: at(4.5)) == nil)
         // Who is alive and has said nothing makes the age unknown; who is dead doesn't.
-        #expect(figures.work(alive: [true, false, false], now: at(4.5)).ageMs == 500)
-        #expect(figures.work(alive: [true, true, true], now: at(4.5)).ageMs == nil)
+        #expect(metrics.work(alive: [true, false, false], now: at(4.5)).ageMs == 500)
+        #expect(metrics.work(alive: [true, true, true], now: at(4.5)).ageMs == nil)
 
         // A node that fell silent counts with its last word, and does nothing now.
-        figures.take([whole(requests: 500), row("api/a", requests: 450, sessions: 2)], from: 0, boot: 5, now: at(20))
-        let later = figures.figures(of: "api/a", now: at(20))
-        #expect(later.figures[.requests] == 490 && later.figures[.sessions] == 2 && later.errorsPerSecond == 0)
+        metrics.take([whole(requests: 500), row("api/a", requests: 450, sessions: 2)], from: 0, boot: 5, now: at(20))
+        let later = metrics.metrics(of: "api/a", now: at(20))
+        #expect(later.metrics[.requests] == 490 && later.metrics[.sessions] == 2 && later.errorsPerSecond == 0)
         // What is no longer configured is forgotten.
-        figures.keep([])
-        #expect(figures.traces.isEmpty && figures.figures(of: "api/a", at: 0) == nil)
+        metrics.keep([])
+        #expect(metrics.traces.isEmpty && metrics.metrics(of: "api/a", at: 0) == nil)
     }
 
     @Test func aRestartIsNoPeakAndNoLoss() {
-        var figures = ClusterFigures(nodeCount: 2)
-        figures.keep(["api/a"])
-        figures.take([row("api/a", requests: 1_000_000)], from: 0, boot: 5, now: at(0))
+        var metrics = ClusterMetrics(nodeCount: 2)
+        metrics.keep(["api/a"])
+        metrics.take([row("api/a", requests: 1_000_000)], from: 0, boot: 5, now: at(0))
         // The first word of a node that ran for long already says nothing about now.
-        #expect(figures.figures(of: "api/a", now: at(0)).requestsPerSecond == 0)
-        figures.take([row("api/a", requests: 1_000_050)], from: 0, boot: 5, now: at(1))
-        #expect(figures.figures(of: "api/a", now: at(1)).requestsPerSecond == 50)
-        figures.take([row("api/a", requests: 20)], from: 0, boot: 6, now: at(2))
-        figures.take([row("api/a", requests: 60)], from: 0, boot: 6, now: at(3))
-        #expect(figures.figures(of: "api/a", now: at(3)).requestsPerSecond == 40)
+        #expect(metrics.metrics(of: "api/a", now: at(0)).requestsPerSecond == 0)
+        metrics.take([row("api/a", requests: 1_000_050)], from: 0, boot: 5, now: at(1))
+        #expect(metrics.metrics(of: "api/a", now: at(1)).requestsPerSecond == 50)
+        metrics.take([row("api/a", requests: 20)], from: 0, boot: 6, now: at(2))
+        metrics.take([row("api/a", requests: 60)], from: 0, boot: 6, now: at(3))
+        #expect(metrics.metrics(of: "api/a", now: at(3)).requestsPerSecond == 40)
         // A late word of the earlier life.
-        figures.take([row("api/a", requests: 1_000_090)], from: 0, boot: 5, now: at(3.5))
-        #expect(figures.figures(of: "api/a", now: at(3.5)).figures[.requests] == 60)
+        metrics.take([row("api/a", requests: 1_000_090)], from: 0, boot: 5, now: at(3.5))
+        #expect(metrics.metrics(of: "api/a", now: at(3.5)).metrics[.requests] == 60)
         // The same process with a server that was removed and added again.
-        figures.take([row("api/a", requests: 10)], from: 0, boot: 6, now: at(4))
-        #expect(figures.figures(of: "api/a", now: at(4)).requestsPerSecond == 10)
+        metrics.take([row("api/a", requests: 10)], from: 0, boot: 6, now: at(4))
+        #expect(metrics.metrics(of: "api/a", now: at(4)).requestsPerSecond == 10)
     }
 
     @Test func aTraceHasALimit() {
@@ -315,15 +315,15 @@ import Testing
     }
 
     @Test func theOwnersOwnWordTellsSinceWhen() {
-        var figures = ClusterFigures(nodeCount: 2)
+        var metrics = ClusterMetrics(nodeCount: 2)
         let holding = Tenure.Holding(member: MemberID(1), since: at(0))
-        #expect(figures.span(holding, .ownsMs, now: at(2)) == .seconds(2))
+        #expect(metrics.span(holding, .ownsMs, now: at(2)) == .seconds(2))
         var word = NodeRow()
         word[.ownsMs] = 60_000
-        figures.take([word.row], from: 1, boot: 1, now: at(1))
-        #expect(figures.span(holding, .ownsMs, now: at(2)) == .seconds(61))
-        #expect(figures.span(holding, .leadsMs, now: at(2)) == .seconds(2))
-        #expect(figures.span(holding, .ownsMs, now: at(9)) == .seconds(9))
-        #expect(figures.span(Tenure.Holding(since: at(0)), .ownsMs, now: at(2)) == nil)
+        metrics.take([word.row], from: 1, boot: 1, now: at(1))
+        #expect(metrics.span(holding, .ownsMs, now: at(2)) == .seconds(61))
+        #expect(metrics.span(holding, .leadsMs, now: at(2)) == .seconds(2))
+        #expect(metrics.span(holding, .ownsMs, now: at(9)) == .seconds(9))
+        #expect(metrics.span(Tenure.Holding(since: at(0)), .ownsMs, now: at(2)) == nil)
     }
 }

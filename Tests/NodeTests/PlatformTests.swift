@@ -13,9 +13,9 @@ import Testing
 @Suite struct PlatformTests {
     private let scratch = Scratch()
 
-    private func program(_ text: String, _ environment: [String] = []) -> PlatformProgram {
+    private func program(_ text: String, _ environment: [String] = []) -> PlatformScript {
         let path = scratch.program("platform", "#!/bin/sh\n\(text)\n")
-        return PlatformProgram(path: path, environment: ["PATH=/usr/bin:/bin"] + environment)
+        return PlatformScript(path: path, environment: ["PATH=/usr/bin:/bin"] + environment)
     }
 
     @Test(arguments: [

@@ -21,7 +21,7 @@ import Testing
     private func server(_ id: String, _ requests: UInt64, failed: UInt64 = 0, ms: UInt64? = nil) -> BackendFact.Server {
         var server = BackendFact.Server(id: id)
         (server.minute.requests, server.minute.responses5) = (requests, failed)
-        if let ms { server.minute.latency.counts[LatencyFigures.boundsUs.firstIndex { $0 >= ms * 1000 } ?? 16] = 30 }
+        if let ms { server.minute.latency.counts[LatencyMetrics.boundsUs.firstIndex { $0 >= ms * 1000 } ?? 16] = 30 }
         return server
     }
 

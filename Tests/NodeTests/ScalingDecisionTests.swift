@@ -101,7 +101,7 @@ private struct Curve {
         var curve = Curve()
         curve.run(90) { _ in 480 }
         #expect(curve.current == 5)
-        // A node's restart: the figures are incomplete for three seconds, and what came before still counts.
+        // A node's restart: the metrics are incomplete for three seconds, and what came before still counts.
         curve.decision.interrupt()
         #expect(curve.decision.decide(current: 5, serving: 5, curve.rules, now: at(curve.second)) == nil)
         curve.second += 3

@@ -21,7 +21,7 @@ import Testing
     private static func settings() throws -> [ProbeSettings] {
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         var tls = TLSClientSettings(name: "a.example")
-        tls.trust = .authorities(try TLSAuthorities("a", pem: Array(certificate.pem.utf8)))
+        tls.trust = .authorities(try CABundle("a", pem: Array(certificate.pem.utf8)))
         tls.certificate = certificate
         tls.versionMin = .v13
         tls.protocols = ["h2"]
@@ -106,7 +106,7 @@ import Testing
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         duty.acme.directory = "https://a.example/"
         (duty.acme.isStaging, duty.acme.profile) = (true, "shortlived")
-        duty.acme.authorities = try TLSAuthorities("a", pem: Array(certificate.pem.utf8))
+        duty.acme.authorities = try CABundle("a", pem: Array(certificate.pem.utf8))
         duty.acme.account = Configuration.ExternalAccount(id: "i", key: [1])
         duty.acme.dns = Configuration.DNSCommand(command: ["/bin/dns", "x"], wait: .seconds(5))
         return duty
@@ -156,7 +156,7 @@ import Testing
     // MARK: what is left out
 
     @Test func theSecondEndLeavesItOut() {
-        var leftOut = LeftOut()
+        var leftOut = Quarantine()
         #expect(!leftOut.note("check api/b") && !leftOut.note("check api/a") && leftOut.works.isEmpty)
         #expect(leftOut.note("check api/b") && !leftOut.note("check api/b") && leftOut.note("check api/a"))
         #expect(leftOut.works == ["check api/a", "check api/b"])

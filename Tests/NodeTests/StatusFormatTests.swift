@@ -115,7 +115,7 @@ import Testing
         #expect(read.problems == report.problems)
         #expect(read.forced == report.forced && read.fencing == report.fencing)
         #expect(read.backends.flatMap(\.servers).map(\.views) == report.backends.flatMap(\.servers).map(\.views))
-        #expect(read.backends.flatMap(\.servers).map { $0.figures[.requests] } == [1234, 1234])
+        #expect(read.backends.flatMap(\.servers).map { $0.metrics[.requests] } == [1234, 1234])
         // Another version's answer may lack anything but who it is.
         #expect(StatusReport(json: Array(#"{"node":"n1","role":"follower"}"#.utf8))?.nodes == [])
         for other in ["", "[]", "{}", "<html>", #"{"node":1,"role":2}"#] {
@@ -128,9 +128,9 @@ import Testing
     @Test func metricsAreWellFormed() throws {
         var report = StatusReport.sample()
         report.cluster = "we\"b\\\n"
-        report.backends[0].servers[0].figures.latency.counts[1] = 3
-        report.backends[0].servers[0].figures.latency.counts[16] = 1
-        report.backends[0].servers[0].figures.latency.sumUs = 20_000_400
+        report.backends[0].servers[0].metrics.latency.counts[1] = 3
+        report.backends[0].servers[0].metrics.latency.counts[16] = 1
+        report.backends[0].servers[0].metrics.latency.sumUs = 20_000_400
         let text = String(decoding: StatusMetrics.text(report), as: UTF8.self)
         let families = try MetricsReading(text).families
         #expect(families["triad_requests_total"]?.kind == "counter")
@@ -261,10 +261,10 @@ import Testing
         #expect(lines.prefix(9).joined(separator: " ").split(separator: " ").joined(separator: " ").contains(text))
     }
 
-    @Test func serversHaveTheFiguresOfAllNodes() throws {
+    @Test func serversHaveTheMetricsOfAllNodes() throws {
         var report = StatusReport.sample()
         for index in 0...1 {
-            report.backends[0].servers[index].work.figures[.requests] = 500
+            report.backends[0].servers[index].work.metrics[.requests] = 500
             report.backends[0].servers[index].work.minute.requests = 40
         }
         report.backends[0].servers[0].work.minute.responses5 = 30
@@ -295,7 +295,7 @@ import Testing
         let moments = PageTables.moments(report)
         #expect(moments.map(\.nodes) == [["n3", "n1"], ["n2"], ["n2", "n1", "n3"]])
         #expect(moments.map(\.event.atMs) == [9000, 1500, 990])
-        // Each node words a problem with figures of its own.
+        // Each node words a problem with metrics of its own.
         report.events = [StatusEvent(atMs: 5000, node: "n1", kind: "problem", text: "b is slow: 7 ms")]
         report.eventsElsewhere = [StatusEvent(atMs: 5900, node: "n2", kind: "problem", text: "b is slow: 9 ms")]
         #expect(PageTables.moments(report).map(\.nodes) == [["n2", "n1"]])
@@ -309,7 +309,7 @@ import Testing
             .init(name: "web", address: "*:80", backend: "api", routes: routes, maxConnections: 7),
             .init(name: "db", address: "*:5432", backend: "postgres"),
         ]
-        report.traffic.frontends[0].figures[.connections] = 7
+        report.traffic.frontends[0].metrics[.connections] = 7
         report.traffic.frontends[0].rules = [.init(asked: "POST /old", outcome: "answered with 410")]
         report.traffic.frontends[0].certifiedNames = ["a.example"]
         report.traffic.frontends[0].rest = .init(asked: "anything else", outcome: "", backend: "api")

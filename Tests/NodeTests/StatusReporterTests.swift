@@ -1,4 +1,4 @@
-// StatusReporterTests: what the control thread gives the reporter, and what it gets back: thousands of servers, and figures that
+// StatusReporterTests: what the control thread gives the reporter, and what it gets back: thousands of servers, and metrics that
 // are due while views are made.
 
 import Gossip
@@ -57,7 +57,7 @@ import Testing
         #expect(isDone)
         #expect(made.answers.map(\.view) == views && made.frame != nil)
         #expect(made.loads == [:] && made.bulletins.count == Bulletin.Limit.datagramsPerSecond)
-        let whole = draft.complete(Figures(), ClusterFigures(nodeCount: 1), CertificateFact())
+        let whole = draft.complete(Metrics(), ClusterMetrics(nodeCount: 1), CertificateFact())
         #expect(whole.backends[0].servers.count == Limits.serversMax)
         #expect(whole.backends[0].servers.last?.reason == "not checked yet")
         // What these say doesn't depend on whether the second was closed before.

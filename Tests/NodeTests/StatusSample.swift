@@ -6,7 +6,7 @@ import Proxy
 
 extension StatusReport {
     static func sample() -> StatusReport {
-        var totals = Tally<WorkerFigure>()
+        var totals = Tally<WorkerMetric>()
         (totals[.requests], totals[.responses2], totals[.responses4], totals[.responses5]) = (1234, 1200, 30, 4)
         var report = StatusReport(
             node: "n1", cluster: "web", version: "0.1.0", uptimeSeconds: 12.34, role: "leader", term: 3, leader: "n1",
@@ -38,12 +38,12 @@ extension StatusReport {
     }
 
     static func server(_ id: String, _ health: String, admin: String = "ready") -> Server {
-        var figures = ServerFigures()
-        figures.counted[.requests] = 1234
+        var metrics = ServerMetrics()
+        metrics.counted[.requests] = 1234
         return Server(
             id: id, address: "10.0.0.21:8080", health: health, admin: admin, weight: 1,
             reason: health == "up" ? "HTTP 200 in 1 ms" : "connection refused", sinceSeconds: 10.1,
-            views: [View(node: "n1", health: health), View(node: "n2", health: health)], figures: figures,
+            views: [View(node: "n1", health: health), View(node: "n2", health: health)], metrics: metrics,
             checkSeconds: 0.0012)
     }
 }

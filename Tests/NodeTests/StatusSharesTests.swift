@@ -19,22 +19,22 @@ import Testing
     }
 
     @Test func whoSetsAServerAside() {
-        func word(_ node: String, _ errors: UInt64, ageMs: Int = 100) -> StatusReport.ServerWord {
-            var figures = ServerRow()
-            figures[.errorsInRow] = errors
-            return .init(node: node, ageMs: ageMs, figures: figures, requestsPerSecond: 0)
+        func word(_ node: String, _ errors: UInt64, ageMs: Int = 100) -> StatusReport.ServerSample {
+            var metrics = ServerRow()
+            metrics[.errorsInRow] = errors
+            return .init(node: node, ageMs: ageMs, metrics: metrics, requestsPerSecond: 0)
         }
         let rule = StatusReport.Outlier(errors: 5, statusErrors: false)
         #expect(rule.nodesAside([word("n1", 5), word("n2", 4), word("n3", 9, ageMs: 5000)]) == ["n1"])
     }
 
     @Test func everybodyIsToldOfErrorsInARow() {
-        var figures = ServerFigures()
-        figures.errorsInRow = 7
-        figures.counted[.requests] = 3
-        figures.latency.counts[16] = 5
-        let told = ServerRow(ServerRow(figures).row(of: "api/a"))
-        #expect(told[.errorsInRow] == 7 && told[.requests] == 3 && told.latency == figures.latency)
+        var metrics = ServerMetrics()
+        metrics.errorsInRow = 7
+        metrics.counted[.requests] = 3
+        metrics.latency.counts[16] = 5
+        let told = ServerRow(ServerRow(metrics).row(of: "api/a"))
+        #expect(told[.errorsInRow] == 7 && told[.requests] == 3 && told.latency == metrics.latency)
     }
 
     private var report: StatusReport {

@@ -168,13 +168,13 @@ import Testing
             return String(decoding: bytes, as: UTF8.self).split(separator: "\n")
         }
 
-        func wait(_ isRight: (AccessLogFigures) -> Bool) -> AccessLogFigures {
-            var figures = log.figures
+        func wait(_ isRight: (AccessLogMetrics) -> Bool) -> AccessLogMetrics {
+            var metrics = log.metrics
             _ = eventually {
-                figures = log.figures
-                return isRight(figures)
+                metrics = log.metrics
+                return isRight(metrics)
             }
-            return figures
+            return metrics
         }
     }
 
@@ -225,7 +225,7 @@ import Testing
         // More than the pipe and the ring hold.
         let count = 60_000
         for index in 0..<count { rig.add("GET /\(index)") }
-        let dropped = rig.log.figures.dropped
+        let dropped = rig.log.metrics.dropped
         #expect(dropped > 1_000)
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
@@ -241,16 +241,16 @@ import Testing
         #expect(lines.last?.hasSuffix("\"dropped\":\(dropped)}") == true)
         #expect(lines.dropLast().allSatisfy { $0.hasPrefix("{") && $0.hasSuffix("\"end\":\"--\"}") })
         #expect(lines.count - 1 + Int(dropped) == count)
-        #expect(rig.log.figures.problem == nil)
+        #expect(rig.log.metrics.problem == nil)
     }
 
     @Test("a log that can't be opened, or whose pipe stays full, keeps nobody from stopping") func stuck() throws {
         let rig = try Rig()
         try rig.start(.file(rig.directory + "/none/access.log"))
         rig.add("GET /")
-        let figures = rig.wait { $0.dropped == 1 && $0.problem != nil }
-        #expect(figures.dropped == 1)
-        #expect(figures.problem?.hasSuffix("none/access.log can't be opened: No such file or directory") == true)
+        let metrics = rig.wait { $0.dropped == 1 && $0.problem != nil }
+        #expect(metrics.dropped == 1)
+        #expect(metrics.problem?.hasSuffix("none/access.log can't be opened: No such file or directory") == true)
         // The directory appears: logging begins by itself.
         #expect(mkdir(rig.directory + "/none", 0o700) == 0)
         #expect(rig.wait { $0.problem == nil }.problem == nil)
@@ -277,9 +277,9 @@ import Testing
             rig.add("GET /\(index)")
             if index % 1_000 == 0 { _ = rig.wait { _ in rig.log.rings[0].isEmpty } }
         }
-        let figures = rig.wait { $0.written + $0.dropped == 20_000 }
-        #expect(figures.dropped > 1_000)
-        #expect(figures.problem?.contains("access.log pauses before the disk is full") == true)
+        let metrics = rig.wait { $0.written + $0.dropped == 20_000 }
+        #expect(metrics.dropped > 1_000)
+        #expect(metrics.problem?.contains("access.log pauses before the disk is full") == true)
         var disk = statvfs()
         #expect(statvfs(rig.directory, &disk) == 0 && disk.f_bavail * disk.f_frsize > 100_000)
         #expect(unlink(rig.path) == 0)
@@ -295,19 +295,19 @@ import Testing
         defer { umount2(rig.directory, Int32(MNT_DETACH)) }
         try rig.start()
         for index in 0..<2_000 { rig.add("GET /\(index)") }
-        var figures = rig.wait { $0.written + $0.dropped == 2_000 }
-        #expect(figures.written + figures.dropped == 2_000 && figures.dropped > 1_000)
-        #expect(figures.problem?.hasSuffix("can't be written: No space left on device") == true)
+        var metrics = rig.wait { $0.written + $0.dropped == 2_000 }
+        #expect(metrics.written + metrics.dropped == 2_000 && metrics.dropped > 1_000)
+        #expect(metrics.problem?.hasSuffix("can't be written: No space left on device") == true)
         let kept = rig.lines(rig.path)
-        #expect(kept.count == Int(figures.written) && kept.allSatisfy { $0.hasSuffix("\"end\":\"--\"}") })
+        #expect(kept.count == Int(metrics.written) && kept.allSatisfy { $0.hasSuffix("\"end\":\"--\"}") })
         #expect(rename(rig.path, rig.path + ".1") == 0 && unlink(rig.path + ".1") == 0)
         rig.log.reopen()
-        figures = rig.wait { _ in rig.lines(rig.path).count >= 1 }
+        metrics = rig.wait { _ in rig.lines(rig.path).count >= 1 }
         rig.add("GET /after")
-        figures = rig.wait { $0.problem == nil && $0.written == figures.written + 1 }
-        #expect(figures.problem == nil)
+        metrics = rig.wait { $0.problem == nil && $0.written == metrics.written + 1 }
+        #expect(metrics.problem == nil)
         let lines = rig.lines(rig.path)
-        #expect(lines.first?.hasSuffix("\"dropped\":\(figures.dropped)}") == true)
+        #expect(lines.first?.hasSuffix("\"dropped\":\(metrics.dropped)}") == true)
         #expect(lines.last?.contains("/after") == true)
     }
 }

@@ -118,7 +118,7 @@ import Testing
             #expect(plane.eventually("spare"))
             plane.publish([backup, dead])
             for _ in 0..<5 { #expect(try plane.get().text == "spare") }
-            #expect(plane.plane.figures[.errors] == 0)
+            #expect(plane.plane.metrics[.errors] == 0)
             plane.publish([backup, good.route])
             #expect(plane.eventually("good"))
         }
@@ -145,7 +145,7 @@ import Testing
             let wire = try plane.connect()
             try wire.send("GET /hold HTTP/1.1\r\nHost: a\r\n\r\n")
             holding.append(wire)
-            #expect(plane.figures { $0[.inFlight] == number + 1 }[.inFlight] == number + 1)
+            #expect(plane.metrics { $0[.inFlight] == number + 1 }[.inFlight] == number + 1)
         }
     }
 }

@@ -108,12 +108,12 @@ import Testing
         }
         while done.withLock({ $0 < 6 }) { usleep(10_000) }
         // A reset of ours that overtakes the kernel's accept is no session, so only what is left counts.
-        let figures = plane.figures { figures in
-            figures[.connections] == 0 && figures.servers.values.allSatisfy { $0[.connections] == 0 }
+        let metrics = plane.metrics { metrics in
+            metrics[.connections] == 0 && metrics.servers.values.allSatisfy { $0[.connections] == 0 }
         }
-        #expect(figures[.connections] == 0 && figures[.idle] == 0 && figures[.inFlight] == 0, "seed \(seed)")
-        for server in figures.servers.values { #expect(server[.connections] == 0 && server[.sessions] == 0) }
-        #expect(figures[.requests] > 300 && figures[.refused] > 0 && figures[.aborted] > 0 && figures[.errors] > 0)
+        #expect(metrics[.connections] == 0 && metrics[.idle] == 0 && metrics[.inFlight] == 0, "seed \(seed)")
+        for server in metrics.servers.values { #expect(server[.connections] == 0 && server[.sessions] == 0) }
+        #expect(metrics[.requests] > 300 && metrics[.refused] > 0 && metrics[.aborted] > 0 && metrics[.errors] > 0)
         let calm = try TestServer.saying("calm")
         plane.publish([calm.route])
         // The workers take the new table a moment later, and a busy machine may miss a timeout of 100 ms.

@@ -25,7 +25,7 @@ import Testing
         #expect(eventually { (try? DataPlane(settings(port: port)))?.ports == [port] })
     }
 
-    @Test("figures are known for every server of a table, also after it left") func figures() throws {
+    @Test("metrics are known for every server of a table, also after it left") func metrics() throws {
         let plane = try DataPlane(settings(port: 0))
         let address = try #require(SocketAddress("127.0.0.1:9"))
         plane.publish(
@@ -40,7 +40,7 @@ import Testing
             ServerTable(
                 version: 1,
                 backends: [BackendServers(name: "api", servers: [ServerEntry(id: "api/old", address: address)])]))
-        #expect(plane.figures.servers.keys.sorted() == ["api/a", "api/b"])
+        #expect(plane.metrics.servers.keys.sorted() == ["api/a", "api/b"])
     }
 
     @Test("every address of both families, an address that isn't here, and one that is") func addresses() throws {

@@ -24,10 +24,10 @@ import Testing
             try wire.send(Self.post)
             #expect(try wire.readMessage().text == "good")
         }
-        let figures = plane.plane.figures
+        let metrics = plane.plane.metrics
         // Avoided for a while after each failure, as long as another server is left.
-        #expect(figures[.retries] >= 1 && figures[.retries] <= 1 + avoidanceEnds(since: begun))
-        #expect(figures.servers[dead.id]?[.errors] == figures[.retries] && figures[.errors] == 0)
+        #expect(metrics[.retries] >= 1 && metrics[.retries] <= 1 + avoidanceEnds(since: begun))
+        #expect(metrics.servers[dead.id]?[.errors] == metrics[.retries] && metrics[.errors] == 0)
         #expect(plane.plane.takeSuspicions().map(\.id) == [dead.id])
         #expect(plane.plane.takeSuspicions().map(\.id) == [])
     }
@@ -75,7 +75,7 @@ import Testing
             let wire = try plane.connect()
             try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             #expect(throws: WireFailure.ended) { try wire.readMessage() }
-            #expect(plane.figures { $0[.errors] == 1 }[.errors] == 1)
+            #expect(plane.metrics { $0[.errors] == 1 }[.errors] == 1)
         }
     }
 
@@ -139,17 +139,17 @@ import Testing
         }
         let plane = try TestPlane([hole]) { ($0.timeouts.connectMs, $0.limits.retriesMax) = (200, 7) }
         #expect(try plane.get().status == 504)
-        #expect(plane.plane.figures[.retries] == 7)
+        #expect(plane.plane.metrics[.retries] == 7)
         let good = try TestServer.saying("good")
         plane.publish([hole, good.route])
         for _ in 0..<2 { #expect(try plane.get().text == "good") }
 
         // Only the first packets get lost: the request takes longer, and is served.
         plane.publish([hole])
-        let retries = plane.plane.figures[.retries]
+        let retries = plane.plane.metrics[.retries]
         let wire = try plane.connect()
         try wire.send("GET /late HTTP/1.1\r\nHost: a\r\n\r\n")
-        #expect(plane.figures { $0[.retries] > retries }[.retries] > retries)
+        #expect(plane.metrics { $0[.retries] > retries }[.retries] > retries)
         fillers.removeAll()
         var server: Wire
         repeat { server = Wire(descriptor: uninterrupted { accept(listener, nil, nil) }) } while server.isClosed()
@@ -176,14 +176,14 @@ import Testing
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         response = try wire.readMessage()
         #expect(response.text == "hello")
-        #expect(plane.plane.figures[.errors] == 3)
+        #expect(plane.plane.metrics[.errors] == 3)
     }
 
     @Test("every server refuses: 502 after as many attempts as allowed") func allRefuse() throws {
         let dead = (0..<5).map { _ in TestServer.route(port: closedPort()) }
         let plane = try TestPlane(dead)
         #expect(try plane.get().status == 502)
-        #expect(plane.plane.figures[.retries] == 2)
+        #expect(plane.plane.metrics[.retries] == 2)
     }
 
     @Test("a pooled connection that the server closed meanwhile costs nothing") func stale() throws {
@@ -195,12 +195,12 @@ import Testing
         let plane = try TestPlane([server.route])
         let wire = try plane.connect()
         for method in ["GET", "POST", "PUT", "POST", "GET"] {
-            _ = plane.figures { $0.servers[server.route.id]?[.connections] == 0 }
+            _ = plane.metrics { $0.servers[server.route.id]?[.connections] == 0 }
             try wire.send("\(method) / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi")
             #expect(try wire.readMessage().text == "ok")
         }
         #expect(server.requests.count == 5)
-        #expect(plane.plane.figures[.errors] == 0)
+        #expect(plane.plane.metrics[.errors] == 0)
         #expect(plane.plane.takeSuspicions().map(\.id) == [])
     }
 
@@ -219,8 +219,8 @@ import Testing
             #expect(try wire.readMessage().text == "ok")
         }
         #expect(server.requests.count == 3 && server.connections == 2)
-        let figures = plane.plane.figures
-        #expect(figures[.retries] == 0 && figures.servers[server.route.id]?[.retries] == 1)
+        let metrics = plane.plane.metrics
+        #expect(metrics[.retries] == 0 && metrics.servers[server.route.id]?[.retries] == 1)
     }
 
     @Test("a killed server: idle connections are dropped and no request fails") func killed() throws {
@@ -233,7 +233,7 @@ import Testing
             for wire in wires { #expect(try wire.readMessage().status == 200) }
         }
         plane.publish([TestServer.route(port: servers[0].port, usable: false), servers[1].route])
-        #expect(plane.figures { $0.servers[servers[0].route.id]?[.connections] == 0 }[.errors] == 0)
+        #expect(plane.metrics { $0.servers[servers[0].route.id]?[.connections] == 0 }[.errors] == 0)
     }
 
     @Test("a server that becomes unusable loses its idle connections, not its requests in flight") func unusable()
@@ -254,13 +254,13 @@ import Testing
         _ = try plane.get()
         let id = server.route.id
         // The client may hear its response before the worker has counted it.
-        let before = plane.figures { $0.servers[id]?[.connections] == 2 && $0.servers[id]?[.sessions] == 1 }.servers[id]
+        let before = plane.metrics { $0.servers[id]?[.connections] == 2 && $0.servers[id]?[.sessions] == 1 }.servers[id]
         #expect(before?[.connections] == 2 && before?[.sessions] == 1)
         plane.publish([TestServer.route(port: server.port, usable: false)])
-        #expect(plane.figures { $0.servers[id]?[.connections] == 1 }.servers[id]?[.connections] == 1)
+        #expect(plane.metrics { $0.servers[id]?[.connections] == 1 }.servers[id]?[.connections] == 1)
         gate.withLock { $0 = true }
         #expect(try slow.readMessage().text == "ok")
-        #expect(plane.figures { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
+        #expect(plane.metrics { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
     }
 
     @Test("a client that goes away takes its request to the server along") func clientGone() throws {
@@ -276,17 +276,17 @@ import Testing
         #expect(eventually { server.requests.count == 1 })
         wire?.resetOnClose()
         wire = nil
-        let figures = plane.figures {
+        let metrics = plane.metrics {
             $0[.aborted] == 1 && $0[.connections] == 0 && $0.servers[server.route.id]?[.connections] == 0
         }
-        #expect(figures[.aborted] == 1 && figures[.connections] == 0 && figures[.inFlight] == 0)
+        #expect(metrics[.aborted] == 1 && metrics[.connections] == 0 && metrics[.inFlight] == 0)
         // A body that ends early must not look complete to the server.
         wire = try plane.connect()
         try wire?.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
         #expect(eventually { server.requests.count == 2 })
         wire?.shutdownWrite()
         #expect(wire?.isClosed() == true)
-        #expect(plane.figures { $0[.aborted] == 2 }[.aborted] == 2)
+        #expect(plane.metrics { $0[.aborted] == 2 }[.aborted] == 2)
     }
 
     @Test("retries stop when their budget is used up") func budget() throws {
@@ -298,9 +298,9 @@ import Testing
             try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             #expect(try wire.readMessage().status == 502)
         }
-        let figures = plane.plane.figures
+        let metrics = plane.plane.metrics
         // 30 to begin with, a fifth of a retry for each request, three a second: of the two that each request wants.
-        #expect(figures[.retries] >= 42 && figures[.retries] <= 42 + 3 * (1 + elapsedMs(since: begun) / 1_000))
-        #expect(figures[.retriesDenied] > 0 || figures[.retries] == 120)
+        #expect(metrics[.retries] >= 42 && metrics[.retries] <= 42 + 3 * (1 + elapsedMs(since: begun) / 1_000))
+        #expect(metrics[.retriesDenied] > 0 || metrics[.retries] == 120)
     }
 }

@@ -216,7 +216,7 @@ final class FixtureRunner {
         let head = try answer(status)
         guard head.contains("\r\nConnection: close\r\n") else { throw fail("no Connection: close in \(head)") }
         try isClosed()
-        guard plane.figures[.refused] == 1 else { throw fail("it isn't counted as refused") }
+        guard plane.metrics[.refused] == 1 else { throw fail("it isn't counted as refused") }
         var poll = pollfd(fd: listener, events: Int16(POLLIN), revents: 0)
         guard server == nil, Glibc.poll(&poll, 1, 0) == 1 else { return }
         if case .whole = division { throw fail("the server got a connection") }

@@ -16,9 +16,9 @@ import Testing
             #expect(try wire.readMessage().text == "hello")
         }
         #expect(server.connections == 1)
-        let figures = plane.figures { $0[.idle] == 1 }
-        #expect(figures[.accepted] == 1 && figures[.requests] == 20 && figures[.responses2] == 20)
-        #expect(figures.servers[server.route.id]?[.requests] == 20)
+        let metrics = plane.metrics { $0[.idle] == 1 }
+        #expect(metrics[.accepted] == 1 && metrics[.requests] == 20 && metrics[.responses2] == 20)
+        #expect(metrics.servers[server.route.id]?[.requests] == 20)
     }
 
     @Test("pipelined requests are answered in order") func pipelining() throws {
@@ -137,11 +137,11 @@ import Testing
         #expect(!order.contains("aaaa"))
     }
 
-    @Test("two workers share a port and their figures") func workers() throws {
+    @Test("two workers share a port and their metrics") func workers() throws {
         let server = try TestServer.saying("hello")
         let plane = try TestPlane([server.route], workers: 2)
         for _ in 0..<40 { #expect(try plane.get().text == "hello") }
-        let figures = plane.figures { $0[.connections] == 0 }
-        #expect(figures[.requests] == 40 && figures[.connections] == 0 && figures[.inFlight] == 0)
+        let metrics = plane.metrics { $0[.connections] == 0 }
+        #expect(metrics[.requests] == 40 && metrics[.connections] == 0 && metrics[.inFlight] == 0)
     }
 }

@@ -6,14 +6,14 @@ import Testing
 
 @Suite struct LatencyTests {
     @Test func everyTimeHasTheBucketOfItsBounds() {
-        let bounds = LatencyFigures.boundsUs
-        #expect(LatencyFigures.bucketCount == bounds.count + 1)
+        let bounds = LatencyMetrics.boundsUs
+        #expect(LatencyMetrics.bucketCount == bounds.count + 1)
         #expect(bounds == bounds.sorted() && Set(bounds).count == bounds.count)
         for (index, bound) in bounds.enumerated() {
-            #expect(LatencyFigures.bucket(us: bound) == index, "\(bound)")
-            #expect(LatencyFigures.bucket(us: bound + 1) == index + 1, "\(bound)")
+            #expect(LatencyMetrics.bucket(us: bound) == index, "\(bound)")
+            #expect(LatencyMetrics.bucket(us: bound + 1) == index + 1, "\(bound)")
         }
-        #expect(LatencyFigures.bucket(us: 0) == 0 && LatencyFigures.bucket(us: .max) == bounds.count)
+        #expect(LatencyMetrics.bucket(us: 0) == 0 && LatencyMetrics.bucket(us: .max) == bounds.count)
     }
 
     @Test func whatIsWrittenIsRead() {
@@ -22,11 +22,11 @@ import Testing
         for us in [50, 90, 700, 20_000_000] as [UInt64] { writer.answered(slot: 3, status: 200, us: us) }
         writer.answered(slot: ProxyLimits.serversMax - 1, status: 503, us: 260)
         writer.add(.errors, slot: 3)
-        var figures = LatencyFigures()
-        counters.add(to: &figures, slot: 3)
-        #expect(figures.count == 4 && figures.sumUs == 20_000_840)
-        #expect(figures.counts[0] == 2 && figures.counts[3] == 1 && figures.counts[16] == 1)
-        var last = LatencyFigures()
+        var metrics = LatencyMetrics()
+        counters.add(to: &metrics, slot: 3)
+        #expect(metrics.count == 4 && metrics.sumUs == 20_000_840)
+        #expect(metrics.counts[0] == 2 && metrics.counts[3] == 1 && metrics.counts[16] == 1)
+        var last = LatencyMetrics()
         counters.add(to: &last, slot: ProxyLimits.serversMax - 1)
         #expect(last.count == 1 && last.counts[2] == 1)
         #expect(counters.read(.errors, slot: 3) == 1 && counters.read(.requests, slot: 4) == 0)
@@ -35,14 +35,14 @@ import Testing
     }
 
     @Test func percentilesAreWithinTheirBucket() throws {
-        var figures = LatencyFigures()
-        #expect(figures.percentile(0.5) == nil)
-        figures.counts[3] = 90
-        figures.counts[6] = 10
-        #expect(abs(try #require(figures.percentile(0.45)) - 0.000_75) < 1e-9)
-        #expect(abs(try #require(figures.percentile(0.99)) - 0.0095) < 1e-9)
-        #expect(figures.percentile(1) == 0.01)
-        figures.counts[16] = 1000
-        #expect(figures.percentile(0.99) == 10)
+        var metrics = LatencyMetrics()
+        #expect(metrics.percentile(0.5) == nil)
+        metrics.counts[3] = 90
+        metrics.counts[6] = 10
+        #expect(abs(try #require(metrics.percentile(0.45)) - 0.000_75) < 1e-9)
+        #expect(abs(try #require(metrics.percentile(0.99)) - 0.0095) < 1e-9)
+        #expect(metrics.percentile(1) == 0.01)
+        metrics.counts[16] = 1000
+        #expect(metrics.percentile(0.99) == 10)
     }
 }

@@ -51,7 +51,7 @@ import Testing
             }
         }
         #expect(isKept)
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
     @Test("a client that stops sending its body gets 408, and the server isn't told it was all") func stalledBody()
@@ -76,8 +76,8 @@ import Testing
         let wire = try plane.connect(receiveBytes: 4_096)
         try wire.send(Self.get)
         let id = server.route.id
-        let figures = plane.figures { $0[.aborted] == 1 && $0[.connections] == 0 && $0.servers[id]?[.connections] == 0 }
-        #expect(figures[.aborted] == 1 && figures[.connections] == 0 && figures[.inFlight] == 0)
+        let metrics = plane.metrics { $0[.aborted] == 1 && $0[.connections] == 0 && $0.servers[id]?[.connections] == 0 }
+        #expect(metrics[.aborted] == 1 && metrics[.connections] == 0 && metrics[.inFlight] == 0)
     }
 
     @Test("draining: responses say close, idle connections end when told, requests in flight are answered")
@@ -111,7 +111,7 @@ import Testing
         gate.withLock { $0 = true }
         let last = try busy.readMessage()
         #expect(last.text == "ok" && last["connection"] == ["close"])
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
         plane.plane.setDraining(false)
         #expect(try plane.get()["connection"] == [])
     }
@@ -131,7 +131,7 @@ import Testing
         #expect(!busy.isClosed(within: 50))
         plane.plane.abandon([try #require(SocketAddress(address: "127.0.0.1", port: 0))])
         #expect(busy.isClosed())
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
     @Test("beyond the limit of connections clients wait until one leaves") func limit() throws {

@@ -32,8 +32,8 @@ import Testing
         #expect((3...most).contains(bad.requests.count), "\(bad.requests.count) of at most \(most)")
         let id = bad.route.id
         #expect(plane.plane.takeSuspicions().contains { $0.id == id && $0.isOutlier })
-        #expect(plane.plane.figures.servers[id]?[.outlier] ?? 0 > 0)
-        #expect(plane.plane.figures.servers[good.route.id]?[.outlier] == 0)
+        #expect(plane.plane.metrics.servers[id]?[.outlier] ?? 0 > 0)
+        #expect(plane.plane.metrics.servers[good.route.id]?[.outlier] == 0)
         status.withLock { $0 = 200 }
         let before = bad.requests.count
         // Both workers find out by themselves, each with the first answer after its span.
@@ -72,8 +72,8 @@ import Testing
             _ = try wire.readMessage()
             return plane.plane.takeSuspicions().contains { $0.id == bad.route.id && $0.isOutlier }
         }
-        let figures = plane.plane.figures.servers[bad.route.id]
-        #expect(isTold && figures?[.errors] == 3 && figures?[.outlier] == 1)
+        let metrics = plane.plane.metrics.servers[bad.route.id]
+        #expect(isTold && metrics?[.errors] == 3 && metrics?[.outlier] == 1)
         // From now on that it accepts is no reason to trust it.
         let (begun, before) = (System.bootNanoseconds(), bad.requests.count)
         for _ in 0..<100 {
@@ -90,13 +90,13 @@ import Testing
         let good = try Self.telling { 200 }
         let never = try TestPlane([dead, good.route]) { $0.backends[0].retries.max = 0 }
         let statuses = try (0..<2).map { _ in try never.get().status }
-        #expect(statuses.contains(502) && never.plane.figures[.retries] == 0)
+        #expect(statuses.contains(502) && never.plane.metrics[.retries] == 0)
         let poor = try TestPlane([dead, good.route]) {
             $0.backends[0].retries.budgetPercent = 0
             $0.backends[0].retries.perSecondMin = 0
         }
         let others = try (0..<2).map { _ in try poor.get().status }
-        #expect(others.contains(502) && poor.plane.figures[.retriesDenied] == 1)
+        #expect(others.contains(502) && poor.plane.metrics[.retriesDenied] == 1)
         // More than `limits` say, for this backend.
         let many = try TestPlane([dead, TestServer.route(port: closedPort()), good.route]) {
             $0.limits.retriesMax = 0
@@ -152,7 +152,7 @@ import Testing
         try wire.send("7530\r\n")
         // More than a buffer is on its way before the end is known.
         try wire.send(Array(Self.body(30_000)[..<25_000]))
-        #expect(plane.figures { $0[.bytesIn] > 25_000 }[.bytesIn] > 25_000)
+        #expect(plane.metrics { $0[.bytesIn] > 25_000 }[.bytesIn] > 25_000)
         try wire.send(Array(Self.body(30_000)[25_000...]))
         try wire.send("\r\n0\r\n\r\n")
         #expect(try wire.readMessage().status == 502)

@@ -33,7 +33,7 @@ import Testing
             for _ in 0..<2 { #expect(try wire.readMessage().body == Self.content) }
         }
         #expect(server.connections == 1)
-        #expect(plane.figures { $0[.idle] == 1 }[.bytesOut] > 6 * Self.size)
+        #expect(plane.metrics { $0[.idle] == 1 }[.bytesOut] > 6 * Self.size)
     }
 
     @Test("chunks: their content is piped, their framing is read") func chunks() throws {
@@ -64,8 +64,8 @@ import Testing
         let wire = try plane.connect()
         try wire.send(Self.get)
         #expect(throws: WireFailure.self) { try wire.readMessage() }
-        let figures = plane.figures { $0[.connections] == 0 && $0[.errors] == 1 && $0[.inFlight] == 0 }
-        #expect(figures[.connections] == 0 && figures[.errors] == 1 && figures[.inFlight] == 0)
+        let metrics = plane.metrics { $0[.connections] == 0 && $0[.errors] == 1 && $0[.inFlight] == 0 }
+        #expect(metrics[.connections] == 0 && metrics[.errors] == 1 && metrics[.inFlight] == 0)
     }
 
     @Test("clients that stop reading hold pipes, and give them back") func slowClients() throws {

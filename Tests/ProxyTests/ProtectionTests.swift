@@ -38,11 +38,11 @@ import Testing
         let refused = try plane.connect()
         try? refused.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         #expect(throws: (any Error).self) { try refused.readMessage() }
-        #expect(plane.figures { $0[.sourceConnections] == 1 }[.sourceConnections] == 1)
+        #expect(plane.metrics { $0[.sourceConnections] == 1 }[.sourceConnections] == 1)
         try kept[0].send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         #expect(try kept[0].readMessage().status == 200)
         kept.removeLast()
-        #expect(plane.figures { $0[.connections] == 1 }[.connections] == 1)
+        #expect(plane.metrics { $0[.connections] == 1 }[.connections] == 1)
         #expect(try plane.get().status == 200)
     }
 
@@ -62,8 +62,8 @@ import Testing
         let last = try wire.readMessage()
         #expect(last.status == 429 && last["Connection"] == ["close"])
         #expect(server.requests.count == 3)
-        let figures = plane.figures { $0[.sourceRequestRate] == 3 && $0[.inFlight] == 0 }
-        #expect(figures[.sourceRequestRate] == 3 && figures[.responses4] == 3 && figures[.inFlight] == 0)
+        let metrics = plane.metrics { $0[.sourceRequestRate] == 3 && $0[.inFlight] == 0 }
+        #expect(metrics[.sourceRequestRate] == 3 && metrics[.responses4] == 3 && metrics[.inFlight] == 0)
     }
 
     @Test("a trusted proxy's clients are counted one by one") func forwardedSources() throws {
@@ -89,7 +89,7 @@ import Testing
         let plane = try limited(server, change)
         for _ in 0..<2 { #expect(try plane.get().status == 200) }
         #expect(throws: (any Error).self) { try plane.get() }
-        #expect(plane.figures { $0[.sourceConnectionRate] == 1 }[.sourceConnectionRate] == 1)
+        #expect(plane.metrics { $0[.sourceConnectionRate] == 1 }[.sourceConnectionRate] == 1)
         let open = try limited(server) {
             change(&$0)
             $0.exempt = [Self.loopback]
@@ -111,7 +111,7 @@ import Testing
             let wire = try plane.connect()
             try wire.send("PROXY TCP4 \(client) 198.51.100.1 5000 80\r\n")
             if isAdmitted {
-                _ = plane.figures { $0[.inFlight] == kept.count + 1 }
+                _ = plane.metrics { $0[.inFlight] == kept.count + 1 }
                 kept.append(wire)
             } else {
                 #expect(wire.isClosed())
@@ -121,7 +121,7 @@ import Testing
             try wire.send("x")
             #expect(try wire.read(1) == Array("x".utf8))
         }
-        #expect(plane.plane.figures[.sourceConnections] == 1)
+        #expect(plane.plane.metrics[.sourceConnections] == 1)
     }
 
     // MARK: slow clients
@@ -173,7 +173,7 @@ import Testing
             bodies += 1
             return drops > 1
         }
-        #expect(hasDripped && plane.figures { $0[.slowBodies] == bodies }[.slowBodies] == bodies)
+        #expect(hasDripped && plane.metrics { $0[.slowBodies] == bodies }[.slowBodies] == bodies)
     }
 
     @Test("a body at the minimum rate may take longer than the span") func steadyBody() throws {
@@ -209,10 +209,10 @@ import Testing
         }
         let idle = try plane.connect(receiveBytes: 4_096)
         try idle.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-        #expect(plane.figures { $0[.slowReaders] == 1 }[.slowReaders] == 1)
+        #expect(plane.metrics { $0[.slowReaders] == 1 }[.slowReaders] == 1)
         var readers = 1
         let isSteady = try Self.isSteady {
-            readers = plane.plane.figures[.slowReaders]
+            readers = plane.plane.metrics[.slowReaders]
             let wire = try plane.connect()
             try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             let status = try wire.readHead().status
@@ -223,7 +223,7 @@ import Testing
         } end: { wire in
             let last = try wire.read(length % 50).count
             #expect(last == length % 50)
-            #expect(plane.plane.figures[.slowReaders] == readers)
+            #expect(plane.plane.metrics[.slowReaders] == readers)
         }
         #expect(isSteady)
     }
@@ -235,6 +235,6 @@ import Testing
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\nX: ")
         for _ in 0..<1_000 where !wire.hasArrivals(within: 5) { try? wire.send("x") }
         #expect(try wire.readMessage().status == 408)
-        #expect(plane.figures { $0[.slowHeads] == 1 }[.slowHeads] == 1)
+        #expect(plane.metrics { $0[.slowHeads] == 1 }[.slowHeads] == 1)
     }
 }

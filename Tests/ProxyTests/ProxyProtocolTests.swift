@@ -99,9 +99,9 @@ import Testing
             try late.send("PROXY TCP4 1.2")
             #expect(late.isClosed())
             #expect(try plane.connect().isClosed())
-            let figures = plane.figures { $0[.refused] == 5 && $0[.connections] == 0 }
+            let metrics = plane.metrics { $0[.refused] == 5 && $0[.connections] == 0 }
             #expect(
-                figures[.refused] == 5 && figures[.connections] == 0 && figures[.requests] == 0 && figures[.idle] == 0)
+                metrics[.refused] == 5 && metrics[.connections] == 0 && metrics[.requests] == 0 && metrics[.idle] == 0)
         }
         #expect(server.connections == 0)
     }
@@ -176,7 +176,7 @@ import Testing
         }
         #expect(server.requests.map { $0["header"] } == expected)
         #expect(
-            plane.figures { $0.servers[server.route.id]?[.connections] == 0 }.servers[server.route.id]?[.connections]
+            plane.metrics { $0.servers[server.route.id]?[.connections] == 0 }.servers[server.route.id]?[.connections]
                 == 0)
     }
 

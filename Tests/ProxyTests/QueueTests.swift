@@ -59,7 +59,7 @@ final class Gate: Sendable {
     }
 
     private static func queued(_ plane: TestPlane, _ count: Int) -> Bool {
-        plane.figures { $0.backends["api"]?[.queued] == count }.backends["api"]?[.queued] == count
+        plane.metrics { $0.backends["api"]?[.queued] == count }.backends["api"]?[.queued] == count
     }
 
     @Test("requests beyond a server's limit wait, and are served in the order in which they came") func order() throws {
@@ -73,16 +73,16 @@ final class Gate: Sendable {
             if number == 0 { #expect(eventually { server.requests.count == 1 }) }
             #expect(Self.queued(plane, number))
         }
-        #expect(plane.plane.figures[.inFlight] == 4 && server.requests.count == 1)
-        #expect(eventually { plane.plane.figures.backends["api"]?.longestWaitMs ?? 0 > 0 })
+        #expect(plane.plane.metrics[.inFlight] == 4 && server.requests.count == 1)
+        #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 0 })
         for number in 0..<4 {
             gate.open()
             #expect(try wires[number].readMessage().text == "ok")
         }
         #expect(server.requests.map(Self.path) == ["/0", "/1", "/2", "/3"] && gate.mostInside == 1)
-        let figures = plane.figures { $0[.inFlight] == 0 }
-        #expect(figures.backends["api"]?[.everQueued] == 3 && figures.backends["api"]?[.queued] == 0)
-        #expect(figures.backends["api"]?.longestWaitMs == 0)
+        let metrics = plane.metrics { $0[.inFlight] == 0 }
+        #expect(metrics.backends["api"]?[.everQueued] == 3 && metrics.backends["api"]?[.queued] == 0)
+        #expect(metrics.backends["api"]?.longestWaitMs == 0)
     }
 
     @Test("the limit is that of all workers together, and a place freed in one is taken in another") func workers()
@@ -105,7 +105,7 @@ final class Gate: Sendable {
         gate.open(24)
         for wire in wires { #expect(try wire.readMessage().text == "ok") }
         #expect(gate.mostInside <= 3 && one.requests.count + two.requests.count == 24)
-        #expect(plane.figures { $0[.inFlight] == 0 }.backends["api"]?[.queueTimeouts] == 0)
+        #expect(plane.metrics { $0[.inFlight] == 0 }.backends["api"]?[.queueTimeouts] == 0)
     }
 
     @Test("who waits for too long gets 503 that says when to come back, on a connection that stays") func timeout()
@@ -128,7 +128,7 @@ final class Gate: Sendable {
         #expect(try first.readMessage().text == "ok")
         try second.send(Self.get("/4"))
         #expect(try second.readMessage().text == "ok")
-        #expect(plane.plane.figures.backends["api"]?[.queueTimeouts] == 2)
+        #expect(plane.plane.metrics.backends["api"]?[.queueTimeouts] == 2)
         #expect(server.requests.map(Self.path) == ["/1", "/4"])
     }
 
@@ -149,7 +149,7 @@ final class Gate: Sendable {
             }
             let refused = try plane.get()
             #expect(refused.status == 503 && refused["Retry-After"] == ["1"] && refused.text == "busy")
-            #expect(plane.plane.figures.backends["api"]?[.queueFull] == 1)
+            #expect(plane.plane.metrics.backends["api"]?[.queueFull] == 1)
             gate.open(wires.count)
             for wire in wires { #expect(try wire.readMessage().text == "ok") }
         }
@@ -178,12 +178,12 @@ final class Gate: Sendable {
         broken?.resetOnClose()
         broken = nil
         #expect(Self.queued(plane, 1))
-        #expect(plane.figures { $0[.aborted] == 2 }[.aborted] == 2)
+        #expect(plane.metrics { $0[.aborted] == 2 }[.aborted] == 2)
         gate.open(3)
         #expect(try first.readMessage().text == "ok")
         for _ in 0..<2 { #expect(try patient.readMessage().text == "ok") }
         #expect(server.requests.map(Self.path) == ["/first", "/patient", "/more"])
-        #expect(plane.figures { $0[.inFlight] == 0 && $0[.connections] == 2 }[.connections] == 2)
+        #expect(plane.metrics { $0[.inFlight] == 0 && $0[.connections] == 2 }[.connections] == 2)
     }
 
     @Test("connections of a TCP frontend wait with what they sent; beyond the queue, or after its time, they end")
@@ -206,18 +206,18 @@ final class Gate: Sendable {
         let third = try plane.connect()
         #expect(third.hasArrivals())
         #expect(throws: WireFailure.ended) { try third.read(1) }
-        #expect(plane.plane.figures.backends["api"]?[.queueFull] == 1 && server.connections == 1)
+        #expect(plane.plane.metrics.backends["api"]?[.queueFull] == 1 && server.connections == 1)
         first.shutdownWrite()
         #expect(try first.readToEnd() == Array("got one".utf8))
         #expect(try second.readToEnd() == Array("got two".utf8))
-        #expect(plane.figures { $0[.connections] == 0 }[.idle] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.idle] == 0)
 
         let hasty = try TestPlane([Self.limited(server, to: 1)]) {
             $0.frontends[0].mode = .tcp
             $0.timeouts.queueMs = 50
         }
         let (kept, late) = (try hasty.connect(), try hasty.connect())
-        #expect(hasty.figures { $0.backends["api"]?[.queueTimeouts] == 1 }.backends["api"]?[.queueTimeouts] == 1)
+        #expect(hasty.metrics { $0.backends["api"]?[.queueTimeouts] == 1 }.backends["api"]?[.queueTimeouts] == 1)
         // Counted first, and told then.
         #expect(eventually { late.hasArrivals(within: 0) || kept.hasArrivals(within: 0) })
         let refused = late.hasArrivals(within: 0) ? late : kept
@@ -246,13 +246,13 @@ final class Gate: Sendable {
         plane.publish([Self.limited(server, to: 2)])
         // The workers may not have heard of it yet; when they have, nothing else gets through.
         for wire in wires[2...] { try wire.send(Self.get("/")) }
-        let through = plane.figures { ($0.backends["api"]?[.queued] ?? 0) + server.requests.count == 4 }
+        let through = plane.metrics { ($0.backends["api"]?[.queued] ?? 0) + server.requests.count == 4 }
         #expect((through.backends["api"]?[.queued] ?? 0) + server.requests.count == 4)
         plane.publish([server.route])
         #expect(eventually { server.requests.count == 4 })
         gate.open(4)
         for wire in wires { #expect(try wire.readMessage().text == "ok") }
-        #expect(plane.figures { $0[.inFlight] == 0 }.backends["api"]?[.queued] == 0)
+        #expect(plane.metrics { $0[.inFlight] == 0 }.backends["api"]?[.queued] == 0)
         // Nothing stayed counted: there is a place again.
         plane.publish([Self.limited(server, to: 1)])
         gate.open()
@@ -296,9 +296,9 @@ final class Gate: Sendable {
             try wire.send(Self.get("/"))
             waiting.append(wire)
         }
-        let full = plane.figures { $0.frontends["http"]?[.paused] ?? 0 > 0 }
+        let full = plane.metrics { $0.frontends["http"]?[.paused] ?? 0 > 0 }
         #expect(full.frontends["http"]?[.paused] ?? 0 > 0 && full.frontends["http"]?[.connections] == 2)
-        #expect(waiting.allSatisfy { !$0.hasArrivals(within: 20) } && plane.plane.figures[.accepted] == 2)
+        #expect(waiting.allSatisfy { !$0.hasArrivals(within: 20) } && plane.plane.metrics[.accepted] == 2)
         served.removeAll()
         // Each that is answered goes, and makes room for another, in whichever worker's queue that is.
         while !waiting.isEmpty {
@@ -309,9 +309,9 @@ final class Gate: Sendable {
             }
             #expect(try waiting.remove(at: #require(ready)).readMessage().text == "ok")
         }
-        let figures = plane.plane.figures
-        #expect(figures[.accepted] == 8 && figures.frontends["http"]?[.accepted] == 8)
-        let calm = plane.figures { $0.frontends["http"]?[.paused] == 0 && $0[.connections] == 0 }
+        let metrics = plane.plane.metrics
+        #expect(metrics[.accepted] == 8 && metrics.frontends["http"]?[.accepted] == 8)
+        let calm = plane.metrics { $0.frontends["http"]?[.paused] == 0 && $0[.connections] == 0 }
         #expect(calm.frontends["http"]?[.paused] == 0 && calm.frontends["http"]?[.pauses] ?? 0 > 0)
     }
 
@@ -338,7 +338,7 @@ final class Gate: Sendable {
             late.append(wire)
             return true
         }
-        #expect(isClosed && plane.figures { $0.frontends["http"]?[.paused] ?? 0 > 0 }[.connections] >= 3)
+        #expect(isClosed && plane.metrics { $0.frontends["http"]?[.paused] ?? 0 > 0 }[.connections] >= 3)
         applied.frontends[0].connectionsMax = nil
         try plane.plane.apply(applied)
         for wire in late { #expect(try wire.readMessage().text == "ok") }

@@ -135,7 +135,7 @@ import Testing
         #expect(try Self.ask(other) == "ok")
         // Nobody listens any more: another plane gets the port.
         #expect(eventually { (try? DataPlane(Self.settings([("http", port, 0)]))) != nil })
-        #expect(eventually { plane.figures[.connections] == 0 })
+        #expect(eventually { plane.metrics[.connections] == 0 })
     }
 
     @Test("a frontend that was removed and comes back has lost nobody") func comingBack() throws {

@@ -186,7 +186,7 @@ private final class LogFile {
         // What was under way to the first may still come into the second before it.
         #expect((1...300).contains { other.lines($0).last?.contains("/other") == true })
         try apply(nil, then: "/off")
-        _ = plane.figures { $0.accessLog.written > 0 }
+        _ = plane.metrics { $0.accessLog.written > 0 }
         #expect(!(one.lines(1) + other.lines(1)).contains { $0.contains("/unlogged") })
     }
 }

@@ -206,9 +206,9 @@ import Testing
             case let other: Issue.record("\(other) for \(request.head)")
             }
         }
-        let figures = try #require(plane.plane.figures.frontends["http"])
+        let metrics = try #require(plane.plane.metrics.frontends["http"])
         func count(_ statuses: ClosedRange<Int>) -> Int { responses.values.count { statuses ~= $0.status } }
-        #expect(figures[.responses2] == count(200...299) && figures[.responses5] == count(500...599))
-        #expect(figures[.ruleResponses4] == count(400...499) && figures[.ruleResponses5] == count(500...500))
+        #expect(metrics[.responses2] == count(200...299) && metrics[.responses5] == count(500...599))
+        #expect(metrics[.ruleResponses4] == count(400...499) && metrics[.ruleResponses5] == count(500...500))
     }
 }

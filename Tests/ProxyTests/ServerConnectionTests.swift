@@ -52,7 +52,7 @@ import Testing
         #expect(server.connections == 2)
         alice = nil
         let id = server.route.id
-        #expect(plane.figures { $0.servers[id]?[.connections] == 1 }.servers[id]?[.connections] == 1)
+        #expect(plane.metrics { $0.servers[id]?[.connections] == 1 }.servers[id]?[.connections] == 1)
         #expect(try ask(plane.connect()).status == 401)
     }
 
@@ -73,9 +73,9 @@ import Testing
         }
         let idle = try (0..<9).map { _ in try plane.connect() }
         for wire in idle { try ask([wire]) }
-        #expect(plane.figures { $0[.idle] == 9 }[.idle] == 9)
+        #expect(plane.metrics { $0[.idle] == 9 }[.idle] == 9)
         try ask((0..<8).map { _ in try plane.connect() })
-        #expect(plane.figures { $0[.idle] < 9 }[.idle] < 9)
+        #expect(plane.metrics { $0[.idle] < 9 }[.idle] < 9)
     }
 
     @Test("credentials that come without a challenge sign in a connection, too") func preemptive() throws {

@@ -191,7 +191,7 @@ import Testing
 
     @Test("patience: at the minimum rate for ever, below it for the span and what was moved") func patience() {
         func lasts(bytes: Int, everyMs: UInt64) -> UInt64 {
-            var patience = Patience(spanMs: 1_000)
+            var patience = MinimumRate(spanMs: 1_000)
             var now: UInt64 = 5_000_000_000
             patience.wait(nowMs: now)
             for _ in 0..<1_000 {
@@ -208,7 +208,7 @@ import Testing
         #expect(lasts(bytes: 1, everyMs: 100) < 1_200)
         #expect(lasts(bytes: 5, everyMs: 100) < 2_200)
         // Megabytes at the start pay for nothing later.
-        var patience = Patience(spanMs: 1_000)
+        var patience = MinimumRate(spanMs: 1_000)
         patience.wait(nowMs: 0)
         patience.moved(10_000_000, rate: 100, spanMs: 1_000, nowMs: 10)
         #expect(patience.leftMs == 1_000)

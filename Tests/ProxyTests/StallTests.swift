@@ -68,9 +68,9 @@ private let releases = Atomic(0)
         var accepted = 0
         let status = try status(plane, "GET / HTTP/1.1\r\n") {
             try? $0.send("Host: a\r\n\r\n")
-            accepted = plane.plane.figures[.accepted]
+            accepted = plane.plane.metrics[.accepted]
         } until: {
-            plane.plane.figures[.accepted] > accepted
+            plane.plane.metrics[.accepted] > accepted
         }
         #expect(status == 200)
     }

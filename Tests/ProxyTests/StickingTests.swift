@@ -152,10 +152,10 @@ private final class Visitor {
             let plane = try Self.plane([bad, route])
             let visitor = Visitor(plane, jar: Self.jar("api/bad"))
             #expect(try visitor.ask() == "s1" && visitor.given == 1)
-            let figures = plane.plane.figures
-            #expect(figures[.retries] == 1 && figures[.errors] == 0)
+            let metrics = plane.plane.metrics
+            #expect(metrics[.retries] == 1 && metrics[.errors] == 0)
             #expect(try visitor.ask() == "s1" && visitor.given == 1)
-            #expect(plane.plane.figures[.retries] == 1)
+            #expect(plane.plane.metrics[.retries] == 1)
             // With nobody else left it is asked.
             plane.publish([bad])
             var answer = ""
@@ -185,7 +185,7 @@ private final class Visitor {
             let wire = try plane.connect()
             try wire.send("GET /hold HTTP/1.1\r\nHost: a\r\nCookie: srv=\(Self.jar("api/s\(number)"))\r\n\r\n")
             #expect(
-                plane.figures { $0.servers["api/s\(number)"]?[.sessions] == 1 }.servers["api/s\(number)"]?[.sessions]
+                plane.metrics { $0.servers["api/s\(number)"]?[.sessions] == 1 }.servers["api/s\(number)"]?[.sessions]
                     == 1)
             return wire
         }
@@ -195,7 +195,7 @@ private final class Visitor {
         holding.append(try hold(1))
         let waiting = try plane.connect()
         try waiting.send("GET / HTTP/1.1\r\nHost: a\r\nCookie: srv=\(Self.jar("api/s1"))\r\n\r\n")
-        #expect(plane.figures { $0.backends["api"]?[.queued] == 1 }.backends["api"]?[.queued] == 1)
+        #expect(plane.metrics { $0.backends["api"]?[.queued] == 1 }.backends["api"]?[.queued] == 1)
         holding[0].resetOnClose()
         holding.removeFirst()
         let answer = try waiting.readMessage()

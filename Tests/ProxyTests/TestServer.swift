@@ -176,13 +176,13 @@ final class TestPlane {
         return try wire.readMessage()
     }
 
-    /// The figures as soon as they are as wanted, or as they are at the limit.
-    func figures(_ isRight: (Figures) -> Bool) -> Figures {
-        var figures = plane.figures
+    /// The metrics as soon as they are as wanted, or as they are at the limit.
+    func metrics(_ isRight: (Metrics) -> Bool) -> Metrics {
+        var metrics = plane.metrics
         _ = eventually {
-            figures = plane.figures
-            return isRight(figures)
+            metrics = plane.metrics
+            return isRight(metrics)
         }
-        return figures
+        return metrics
     }
 }

@@ -57,12 +57,12 @@ extension Wire {
             try wire.send(text + "\r\n")
             #expect(try wire.readLine() == "you said " + text)
         }
-        let figures = plane.figures { $0[.bytesOut] > 40 }
-        #expect(figures[.requests] == 1 && figures[.inFlight] == 1 && figures[.connections] == 1 && figures[.idle] == 0)
-        #expect(figures[.bytesIn] == 22 && figures.servers[server.route.id]?[.sessions] == 1)
+        let metrics = plane.metrics { $0[.bytesOut] > 40 }
+        #expect(metrics[.requests] == 1 && metrics[.inFlight] == 1 && metrics[.connections] == 1 && metrics[.idle] == 0)
+        #expect(metrics[.bytesIn] == 22 && metrics.servers[server.route.id]?[.sessions] == 1)
         wire.shutdownWrite()
         #expect(wire.rest() == "|ended")
-        let after = plane.figures { $0[.connections] == 0 }
+        let after = plane.metrics { $0[.connections] == 0 }
         #expect(after[.connections] == 0 && after[.inFlight] == 0 && after[.errors] == 0 && after[.aborted] == 0)
         #expect(after.servers[server.route.id]?[.sessions] == 0 && after.servers[server.route.id]?[.connections] == 0)
     }
@@ -94,7 +94,7 @@ extension Wire {
         try wire.send([UInt8](repeating: 7, count: 300_000))
         wire.shutdownWrite()
         #expect(sight.wait() == "300000")
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
     @Test("an end that came with the connection itself is passed on") func endBeforeConnection() throws {
@@ -118,8 +118,8 @@ extension Wire {
         let wire = try plane.connect()
         try wire.send("hi")
         #expect(wire.rest() == "sorry|reset")
-        let figures = plane.figures { $0[.connections] == 0 }
-        #expect(figures[.errors] == 1 && figures[.aborted] == 0 && figures.servers[server.route.id]?[.errors] == 1)
+        let metrics = plane.metrics { $0[.connections] == 0 }
+        #expect(metrics[.errors] == 1 && metrics[.aborted] == 0 && metrics.servers[server.route.id]?[.errors] == 1)
     }
 
     @Test("a client's reset reaches the server behind what the client said before") func clientResets() throws {
@@ -136,8 +136,8 @@ extension Wire {
             wire.resetOnClose()
         }
         #expect(sight.wait() == "last words|reset")
-        let figures = plane.figures { $0[.connections] == 0 }
-        #expect(figures[.aborted] == 1 && figures[.errors] == 0)
+        let metrics = plane.metrics { $0[.connections] == 0 }
+        #expect(metrics[.aborted] == 1 && metrics[.errors] == 0)
     }
 
     @Test("a client that doesn't read holds its server up, and misses nothing") func backpressure() throws {
@@ -197,8 +197,8 @@ extension Wire {
         for number in 0..<blocks { try #require(try wire.read(size) == Self.block(number + 1, size)) }
         #expect(wire.rest() == "|ended")
         #expect(sight.wait() == "|ended")
-        let figures = plane.figures { $0[.connections] == 0 }
-        #expect(figures[.bytesIn] == 100 << 20 && figures[.bytesOut] == 100 << 20 && figures[.aborted] == 0)
+        let metrics = plane.metrics { $0[.connections] == 0 }
+        #expect(metrics[.bytesIn] == 100 << 20 && metrics[.bytesOut] == 100 << 20 && metrics[.aborted] == 0)
     }
 
     @Test("a server that can't be connected to is passed over; without one the client's connection ends") func retry()
@@ -208,14 +208,14 @@ extension Wire {
         let dead = TestServer.route(port: closedPort())
         let plane = try plane([dead, server.route])
         for _ in 0..<6 { #expect(try plane.connect().rest() == "served|ended") }
-        let figures = plane.figures { $0[.connections] == 0 }
-        #expect(figures[.retries] >= 1 && figures[.errors] == 0)
+        let metrics = plane.metrics { $0[.connections] == 0 }
+        #expect(metrics[.retries] >= 1 && metrics[.errors] == 0)
         plane.publish([dead])
-        let refused = plane.figures { _ in true }[.errors]
+        let refused = plane.metrics { _ in true }[.errors]
         #expect(try plane.connect().rest() == "|ended")
         plane.publish([])
         #expect(try plane.connect().rest() == "|ended")
-        #expect(plane.figures { $0[.errors] == refused + 2 }[.errors] == refused + 2)
+        #expect(plane.metrics { $0[.errors] == refused + 2 }[.errors] == refused + 2)
         // Nor does what the client says make a reset of it, unless it is silent for a second first, as it may be on a busy machine.
         let isHeardOut = try eventually {
             let wire = try plane.connect()
@@ -250,7 +250,7 @@ extension Wire {
         let wire = try plane.connect()
         wire.shutdownWrite()
         #expect(wire.rest() == "|reset")
-        #expect(plane.figures { $0[.connections] == 0 && $0[.inFlight] == 0 }[.inFlight] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 && $0[.inFlight] == 0 }[.inFlight] == 0)
         over.set("over")
         // The server had its end already; what it sends now reaches nobody.
         #expect(sight.wait() != nil)
@@ -292,6 +292,6 @@ extension Wire {
             #expect(try wire.read(size) == Self.block(3, size))
             wire.shutdownWrite()
         }
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 }

@@ -39,7 +39,7 @@ package struct SimulatorCommand {
     private var searches = false
     /// The one breakage to look for.
     private(set) var only: String?
-    /// Nanoseconds, for the figures at the end only.
+    /// Nanoseconds, for the metrics at the end only.
     private let clock: () -> UInt64
 
     package init(_ arguments: [String], clock: @escaping () -> UInt64) {

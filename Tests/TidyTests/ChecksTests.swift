@@ -42,7 +42,7 @@ struct ChecksTests {
             file("struct Low {}\nlet a: High\nlet b = B.High()", "Sources/Some/Ground/A.swift"),
             file("struct High { let low: Low }", "Sources/Some/Roof/B.swift"),
             file("enum Outer { struct High {} }\nlet a = High()", "Sources/Some/Ground/C.swift"),
-            file("let a: High", "Sources/Some/Door.swift"),
+            file("let a: High", "Sources/Some/Port.swift"),
         ]
         let findings = Layers.findings(in: files, module: "Some", ["Ground", "Roof"])
         #expect(findings.map(\.path) == ["Sources/Some/Ground/A.swift"] && findings.map(\.line) == [2])

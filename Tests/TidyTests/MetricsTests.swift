@@ -5,12 +5,12 @@ import Testing
 
 @Suite("Metrics")
 struct MetricsTests {
-    /// The metrics of FigureTables.swift and of Status*.swift: what stands in quotes first or second, before its kind or HELP.
+    /// The metrics of MetricTables.swift and of Status*.swift: what stands in quotes first or second, before its kind or HELP.
     private static let written: Set<String> = {
         var names: Set<String> = []
         for file in SourceTree.files
         where file.path.hasPrefix("Sources/Node/Report/Status/") && file.text.contains("MetricsWriter")
-            || file.path == "Sources/Node/Report/Figures/FigureTables.swift"
+            || file.path == "Sources/Node/Report/Metrics/MetricTables.swift"
         {
             for part in quoted(file.text) where isName(part) { names.insert("triad_" + part) }
         }

@@ -33,7 +33,7 @@ enum Rules {
     static let designed = ["Gossip", "Proxy", "Node"]
 
     /// Folders of a module from the ground up: a file may use its own folder and those before it. What stands in the module's own
-    /// folder (settings, figures, its door) may use all, and be used by all.
+    /// folder (settings, metrics, its door) may use all, and be used by all.
     static let layers: [String: [String]] = [
         "Proxy": [
             "System", "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "ProxyProtocol",
@@ -56,7 +56,7 @@ enum Rules {
         "Sources/Node/Base/Console.swift",  // writes of a string's bytes
         "Sources/Node/Base/NameLookup.swift",  // getaddrinfo's list
         "Sources/Node/Base/Disk.swift",  // file reads and writes to and from arrays
-        "Sources/Node/Base/FenceSystem.swift",  // child processes, the kill timer
+        "Sources/Node/Base/Subprocess.swift",  // child processes, the kill timer
         "Sources/Node/Base/SignalDescriptor.swift",  // signalfd's records
         "Sources/Proxy/System/ArrayTransfers.swift",  // sockets to and from arrays
         "Sources/Proxy/Counters.swift",  // a block of atomic words, read by another thread

@@ -102,7 +102,7 @@ struct TidyTests {
         let design = try #require(SourceTree.text(path), "\(path) is missing: write how the module works and why")
         let sections = design.split(separator: "\n").count { $0.hasPrefix("## ") }
         #expect(
-            sections >= 3 && design.count > 2_000, "\(path) is a stub: context, choices, what was rejected, figures")
+            sections >= 3 && design.count > 2_000, "\(path) is a stub: context, choices, what was rejected, metrics")
     }
 
     @Test("the package depends on nothing outside, and is built with its checks on") func manifest() throws {

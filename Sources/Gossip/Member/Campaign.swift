@@ -1,5 +1,5 @@
 // Campaign: when this member asks for votes, whom it has given its own, and whose it has. Pure values for
-// Member+Election.swift and Member+Patience.swift, which say what they are for.
+// Member+Election.swift and Member+Backoff.swift, which say what they are for.
 
 /// When this member campaigns unless it hears a leader. The generator for its timeouts is the only one of a member.
 struct ElectionTimer: Sendable {

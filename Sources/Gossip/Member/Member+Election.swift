@@ -10,7 +10,7 @@
 // electionTimeoutMin, whatever its term is by then (stickiness; the lease rests on it). Exceptions: the leader asked
 // for the transfer, or is known to have let go. No vote leaves before it is durable. Who starts with an empty disk has
 // forgotten what it voted and acknowledged: it takes no part until a leader has brought it up to date, unless all members are
-// here and too few remember more (a new cluster). When a campaign that is due waits: Member+Patience.swift.
+// here and too few remember more (a new cluster). When a campaign that is due waits: Member+Backoff.swift.
 
 extension Member {
     /// The leader of this term, if it is known.

@@ -121,10 +121,10 @@ extension Member {
         }
     }
 
-    private func patience(_ mine: Summary.Condition, priority: Duration) -> Preemption.Patience {
+    private func patience(_ mine: Summary.Condition, priority: Duration) -> Preemption.HoldTimes {
         // One that only votes hands over at once, but again only after a while if nobody could take over.
         let isAtOnce = configuration.isAside(me) && move.failedTarget == nil
-        return Preemption.Patience(
+        return Preemption.HoldTimes(
             fitness: isAtOnce ? .zero : hold, priority: priority,
             hasHoldDown: !isAtOnce && mine.answersClients && !mine.isOffLink)
     }

@@ -136,7 +136,7 @@ extension Member {
     }
 
     /// This member answers a round: it promises, and remembers whom and for how long.
-    mutating func noteAnswer(to leader: MemberID, isGated: Bool, bond: Bond, now: Instant) {
+    mutating func noteAnswer(to leader: MemberID, isGated: Bool, bond: LeaseTerms, now: Instant) {
         answers.note(leader: leader, term: term, isGated: isGated, bond: bond, at: now)
         pruneAnswers(now: now)
     }
@@ -144,7 +144,7 @@ extension Member {
     mutating func pruneAnswers(now: Instant) { answers.prune(now: now, released: released) }
 
     /// After a start this member doesn't know what it promised. So it promises no more than what its disk says that it may have.
-    func mayPromise(_ bond: Bond) -> Bool { (log.durableRoster?.bond ?? startBond).covers(bond) }
+    func mayPromise(_ bond: LeaseTerms) -> Bool { (log.durableRoster?.bond ?? startBond).covers(bond) }
 
     // MARK: Forced ownership
 

@@ -186,7 +186,7 @@ extension Member {
 
     /// Longer ones at once: this leader has no lease before a majority may promise as much. Shorter ones when nothing promised under
     /// the longer ones counts any more.
-    private func nextBond(after known: Bond, now: Instant) -> Bond {
+    private func nextBond(after known: LeaseTerms, now: Instant) -> LeaseTerms {
         let own = timing.bond
         if !known.covers(own) { return known.joined(with: own) }
         return now >= lease.begunAt.advanced(by: known.promise + known.lease) && barrierEnd == nil ? own : known

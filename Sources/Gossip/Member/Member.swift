@@ -5,7 +5,7 @@
 // fields and know what may happen to them. What happens between them has a file for each concern:
 //
 //   Member+Election.swift     follower → pre-candidate → candidate → leader, votes, stickiness   Campaign
-//   Member+Patience.swift     when a campaign waits: for disks, and for members that can serve clients
+//   Member+Backoff.swift     when a campaign waits: for disks, and for members that can serve clients
 //   Member+Disks.swift        disks that are full, fail or stand still
 //   Member+Transfer.swift     planned moves of the lead                                          PlannedMove
 //   Member+Offer.swift        entries for a candidate whose log is behind
@@ -94,7 +94,7 @@ public struct Member: Sendable {
     /// The log gives members other seats than this process knows them by: it has to start again, and takes no part until then.
     var isMisplaced = false
     /// What answers may have bound this member to in earlier lives, as far as its log doesn't say.
-    let startBond: Bond
+    let startBond: LeaseTerms
     /// None of the members that it knows are there.
     var isLost = false
     var storageFault: String?

@@ -4,7 +4,7 @@
 //   1. A leader owns only until `sent(r) + lease`, where a majority answered its round r.
 //   2. Who answered another's round at time t neither votes nor campaigns before t + promise, in whatever term it is by
 //      then, unless that leader has let go; and lease is shorter than that. The leader says with the round how long both are
-//      (`Bond`). Fact 3 alone protects where this doesn't hold: a planned transfer sets the promise aside (for the one who
+//      (`LeaseTerms`). Fact 3 alone protects where this doesn't hold: a planned transfer sets the promise aside (for the one who
 //      asks, and for those who vote for it), and a leader that is deposed owes itself nothing.
 //   3. A new leader was voted for by a majority, so by at least one member that answered the last round of any
 //      earlier owner. Each voter tells which leader terms it answered lately and how long ago. The new leader
@@ -28,7 +28,7 @@ struct AnswerRecord: Sendable {
         /// The leader said that a gate enforces its ownership.
         var isGated: Bool
         /// What the leader said that the answer means; of a forgotten one the most that it can.
-        var bond: Bond
+        var bond: LeaseTerms
         var at: Instant
 
         /// Nothing depends on it any more. A little longer than any new leader waits: clocks may run at slightly different rates.
@@ -42,11 +42,11 @@ struct AnswerRecord: Sendable {
     /// - Parameters:
     ///   - bond: what a forgotten answer may mean.
     ///   - kept: what the process remembers of its last life; nil: nothing.
-    init(start: Instant, bond: Bond, kept: [Answer]? = nil) {
+    init(start: Instant, bond: LeaseTerms, kept: [Answer]? = nil) {
         answers = kept ?? [Answer(leader: nil, term: 0, isGated: false, bond: bond, at: start)]
     }
 
-    mutating func note(leader: MemberID, term: UInt64, isGated: Bool, bond: Bond, at now: Instant) {
+    mutating func note(leader: MemberID, term: UInt64, isGated: Bool, bond: LeaseTerms, at now: Instant) {
         if let place = answers.firstIndex(where: {
             $0.leader == leader && $0.term == term && $0.isGated == isGated && $0.bond == bond
         }) {

@@ -7,7 +7,7 @@ struct Preemption: Sendable {
     enum Reason: Sendable { case fitness, priority }
 
     /// How long it must have been so.
-    struct Patience: Sendable {
+    struct HoldTimes: Sendable {
         var fitness: Duration
         var priority: Duration
         /// Clients are served here, if not as well as elsewhere: the hold-down counts.
@@ -33,7 +33,7 @@ struct Preemption: Sendable {
 
     /// As leader, told regularly whether followers are fitter or preferred.
     /// - Returns: why one of them should lead now. If none takes over, the same comes again at the same pace.
-    mutating func step(hasFitter: Bool, hasPreferred: Bool, patience: Patience, now: Instant) -> Reason? {
+    mutating func step(hasFitter: Bool, hasPreferred: Bool, patience: HoldTimes, now: Instant) -> Reason? {
         fitterSince = hasFitter ? fitterSince ?? now : nil
         preferredSince = hasPreferred ? preferredSince ?? now : nil
         guard let reason = reason(patience, now: now) else { return nil }
@@ -41,7 +41,7 @@ struct Preemption: Sendable {
         return reason
     }
 
-    private func reason(_ patience: Patience, now: Instant) -> Reason? {
+    private func reason(_ patience: HoldTimes, now: Instant) -> Reason? {
         if let due = fitterSince?.advanced(by: patience.fitness),
             now >= (patience.hasHoldDown ? max(due, holdDownUntil) : due)
         {

@@ -52,7 +52,7 @@ public struct Promises: Equatable, Sendable {
         me = MemberID(from: &reader)
         answers = (0..<reader.count(limit: Self.answersMax)).map { _ in
             AnswerRecord.Answer(
-                leader: reader.member(), term: reader.ordinal(), isGated: reader.flag(), bond: Bond(from: &reader),
+                leader: reader.member(), term: reader.ordinal(), isGated: reader.flag(), bond: LeaseTerms(from: &reader),
                 at: Instant(nanoseconds: reader.fixed64()))
         }
         released = ReleasedTerms(reader.list { $0.ordinal() })

@@ -14,7 +14,7 @@
 // still read the disk.
 
 /// How long a leader relies on an answer to one of its rounds. It says so with each round, and who answers keeps to it.
-public struct Bond: Equatable, Sendable {
+public struct LeaseTerms: Equatable, Sendable {
     /// What a file may ask for is less.
     static let longest = Duration.seconds(120)
 
@@ -29,10 +29,10 @@ public struct Bond: Equatable, Sendable {
     /// clocks that run at different rates. `lease ≤ ¾ promise` makes it free: nobody votes sooner.
     var gateTail: Duration { promise / 4 }
 
-    func covers(_ other: Bond) -> Bool { lease >= other.lease && promise >= other.promise }
+    func covers(_ other: LeaseTerms) -> Bool { lease >= other.lease && promise >= other.promise }
 
     /// What covers both.
-    func joined(with other: Bond) -> Bond { Bond(lease: max(lease, other.lease), promise: max(promise, other.promise)) }
+    func joined(with other: LeaseTerms) -> LeaseTerms { LeaseTerms(lease: max(lease, other.lease), promise: max(promise, other.promise)) }
 }
 
 public struct Roster: Equatable, Sendable {
@@ -54,7 +54,7 @@ public struct Roster: Equatable, Sendable {
     }
 
     /// How long answers may bind: a member promises no more than that, since it is what it knows when it starts again.
-    public internal(set) var bond: Bond
+    public internal(set) var bond: LeaseTerms
     /// By `MemberID`.
     private var seats: [Seat] = []
     /// All who have a seat.
@@ -65,7 +65,7 @@ public struct Roster: Equatable, Sendable {
     public private(set) var voters: [MemberID] = []
 
     /// - Parameter nodes: all vote, in this order.
-    public init(founding nodes: [Node], bond: Bond) {
+    public init(founding nodes: [Node], bond: LeaseTerms) {
         self.bond = bond
         seats = nodes.map { Seat(node: $0, votes: true, willVote: true) }
         sort()
@@ -234,7 +234,7 @@ extension Roster {
     /// nil when the bytes aren't exactly one well-formed roster.
     package init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        bond = Bond(from: &reader)
+        bond = LeaseTerms(from: &reader)
         seats = reader.list {
             let name = $0.string(limit: Limits.nameBytesMax)
             let address = $0.block(limit: Limits.addressBytesMax)
@@ -260,7 +260,7 @@ extension Roster.Node {
     }
 }
 
-extension Bond {
+extension LeaseTerms {
     func write(to writer: inout ByteWriter) {
         writer.span(lease)
         writer.span(promise)

@@ -2,7 +2,7 @@
 //
 // One datagram carries one message (Envelope.swift seals it). Fields are varints; every list has a limit, and a
 // message that isn't read to its last byte without fault is refused whole. Raft's messages keep Raft's names
-// (Ongaro's dissertation, figures 3.1, 3.10 and 5.3).
+// (Ongaro's dissertation, metrics 3.1, 3.10 and 5.3).
 
 /// AppendEntries and heartbeat in one: a numbered round of the leader.
 public struct Append: Equatable, Sendable {
@@ -19,7 +19,7 @@ public struct Append: Equatable, Sendable {
     public var entries: [Entry]
     /// What an answer means. nil: what the receiver's own file says, since nodes of earlier versions hear each other only where
     /// that is the same.
-    public var bond: Bond?
+    public var bond: LeaseTerms?
     /// The sender gives members the same numbers as the receiver, by the envelope's word.
     public var countsAlike = true
 }
@@ -57,7 +57,7 @@ public struct RecentAnswer: Equatable, Sendable {
     public var isGated: Bool
     public var age: Duration
     /// What the answer meant; nil as in `Append`.
-    public var bond: Bond?
+    public var bond: LeaseTerms?
 }
 
 public struct VoteReply: Equatable, Sendable {
@@ -394,7 +394,7 @@ extension Append {
         isGated = reader.flag()
         entries = reader.list { Entry(from: &$0) }
         if !entries.follow(previousIndex) { reader.fail() }
-        bond = reader.remaining > 0 ? Bond(from: &reader) : nil
+        bond = reader.remaining > 0 ? LeaseTerms(from: &reader) : nil
     }
 }
 
@@ -475,7 +475,7 @@ extension VoteReply {
             RecentAnswer(leader: $0.member(), term: $0.ordinal(), isGated: $0.flag(), age: $0.span())
         }
         guard reader.remaining > 0 else { return }
-        for place in answers.indices { answers[place].bond = Bond(from: &reader) }
+        for place in answers.indices { answers[place].bond = LeaseTerms(from: &reader) }
     }
 }
 

@@ -5,7 +5,7 @@
 //   2   the number of servers that a backend should have (Command.scale)
 //   3   servers' addresses that were looked up by name (Command.locate)
 //   4   documents, such as certificates (Command.stage, .publish and .discard)
-//   5   members that come and go (Message.wanted), and rounds that say what an answer means (Bond)
+//   5   members that come and go (Message.wanted), and rounds that say what an answer means (LeaseTerms)
 
 public enum WireVersion {
     /// What this code writes at most, where all others read it.

@@ -42,13 +42,13 @@ extension EventJob {
     /// Runs the command and waits for its end. It gets nothing of this process but the environment that is named.
     package func run(while isWanted: () -> Bool = { true }) -> End {
         guard let path = command.first else { return .done("") }
-        let child: FenceChild
+        let child: ChildProcess
         do {
-            child = try FenceSystem.spawnCommand(path, command, environment, isHeard: isQuestion)
+            child = try Subprocess.spawnCommand(path, command, environment, isHeard: isQuestion)
         } catch {
             return .failed("\(path) can't be started: \(error)")
         }
-        _ = FenceSystem.write(child.descriptor, input)
+        _ = Subprocess.write(child.descriptor, input)
         // The end of the input.
         shutdown(child.descriptor, Int32(SHUT_WR))
         defer {
@@ -58,7 +58,7 @@ extension EventJob {
         let deadline = HTTPCall.deadline(afterMs: timeoutMs)
         var (words, answer) = (LastWords(), LastWords())
         while System.bootNanoseconds() < deadline, isWanted() {
-            let end = FenceSystem.end(of: child.process)
+            let end = Subprocess.end(of: child.process)
             words.listen(child.descriptor)
             if isQuestion { answer.listen(child.output) }
             if let end { return Self.judge(path, end, words.text, answer: answer.text) }
@@ -66,12 +66,12 @@ extension EventJob {
         }
         kill(-child.process, SIGKILL)
         // A process that the kernel can't kill now (it waits for a disk) is left behind; it is reaped with this one.
-        for _ in 0..<100 where FenceSystem.end(of: child.process) == nil { usleep(Self.lookMicroseconds) }
+        for _ in 0..<100 where Subprocess.end(of: child.process) == nil { usleep(Self.lookMicroseconds) }
         return .killed(path)
     }
 
     /// - Parameter words: the last it said; empty when it said nothing.
-    private static func judge(_ path: String, _ end: FenceSystem.End, _ words: String, answer: String) -> End {
+    private static func judge(_ path: String, _ end: Subprocess.End, _ words: String, answer: String) -> End {
         let words = words.isEmpty ? "" : ": \(words)"
         return switch end {
         case .exited(0): .done(answer)

@@ -7,7 +7,7 @@ package enum Version {
     package static let commits = Atomic(0)
     package static let text = "0.2.\(commits.load(ordering: .relaxed))"
 
-    /// As one number for the figures that nodes tell each other: 20 bits each for major, minor and patch.
+    /// As one number for the metrics that nodes tell each other: 20 bits each for major, minor and patch.
     package static let number = number(of: text)
 
     /// 0 for what isn't three numbers.

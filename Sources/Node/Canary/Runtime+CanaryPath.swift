@@ -58,10 +58,10 @@ extension Runtime {
 
     /// Empty for a node that has been unreachable for some seconds.
     private func canaryFlags(of member: MemberID, now: Instant) -> CanaryFlags {
-        guard let sample = overview.figures.whole(of: member.index),
+        guard let sample = overview.metrics.whole(of: member.index),
             sample.isFresh(now: now) || core.isAlive(member, now: now)
         else { return [] }
-        return CanaryFlags(rawValue: sample.figures[.canary])
+        return CanaryFlags(rawValue: sample.metrics[.canary])
     }
 
     private func sharesFamilyWithVIP(_ member: MemberID) -> Bool {

@@ -30,7 +30,7 @@ struct TrafficStats: Sendable, Equatable {
         var failedHandshakes = 0
         /// Connections to servers that the node may have to open before its latency is normal.
         var coldConnections = 0
-        var latency = LatencyFigures()
+        var latency = LatencyMetrics()
 
         var unanswered: Int { abandoned +| waiting }
         var received: Int { requests +| unanswered }
@@ -71,11 +71,11 @@ struct TrafficStats: Sendable, Equatable {
 
 extension TrafficStats {
     /// The counts since the node started. TCP ports are left out: diverting them would split a service between two sets of servers.
-    init(_ figures: Figures, _ configuration: Configuration, workers: Int) {
-        let servers = Dictionary(grouping: figures.servers) { $0.key.prefix { $0 != "/" } }
+    init(_ metrics: Metrics, _ configuration: Configuration, workers: Int) {
+        let servers = Dictionary(grouping: metrics.servers) { $0.key.prefix { $0 != "/" } }
         let tcp = Set(configuration.frontends.filter { $0.mode == .tcp }.map(\.port))
         for frontend in configuration.frontends where !tcp.contains(frontend.port) {
-            guard let counted = figures.frontends[frontend.name] else { continue }
+            guard let counted = metrics.frontends[frontend.name] else { continue }
             var counts = Counts(counted)
             var backends = Set(frontend.routes.map(\.backend))
             backends.formUnion(frontend.requestRules.compactMap(\.backend))
@@ -102,8 +102,8 @@ extension TrafficStats.Counts {
     /// The counters and the gauges, in the order in which they are sent.
     fileprivate static var wireFields: [WritableKeyPath<Self, Int>] { counters + [\.coldConnections, \.waiting] }
 
-    fileprivate init(_ counted: Tally<FrontendFigure>) {
-        func sum(_ figures: FrontendFigure...) -> Int { figures.reduce(0) { $0 +| counted[$1] } }
+    fileprivate init(_ counted: Tally<FrontendMetric>) {
+        func sum(_ metrics: FrontendMetric...) -> Int { metrics.reduce(0) { $0 +| counted[$1] } }
         requests = sum(.responses2, .responses3, .responses4, .responses5)
         redirected = counted[.responses3]
         configured = sum(.ruleResponses4, .ruleResponses5)

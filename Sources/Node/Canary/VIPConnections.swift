@@ -1,7 +1,7 @@
 // VIPConnections: whether the kernel has TCP connections to or at the VIPs.
 //
 // The kernel walks its whole connection table to answer (sock_diag), which takes milliseconds. So each query runs on a
-// short-lived thread, as in `Deliveries`, and the control thread never waits.
+// short-lived thread, as in `UnackedBytes`, and the control thread never waits.
 
 import Gossip
 import NodeFence

@@ -17,7 +17,7 @@ struct ACMEClient {
 
     let directoryURL: String
     let key: SigningKey
-    private let authorities: TLSAuthorities?
+    private let authorities: CABundle?
     private var directory = JSONValue(nil)
     private var account: String?
     /// Where the account's orders are listed, if the authority does that.
@@ -27,7 +27,7 @@ struct ACMEClient {
     private var connections: [String: TLSClient] = [:]
 
     /// Asks what the authority can do.
-    init(directory url: String, authorities: TLSAuthorities?, key: SigningKey) throws(ACMEProblem) {
+    init(directory url: String, authorities: CABundle?, key: SigningKey) throws(ACMEProblem) {
         (directoryURL, self.authorities, self.key) = (url, authorities, key)
         let answer = try request(url, nil)
         guard answer.status == 200 else { throw ACMEAnswer.problem(answer, at: url) }

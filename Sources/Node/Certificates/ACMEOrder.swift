@@ -286,7 +286,7 @@ struct ACMEOrder {
         for proof in order.proofs where proof.way == .dns {
             let job = EventJob(
                 command: dns.command + [verb, "_acme-challenge.\(proof.name).", Base64.urlText(proof.digest)],
-                timeoutMs: Limit.dnsTimeoutMs, environment: ["PATH=\(FenceSystem.searchPath)"], input: [])
+                timeoutMs: Limit.dnsTimeoutMs, environment: ["PATH=\(Subprocess.searchPath)"], input: [])
             switch job.run() {
             case .done: break
             case .failed(let problem): throw ACMEProblem(description: "acme.dns: \(problem)")

@@ -22,7 +22,7 @@ package final class CertificateStore: Sendable {
 
     /// Readable when `take` has something.
     package let descriptor: Int32
-    package let desk: DocumentDesk
+    package let desk: DocumentWriteQueue
     private let wake: Int32
     private let shared = Mutex(Shared())
 
@@ -33,7 +33,7 @@ package final class CertificateStore: Sendable {
         self.challenges = challenges
         descriptor = try System.eventDescriptor()
         wake = try System.eventDescriptor()
-        desk = try DocumentDesk()
+        desk = try DocumentWriteQueue()
     }
 
     deinit {

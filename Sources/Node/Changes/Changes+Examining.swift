@@ -123,7 +123,7 @@ extension Configuration {
         let added = zip(fresh.vips, fresh.fenceAddresses(on: MemberID(index))).filter { vip, _ in
             vip.platform == nil && !vips.contains { $0.host == vip.host }
         }
-        return AddressProbe.conflict(of: added.map(\.1), members: nodes.compactMap(\.gossipAddress))
+        return ProposedVIPCheck.conflict(of: added.map(\.1), members: nodes.compactMap(\.gossipAddress))
     }
 
     /// Whoever reads the admin token on its way to another node may change what clients get, but not have nodes run programs.

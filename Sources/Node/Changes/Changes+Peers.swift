@@ -109,7 +109,7 @@ extension Changes {
         case .fileDigest: return .success(.text(fileDigest()))
         case .binary:
             return askControlThread(request).flatMap { _ in
-                Result { () throws(NodeProblem) in .text(try ProgramFile.version()) }
+                Result { () throws(NodeProblem) in .text(try InstalledBinary.version()) }
             }
         case .restart, .standing, .canaryOffer, .canary: return askControlThread(request).map(addingTraffic)
         }
@@ -118,7 +118,7 @@ extension Changes {
     /// Reading the data plane's counters takes too long for the control thread.
     private func addingTraffic(_ response: PeerResponse) -> PeerResponse {
         func stats(_ configuration: Configuration) -> TrafficStats {
-            TrafficStats(dataPlane.figures, configuration, workers: dataPlane.workers)
+            TrafficStats(dataPlane.metrics, configuration, workers: dataPlane.workers)
         }
         let snapshot = snapshot
         switch response {

@@ -84,12 +84,12 @@ final class Changes: Sendable {
 
     /// Readable when there are messages.
     let descriptor: Int32
-    let desk: DocumentDesk
+    let desk: DocumentWriteQueue
     let dataPlane: DataPlane
     private let state: Mutex<State>
 
     /// - Parameter configuration: the one that the node starts with.
-    init(_ desk: DocumentDesk, _ dataPlane: DataPlane, _ configuration: Configuration) throws(SystemError) {
+    init(_ desk: DocumentWriteQueue, _ dataPlane: DataPlane, _ configuration: Configuration) throws(SystemError) {
         (self.desk, self.dataPlane) = (desk, dataPlane)
         state = Mutex(State(snapshot: NodeSnapshot(configuration: configuration)))
         descriptor = try System.eventDescriptor()

@@ -124,7 +124,7 @@ struct StartupCheck {
         let interpreter = words.first ?? ""
         if access(interpreter, X_OK) != 0 { return "its interpreter \(interpreter.printable) is missing" }
         guard interpreter.hasSuffix("/env"), words.count == 2, !words[1].contains("/"), !words[1].hasPrefix("-"),
-            FenceSystem.find(words[1]) == nil
+            Subprocess.find(words[1]) == nil
         else { return nil }
         return "its interpreter \(words[1].printable) is not in the node's PATH"
     }

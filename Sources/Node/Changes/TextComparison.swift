@@ -15,7 +15,7 @@ enum TextComparison {
         defer { for name in ["old", "new"] { try? disk.remove("\(path).\(name)") } }
         for (name, text) in [("old", old), ("new", new)] { try disk.replace("\(path).\(name)", with: Array(text.utf8)) }
         let words = ["-u", "--label", oldName, "--label", newName, "\(path).old", "\(path).new"]
-        guard let said = FenceSystem.output(of: "diff", words, patienceMs: 10_000), said.end == .exited(1) else {
+        guard let said = Subprocess.output(of: "diff", words, patienceMs: 10_000), said.end == .exited(1) else {
             Console.error("triad diff: `diff` gives no answer: install diffutils")
             return 1
         }

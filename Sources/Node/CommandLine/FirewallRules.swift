@@ -6,7 +6,7 @@
 
 struct FirewallRules {
     /// A port, and how packets for it come.
-    struct Door: Sendable, Hashable {
+    struct Port: Sendable, Hashable {
         /// `tcp` or `udp`.
         var transport: String
         var port: UInt16
@@ -15,7 +15,7 @@ struct FirewallRules {
     }
 
     /// What keeps a packet out.
-    struct Lock: Sendable, Hashable {
+    struct BlockingRule: Sendable, Hashable {
         /// With its family: `inet filter`.
         var table: String
         /// In which the packet begins.
@@ -98,7 +98,7 @@ struct FirewallRules {
     // MARK: The packet's way
 
     /// What becomes of a packet by a rule.
-    private enum Verdict {
+    private enum Action {
         case enter, block, leave
         /// On through another chain, and back.
         case visit(String)
@@ -120,10 +120,10 @@ struct FirewallRules {
     }
 
     /// A verdict, and whether it certainly is this packet's.
-    private typealias Outcome = (isSure: Bool, verdict: Verdict)
+    private typealias Outcome = (isSure: Bool, verdict: Action)
 
     /// What may become of a packet in a chain.
-    private struct Fate {
+    private struct Verdict {
         var mayEnter = false
         /// It may come out of the chain undecided.
         var mayPass = false
@@ -134,22 +134,22 @@ struct FirewallRules {
     func contains(chain: String, in table: String) -> Bool { chains[table]?[chain] != nil }
 
     /// nil: something may let it in.
-    func lock(of door: Door) -> Lock? {
+    func lock(of door: Port) -> BlockingRule? {
         let packet = Packet(to: door)
         let families = ["inet ", door.isIPv6 ? "ip6 " : "ip "]
         for (table, chains) in chains.sorted(by: { $0.key < $1.key }) where families.contains(where: table.hasPrefix) {
             for (name, chain) in chains.sorted(by: { $0.key < $1.key }) where chain.isEntrance {
                 let fate = self.fate(of: packet, in: name, table)
                 if fate.mayEnter || fate.mayPass && !chain.drops { continue }
-                return Lock(table: table, chain: name, end: fate.mayPass ? name : fate.end)
+                return BlockingRule(table: table, chain: name, end: fate.mayPass ? name : fate.end)
             }
         }
         return nil
     }
 
-    private func fate(of packet: Packet, in name: String, _ table: String, depth: Int = 0) -> Fate {
-        guard let chain = chains[table]?[name], depth < Self.depthMax else { return Fate(mayEnter: true) }
-        var fate = Fate()
+    private func fate(of packet: Packet, in name: String, _ table: String, depth: Int = 0) -> Verdict {
+        guard let chain = chains[table]?[name], depth < Self.depthMax else { return Verdict(mayEnter: true) }
+        var fate = Verdict()
         for rule in chain.rules {
             for (isSure, verdict) in outcomes(of: rule, for: packet, table) {
                 var end = name
@@ -185,7 +185,7 @@ struct FirewallRules {
         var isSure = isPlain
         var rest = rule[...]
         while let word = rest.first {
-            if let verdict = Verdict(rest) { return [(isSure, verdict)] }
+            if let verdict = Action(rest) { return [(isSure, verdict)] }
             if isPlain, packet.isNever.contains(word) { return [] }
             let fact = packet.facts.first { isPlain && rest.starts(with: $0.words) }
             rest = rest.dropFirst(fact?.words.count ?? 1)
@@ -229,7 +229,7 @@ struct FirewallRules {
     private static func choices(_ fact: Fact, _ rest: ArraySlice<String>) -> [Outcome] {
         if rest.dropFirst().first != "{" { return [(false, .enter)] }
         return elements(rest.dropFirst(2)).compactMap { element in
-            guard let key = element.first, let verdict = Verdict(element.drop { $0 != ":" }.dropFirst()) else {
+            guard let key = element.first, let verdict = Action(element.drop { $0 != ":" }.dropFirst()) else {
                 return nil
             }
             let isIt = fact.test(key)
@@ -254,7 +254,7 @@ extension FirewallRules {
         /// First words of conditions that it never meets.
         var isNever: Set<String>
 
-        init(to door: Door) {
+        init(to door: Port) {
             let interface = { (name: String) -> Bool? in
                 name == door.interface || name.hasSuffix("*") && door.interface.hasPrefix(name.dropLast())
             }

@@ -10,9 +10,9 @@ import NodeFence
 
 enum LocalFirewall {
     /// A port that others have to reach, and what for.
-    struct Port: Equatable {
+    struct NeededPort: Equatable {
         var purpose: String
-        var door: FirewallRules.Door
+        var door: FirewallRules.Port
     }
 
     /// - Parameter place: which node this machine is, and the interface that has its address; nil: it is none.
@@ -31,7 +31,7 @@ enum LocalFirewall {
             var watch = try AddressWatch()
             for entry in try watch.look() where !entry.address.isLoopback {
                 if let node = configuration.nodes.firstIndex(where: { $0.address == entry.address.host }),
-                    let interface = FenceSystem.interfaceName(entry.interfaceIndex)
+                    let interface = Subprocess.interfaceName(entry.interfaceIndex)
                 {
                     return (node, interface)
                 }
@@ -42,24 +42,24 @@ enum LocalFirewall {
 
     /// What `nft list ruleset` prints; nil where it refuses or takes too long.
     private static func rules() -> String? {
-        let said = FenceSystem.output(of: "nft", ["list", "ruleset"], patienceMs: 2_000)
+        let said = Subprocess.output(of: "nft", ["list", "ruleset"], patienceMs: 2_000)
         return said?.end == .exited(0) ? said?.text : nil
     }
 
     // MARK: Ports
 
     /// - Parameter interface: the one with the node's own address.
-    static func ports(of node: Int, on interface: String, _ configuration: Configuration) -> [Port] {
+    static func ports(of node: Int, on interface: String, _ configuration: Configuration) -> [NeededPort] {
         let own = configuration.nodes[node]
         let isIPv6 = own.address.contains(":")
-        func port(_ purpose: String, _ transport: String, _ number: UInt16) -> Port {
-            Port(
+        func port(_ purpose: String, _ transport: String, _ number: UInt16) -> NeededPort {
+            NeededPort(
                 purpose: purpose, door: .init(transport: transport, port: number, isIPv6: isIPv6, interface: interface))
         }
         func isOpenToOthers(_ address: String?) -> Bool {
             address.flatMap { SocketAddress(address: $0, port: 0) }?.isLoopback != true
         }
-        var ports: [Port] = []
+        var ports: [NeededPort] = []
         if configuration.nodes.count > 1 { ports.append(port("gossip", "udp", own.gossipPort)) }
         if isOpenToOthers(configuration.status.address) { ports.append(port("status", "tcp", own.statusPort)) }
         for frontend in configuration.frontends where !own.votesOnly && isOpenToOthers(frontend.address) {
@@ -83,8 +83,8 @@ enum LocalFirewall {
     // MARK: What to do
 
     /// A line for each program that has rules which close ports.
-    static func warnings(about ports: [Port], _ rules: FirewallRules) -> [String] {
-        var closed: [(keeper: Keeper, ports: [Port])] = []
+    static func warnings(about ports: [NeededPort], _ rules: FirewallRules) -> [String] {
+        var closed: [(keeper: Keeper, ports: [NeededPort])] = []
         for port in ports {
             guard let keeper = rules.lock(of: port.door).map({ Keeper($0, rules) }) else { continue }
             let place = closed.firstIndex { $0.keeper == keeper } ?? closed.count
@@ -112,7 +112,7 @@ enum LocalFirewall {
         /// Whoever wrote them; the table and chain where packets come in.
         case nobody(String)
 
-        init(_ lock: FirewallRules.Lock, _ rules: FirewallRules) {
+        init(_ lock: FirewallRules.BlockingRule, _ rules: FirewallRules) {
             if lock.table.hasSuffix(" firewalld") {
                 let zone = lock.end.hasPrefix("filter_IN_") ? String(lock.end.dropFirst("filter_IN_".count)) : nil
                 self = .firewalld(zone: zone)
@@ -124,8 +124,8 @@ enum LocalFirewall {
             }
         }
 
-        func command(for doors: [FirewallRules.Door]) -> String {
-            func each(_ command: (FirewallRules.Door) -> String) -> String {
+        func command(for doors: [FirewallRules.Port]) -> String {
+            func each(_ command: (FirewallRules.Port) -> String) -> String {
                 doors.map(command).joined(separator: " && ")
             }
             let untilReload = "   (until the rules are loaded again, so write it into their file, too)"

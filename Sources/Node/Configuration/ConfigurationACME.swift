@@ -23,7 +23,7 @@ extension Configuration {
         package var directory = production
         package var isStaging = false
         /// For an authority whose own server isn't trusted by the system.
-        package var authorities: TLSAuthorities?
+        package var authorities: CABundle?
         package var account: ExternalAccount?
         package var dns: DNSCommand?
         package var profile: String?

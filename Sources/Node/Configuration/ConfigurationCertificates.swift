@@ -55,7 +55,7 @@ extension Form where Value == String {
     }
 }
 
-extension Form where Value == TLSAuthorities {
+extension Form where Value == CABundle {
     static var authorities: Form {
         Form("PATH", files: .content, digested: { .list($0.fingerprints) }) { setting, reader in
             guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
@@ -64,7 +64,7 @@ extension Form where Value == TLSAuthorities {
             let path = reader.resolve(name)
             reader.watchedFiles.append(FileState(path))
             do throws(TLSError) {
-                return try TLSAuthorities(file: path)
+                return try CABundle(file: path)
             } catch {
                 reader.report.add(setting, error.description)
                 return nil

@@ -5,7 +5,7 @@ package import Proxy
 extension Configuration {
     /// What `backends[].tls` may say; `tls: true` is all of it by default.
     struct ServerTLS: Sendable, Equatable {
-        var authorities: TLSAuthorities?
+        var authorities: CABundle?
         var name: String?
         var isVerified = true
         var certificate: String?

@@ -13,7 +13,7 @@ extension Configuration {
         var defaultCertificate: String?
         var refusesUnnamed = false
         var versionMin = TLSVersion.v12
-        var clientAuthorities: TLSAuthorities?
+        var clientAuthorities: CABundle?
         var isClientCertificateOptional = false
         var hsts = Duration.zero
         var protocols: [String] = []

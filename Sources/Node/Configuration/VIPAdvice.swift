@@ -1,5 +1,5 @@
 // VIPAdvice: VIPs that aren't spare addresses, as far as the file tells: a server's, that of a whole network. They are
-// accepted, since they always were; when a new cluster starts, the network is asked, too (Inquiry).
+// accepted, since they always were; when a new cluster starts, the network is asked, too (AddressProbe).
 
 package import Proxy
 

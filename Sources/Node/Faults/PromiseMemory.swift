@@ -1,4 +1,4 @@
-// PromiseMemory: what binds this node as a member, in memory that outlives a fault (FaultMemory). Control thread only.
+// PromiseMemory: what binds this node as a member, in memory that outlives a fault (CrashMemory). Control thread only.
 //
 // Two places take turns, with a number each: when a fault leaves one half written, the one before counts. What the step in between
 // would have promised was never sent.
@@ -19,15 +19,15 @@ struct PromiseMemory {
         writer.fixed64(number)
         writer.raw(promises.encode())
         // Forgotten is safe, as after any other end; an older promise is not.
-        if !FaultMemory.write(writer.bytes, at: number % 2 == 0 ? .promises : .laterPromises) { clinux_faults_finish() }
+        if !CrashMemory.write(writer.bytes, at: number % 2 == 0 ? .promises : .laterPromises) { clinux_faults_finish() }
     }
 
     /// nil: nothing is known.
     static func read() -> Promises? { latest()?.promises }
 
     private static func latest() -> (number: UInt64, promises: Promises)? {
-        [FaultMemory.Place.promises, .laterPromises].compactMap { place -> (number: UInt64, promises: Promises)? in
-            guard let bytes = FaultMemory.read(place) else { return nil }
+        [CrashMemory.Place.promises, .laterPromises].compactMap { place -> (number: UInt64, promises: Promises)? in
+            guard let bytes = CrashMemory.read(place) else { return nil }
             var reader = ByteReader(bytes)
             let number = reader.fixed64()
             return Promises(reader.raw(reader.remaining)).map { (number, $0) }

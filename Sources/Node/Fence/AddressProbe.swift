@@ -1,31 +1,47 @@
-// AddressProbe: checks once whether another machine has the address of a proposed VIP, as the fence does before it adds a new one.
-// It blocks for half a second, so it runs neither in the fence nor on the control thread.
+// AddressProbe: asks the network whether somebody has a VIP that no node of the cluster has had yet, so that a mistyped address takes
+// nobody's away. Pure; FenceProcess sends and listens.
+//
+//            ask, ask, ask            nobody answers
+//   asking ────────────────▶ judging ───────────────▶ over
+//      ▲                        │ somebody does
+//      └────── a pause ─────────┘
+//
+// RFC 5227, 2.1.1 (with shorter pauses: a cluster that starts for the first time waits for this); RFC 4862, 5.4.
 
-import Glibc
 import Gossip
-import NodeBase
-package import Proxy
 
-package enum AddressProbe {
-    /// Describes the first conflict; nil if there is none, or if this process may not send probes.
-    /// - Parameter members: the nodes' addresses. A VIP that one of these machines has is no conflict.
-    package static func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? {
-        guard !vips.isEmpty, let announcer = try? Announcer(), var watch = try? AddressWatch() else { return nil }
-        var conflicts = ConflictWatch(vips)
-        var inquiry = Inquiry()
-        var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }
-        inquiry.begin(now: now)
-        while let deadline = inquiry.deadline {
-            usleep(UInt32(clamping: (deadline.nanoseconds -| now.nanoseconds) / 1_000))
-            if inquiry.next(now: now) == .ask { for vip in vips { announcer.inquire(vip) } }
+struct AddressProbe: Sendable {
+    enum Step: Equatable, Sendable { case ask, judge }
+
+    /// Since the first one, since one may be lost.
+    private static let asks: [Duration] = [.zero, .milliseconds(150), .milliseconds(350)]
+    private static let patience = Duration.milliseconds(500)
+    /// Whoever has the address may be switched off at any time.
+    private static let pause = Duration.seconds(3)
+
+    private var beginsAt: Instant?
+    private var asked = 0
+
+    /// nil: there is nothing to ask.
+    var deadline: Instant? {
+        beginsAt?.advanced(by: asked < Self.asks.count ? Self.asks[asked] : Self.patience)
+    }
+
+    mutating func begin(now: Instant) { (beginsAt, asked) = (now, 0) }
+
+    /// Somebody had it: asks again after a while.
+    mutating func beginAgain(now: Instant) { begin(now: now.advanced(by: Self.pause)) }
+
+    mutating func end() { beginsAt = nil }
+
+    /// What is due. `judge` ends it.
+    mutating func next(now: Instant) -> Step? {
+        guard let deadline, now >= deadline else { return nil }
+        if asked < Self.asks.count {
+            asked += 1
+            return .ask
         }
-        for (index, vip) in vips.enumerated() {
-            guard let station = conflicts.takeClaim(index), let link = FenceSystem.interface(vip.interface)?.index,
-                !members.contains(where: { watch.hardware(of: $0, on: UInt32(clamping: link)) == station })
-            else { continue }
-            return
-                "VIP \(vip.address.host) is the address of another machine (\(station.stationText)); choose a spare address"
-        }
-        return nil
+        end()
+        return .judge
     }
 }

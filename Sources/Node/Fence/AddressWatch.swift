@@ -57,7 +57,7 @@ package struct AddressWatch: ~Copyable {
     mutating func takeChanges() -> [AddressChange] {
         var changes: [AddressChange] = []
         while true {
-            switch FenceSystem.read(descriptor, max: NetlinkMessage.readBytes) {
+            switch Subprocess.read(descriptor, max: NetlinkMessage.readBytes) {
             case .bytes(let bytes):
                 for message in NetlinkMessage.all(in: bytes) {
                     switch message.kind {
@@ -111,7 +111,7 @@ package struct AddressWatch: ~Copyable {
         let request = NetlinkMessage.request(
             kind: Self.newNeighbour, flags: NetlinkMessage.flagRequest | NetlinkMessage.flagCreate, sequence: sequence,
             body: body)
-        _ = FenceSystem.write(question, request)
+        _ = Subprocess.write(question, request)
     }
 
     /// From now on IPv4 addresses that are secondary to one that is removed stay, and the first becomes primary
@@ -128,7 +128,7 @@ package struct AddressWatch: ~Copyable {
         body.append(contentsOf: setting)
         let request = NetlinkMessage.request(
             kind: Self.setLink, flags: NetlinkMessage.flagRequest, sequence: sequence, body: body)
-        _ = FenceSystem.write(question, request)
+        _ = Subprocess.write(question, request)
     }
 
     /// Whether the kernel lets this process change addresses here (CAP_NET_ADMIN in the namespace that owns the network).
@@ -140,8 +140,8 @@ package struct AddressWatch: ~Copyable {
         let request = NetlinkMessage.request(
             kind: Self.deletedAddress, flags: NetlinkMessage.flagRequest | NetlinkMessage.flagAcknowledge,
             sequence: sequence, body: body)
-        _ = FenceSystem.write(question, request)
-        guard case .bytes(let bytes) = FenceSystem.read(question, max: NetlinkMessage.readBytes) else { return false }
+        _ = Subprocess.write(question, request)
+        guard case .bytes(let bytes) = Subprocess.read(question, max: NetlinkMessage.readBytes) else { return false }
         let answer = NetlinkMessage.all(in: bytes).first {
             $0.kind == NetlinkMessage.error && $0.sequence == sequence
         }

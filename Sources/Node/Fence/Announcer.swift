@@ -42,7 +42,7 @@ struct Announcer: ~Copyable {
 
     /// - Parameter frames: made for an Ethernet address.
     private func send(on name: String, _ frames: ([UInt8]) -> [[UInt8]]) -> Int32? {
-        guard let interface = FenceSystem.interface(name) else { return ENODEV }
+        guard let interface = Subprocess.interface(name) else { return ENODEV }
         guard interface.ethernet != 0 else { return nil }
         let bytes = interface.hardware
         for frame in frames([bytes.0, bytes.1, bytes.2, bytes.3, bytes.4, bytes.5]) {

@@ -67,7 +67,7 @@ package struct ConflictWatch: ~Copyable {
                 continue
             }
             for (vip, address) in vips.enumerated() where address.address.words == claimed {
-                guard let interface = FenceSystem.interface(address.interface), interface.index == index else {
+                guard let interface = Subprocess.interface(address.interface), interface.index == index else {
                     continue
                 }
                 let own = interface.hardware

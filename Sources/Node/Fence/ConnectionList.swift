@@ -54,12 +54,12 @@ package enum ConnectionList {
     /// inet_diag_req_v2 and its filter (INET_DIAG_REQ_BYTECODE).
     /// - Parameters:
     ///   - orRemote: connections to the address as well as those from it.
-    ///   - wantsFigures: with each its tcp_info (INET_DIAG_INFO).
+    ///   - wantsMetrics: with each its tcp_info (INET_DIAG_INFO).
     package static func request(
         family: UInt8, local: SocketAddress, orRemote: Bool = false, states: UInt32 = ConnectionList.openStates,
-        wantsFigures: Bool = false
+        wantsMetrics: Bool = false
     ) -> [UInt8] {
-        var bytes: [UInt8] = [family, UInt8(IPPROTO_TCP), wantsFigures ? 1 << 1 : 0, 0]
+        var bytes: [UInt8] = [family, UInt8(IPPROTO_TCP), wantsMetrics ? 1 << 1 : 0, 0]
         Netlink.append(states, to: &bytes)
         bytes += [UInt8](repeating: 0, count: 48)
         // INET_DIAG_BC_S_COND and INET_DIAG_BC_D_COND. Past the end is a refusal.

@@ -33,7 +33,7 @@ package struct FenceLink: ~Copyable {
     private var settings: FenceSettings
     private let program: String
     private let token: Token
-    private var child: FenceChild?
+    private var child: ChildProcess?
     private var startAt = Instant(nanoseconds: 0)
     private var retryAt = Instant(nanoseconds: 0)
     private var endedProcesses: [Int32] = []
@@ -72,7 +72,7 @@ package struct FenceLink: ~Copyable {
         guard child == nil, !finishing else { return }
         startAt = now.advanced(by: Self.restartPause)
         do throws(SystemError) {
-            let made = try FenceSystem.spawnFence(program: program, environment: [FenceSystem.pathEntry])
+            let made = try Subprocess.spawnFence(program: program, environment: [Subprocess.pathEntry])
             child = made
             clinux_faults_watch(made.process)
             try reactor.registerForReading(made.descriptor, token)
@@ -183,7 +183,7 @@ package struct FenceLink: ~Copyable {
     package mutating func ready(on reactor: borrowing Reactor, now: Instant) {
         flush()
         while let descriptor = child?.descriptor {
-            switch FenceSystem.read(descriptor, max: FenceAnswer.bytesMax) {
+            switch Subprocess.read(descriptor, max: FenceAnswer.bytesMax) {
             case .bytes(let bytes):
                 if let answer = FenceAnswer.decoded(bytes) { note(answer) }
             case .nothing: return
@@ -194,7 +194,7 @@ package struct FenceLink: ~Copyable {
 
     /// Call at `deadline`, and as often as it suits.
     package mutating func tick(on reactor: borrowing Reactor, now: Instant) {
-        endedProcesses.removeAll { FenceSystem.reap($0) }
+        endedProcesses.removeAll { Subprocess.reap($0) }
         explainEnd(now)
         if child == nil, now >= startAt { start(on: reactor, now: now) }
         flush()
@@ -256,7 +256,7 @@ package struct FenceLink: ~Copyable {
         guard let ended = child, !finishing else { return end() }
         // What became of its predecessor is known by now, or never will be.
         explainEnd(Instant(nanoseconds: .max))
-        FenceSystem.destroy(ended)
+        Subprocess.destroy(ended)
         child = nil
         waiting = []
         lostTerm = heldTerm ?? lostTerm
@@ -273,7 +273,7 @@ package struct FenceLink: ~Copyable {
     /// Nothing is waited for: a process is gone some milliseconds after it closed its end.
     private mutating func explainEnd(_ now: Instant) {
         guard let last = ending, case .died(let words) = answers[last.place] else { return }
-        let end = FenceSystem.end(of: last.process)
+        let end = Subprocess.end(of: last.process)
         guard end != nil || now >= last.by else {
             ending?.lookAt = now.advanced(by: Self.endingLook)
             return
@@ -283,7 +283,7 @@ package struct FenceLink: ~Copyable {
         if end == nil { endedProcesses.append(last.process) }
     }
 
-    private static func explain(_ end: FenceSystem.End?, _ words: String) -> String {
+    private static func explain(_ end: Subprocess.End?, _ words: String) -> String {
         let how =
             switch end {
             case .signalled(SIGKILL):
@@ -297,7 +297,7 @@ package struct FenceLink: ~Copyable {
 
     private mutating func end() {
         guard let child else { return }
-        FenceSystem.destroy(child)
+        Subprocess.destroy(child)
         endedProcesses.append(child.process)
         self.child = nil
         waiting = []
@@ -317,6 +317,6 @@ package struct FenceLink: ~Copyable {
     @discardableResult
     private func send(_ command: FenceCommand) -> Bool {
         guard let child else { return true }
-        return FenceSystem.write(child.descriptor, command.encoded()) != .wouldBlock
+        return Subprocess.write(child.descriptor, command.encoded()) != .wouldBlock
     }
 }

@@ -19,11 +19,11 @@ package enum FencePreflight {
     /// Everything that is wrong; none when `vips` is empty.
     /// - Parameter searchPath: PATH, unless a test says otherwise.
     package static func check(
-        vips: [FenceAddress], gate: GateUse, searchPath: String = FenceSystem.searchPath
+        vips: [FenceAddress], gate: GateUse, searchPath: String = Subprocess.searchPath
     ) -> [Problem] {
         if vips.isEmpty { return [] }
         var problems: [Problem] = []
-        if FenceSystem.find("ip", in: searchPath) == nil {
+        if Subprocess.find("ip", in: searchPath) == nil {
             problems.append(
                 Problem(
                     text:
@@ -31,7 +31,7 @@ package enum FencePreflight {
                         + "to PATH",
                     isFatal: true))
         }
-        if gate != .never, FenceSystem.find("nft", in: searchPath) == nil {
+        if gate != .never, Subprocess.find("nft", in: searchPath) == nil {
             let text =
                 gate == .required
                 ? "no nft on PATH, which fencing \"gate\" needs: install nftables"
@@ -74,12 +74,12 @@ package enum FencePreflight {
     /// What the kernel calls the interface of that name, which may be an alternative one (`ip link property add … altname`).
     /// - Returns: nil when there is none.
     package static func kernelName(of interface: String) -> String? {
-        FenceSystem.interface(interface).flatMap { FenceSystem.interfaceName(UInt32($0.index)) }
+        Subprocess.interface(interface).flatMap { Subprocess.interfaceName(UInt32($0.index)) }
     }
 
     private static func interface(of vip: FenceAddress) -> [Problem] {
-        guard let interface = FenceSystem.interface(vip.interface) else {
-            let names = FenceSystem.interfaceNames().joined(separator: ", ")
+        guard let interface = Subprocess.interface(vip.interface) else {
+            let names = Subprocess.interfaceNames().joined(separator: ", ")
             return [
                 Problem(
                     text: "vip \(vip.text): there is no interface \"\(vip.interface)\"; this machine has \(names). "

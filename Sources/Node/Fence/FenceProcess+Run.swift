@@ -8,7 +8,7 @@ import Proxy
 extension FenceProcess {
     /// The whole life of the process: its exit status.
     static func run() -> Int32 {
-        FenceSystem.ignoreSignals()
+        Subprocess.ignoreSignals()
         clinux_name_thread("triad-fence")
         _ = clinux_raise_priority()
         // CAP_NET_ADMIN: where we are not root but have it, `ip` must have it too.
@@ -24,7 +24,7 @@ extension FenceProcess {
             process.localClients.finish()
             return 0
         } catch {
-            _ = FenceSystem.write(STDIN_FILENO, FenceAnswer.failed("the fence can't work: \(error)").encoded())
+            _ = Subprocess.write(STDIN_FILENO, FenceAnswer.failed("the fence can't work: \(error)").encoded())
             return 1
         }
     }
@@ -34,7 +34,7 @@ extension FenceProcess {
         while true {
             var entry = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
             _ = poll(&entry, 1, -1)
-            switch FenceSystem.read(STDIN_FILENO, max: FenceCommand.bytesMax) {
+            switch Subprocess.read(STDIN_FILENO, max: FenceCommand.bytesMax) {
             case .bytes(let bytes):
                 guard case .hello(let settings) = FenceCommand.decoded(bytes) else { return nil }
                 return settings

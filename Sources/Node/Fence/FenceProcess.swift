@@ -46,7 +46,7 @@ package struct FenceProcess: ~Copyable {
     private var isObstructed = false
     /// What it is about: VIPs that the cluster hasn't had yet.
     private var newVIPs: [Int] = []
-    private var inquiry = Inquiry()
+    private var inquiry = AddressProbe()
     /// What another machine had when it was asked for.
     private var taken: Obstacle?
     private var hardware = HardwareWatch()
@@ -135,7 +135,7 @@ package struct FenceProcess: ~Copyable {
 
     private mutating func hearMain() {
         while let link {
-            switch FenceSystem.read(link, max: FenceCommand.bytesMax) {
+            switch Subprocess.read(link, max: FenceCommand.bytesMax) {
             case .bytes(let bytes):
                 guard let command = FenceCommand.decoded(bytes) else { continue }
                 obey(command)
@@ -236,9 +236,9 @@ package struct FenceProcess: ~Copyable {
     private mutating func place(_ entry: AddressEntry) -> Place {
         guard let vip = settings.vips.firstIndex(where: { $0.address == entry.address }) else { return .other }
         let expected = settings.vips[vip]
-        if let index = FenceSystem.interface(expected.interface)?.index { indices[vip] = UInt32(index) }
+        if let index = Subprocess.interface(expected.interface)?.index { indices[vip] = UInt32(index) }
         if entry.prefix == expected.kernelPrefix, entry.interfaceIndex == indices[vip] { return .vip(vip) }
-        guard let name = FenceSystem.interfaceName(entry.interfaceIndex) else { return .gone }
+        guard let name = Subprocess.interfaceName(entry.interfaceIndex) else { return .gone }
         return .stray(FenceStray(vip: vip, prefix: entry.prefix, interface: name))
     }
 
@@ -332,7 +332,7 @@ package struct FenceProcess: ~Copyable {
         case .clear(let stray):
             let vip = settings.vips[stray.vip]
             if !vip.address.isIPv6, stray.prefix < vip.kernelPrefix,
-                let index = FenceSystem.interface(stray.interface)?.index
+                let index = Subprocess.interface(stray.interface)?.index
             {
                 watch.promoteSecondaries(on: UInt32(index))
             }
@@ -342,7 +342,7 @@ package struct FenceProcess: ~Copyable {
 
     /// None where the interface has an address that stays.
     private func placeholder(for vip: FenceAddress, on interface: String) -> [String] {
-        guard !vip.address.isIPv6, let index = FenceSystem.interface(interface).map({ UInt32($0.index) }),
+        guard !vip.address.isIPv6, let index = Subprocess.interface(interface).map({ UInt32($0.index) }),
             !own.hasAddress(on: index), !own.hasPlaceholder(on: index)
         else { return [] }
         return [FenceLines.addPlaceholder(on: interface)]
@@ -351,7 +351,7 @@ package struct FenceProcess: ~Copyable {
     /// An interface that has got an address of its own needs no placeholder.
     private mutating func removePlaceholders() {
         for name in Set(settings.vips.map(\.interface)) {
-            guard let index = FenceSystem.interface(name).map({ UInt32($0.index) }), own.hasPlaceholder(on: index),
+            guard let index = Subprocess.interface(name).map({ UInt32($0.index) }), own.hasPlaceholder(on: index),
                 own.hasAddress(on: index)
             else { continue }
             _ = tool.write(FenceLines.removePlaceholder(on: name), id: Self.anyLine)
@@ -363,7 +363,7 @@ package struct FenceProcess: ~Copyable {
         let (vip, now) = (settings.vips[index], Self.now)
         guard now >= routesAt[index] else { return [] }
         routesAt[index] = now.advanced(by: .seconds(1))
-        let isKnown = FenceSystem.interface(vip.interface).map { own.leads(to: vip, on: UInt32($0.index)) } ?? true
+        let isKnown = Subprocess.interface(vip.interface).map { own.leads(to: vip, on: UInt32($0.index)) } ?? true
         let subnet = isKnown ? nil : FenceLines.subnet(vip)
         return (subnet.map { [$0] } ?? []) + FenceLines.routes(of: vip)
     }
@@ -388,7 +388,7 @@ package struct FenceProcess: ~Copyable {
         act()
         let drops = filterDrops.look() && isStrict
         for vip in settings.vips where state.isOwner {
-            let isNameless = FenceSystem.interface(vip.interface).map { !own.hasAddress(on: UInt32($0.index)) } ?? false
+            let isNameless = Subprocess.interface(vip.interface).map { !own.hasAddress(on: UInt32($0.index)) } ?? false
             for text in KernelSettings.hindrances(of: vip, isNameless: isNameless, drops: drops) {
                 report(.hindered(text))
             }
@@ -426,7 +426,7 @@ package struct FenceProcess: ~Copyable {
 
     /// All that goes by the places of VIPs begins anew.
     private mutating func adoptVIPs() {
-        indices = settings.vips.map { FenceSystem.interface($0.interface).map { UInt32($0.index) } ?? 0 }
+        indices = settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
         conflicts = ConflictWatch(settings.vips)
         gate.use(settings.vips)
@@ -482,7 +482,7 @@ package struct FenceProcess: ~Copyable {
     /// The Ethernet address of a machine that has a VIP and isn't one of the nodes.
     private mutating func strangerWith(_ vip: Int) -> [UInt8]? {
         guard let station = conflicts.takeClaim(vip),
-            let index = FenceSystem.interface(settings.vips[vip].interface)?.index
+            let index = Subprocess.interface(settings.vips[vip].interface)?.index
         else { return nil }
         let isNode = settings.members.contains { watch.hardware(of: $0, on: UInt32(index)) == station }
         return isNode ? nil : station
@@ -492,7 +492,7 @@ package struct FenceProcess: ~Copyable {
     /// which the others don't reach it.
     private mutating func tellNewHardware() {
         let me = settings.members[settings.me.index]
-        let mine = own.interface(of: me).flatMap { FenceSystem.interfaceName($0) }
+        let mine = own.interface(of: me).flatMap { Subprocess.interfaceName($0) }
         for name in hardware.changes(of: settings.vips.map(\.interface) + [mine].compactMap { $0 }) {
             for vip in settings.vips.indices where settings.vips[vip].interface == name {
                 step(.hardwareChanged(vip: vip))
@@ -551,7 +551,7 @@ package struct FenceProcess: ~Copyable {
     }
 
     private func report(_ answer: FenceAnswer) {
-        if let link { _ = FenceSystem.write(link, answer.encoded()) }
+        if let link { _ = Subprocess.write(link, answer.encoded()) }
     }
 
     private mutating func tellPeers() {
@@ -561,7 +561,7 @@ package struct FenceProcess: ~Copyable {
         // The peers receive from the members' addresses only, and this node's may have changed since the start.
         try? System.bind(udp, SocketAddress(high: own.high, low: own.low, port: 0, isIPv6: own.isIPv6))
         for (index, address) in settings.members.enumerated() where index != settings.me.index && address != .nowhere {
-            FenceSystem.send(udp, envelope.seal(release, to: MemberID(index)), to: address)
+            Subprocess.send(udp, envelope.seal(release, to: MemberID(index)), to: address)
         }
     }
 }

@@ -35,7 +35,7 @@ struct FenceTool: ~Copyable {
 
     let kind: Kind
     private let path: String?
-    private var child: FenceChild?
+    private var child: ChildProcess?
     /// Killed, and perhaps not gone yet.
     private var dying: [Int32] = []
     private var linesWritten = 0
@@ -45,10 +45,10 @@ struct FenceTool: ~Copyable {
 
     init(_ kind: Kind) {
         self.kind = kind
-        path = FenceSystem.find(kind.name)
+        path = Subprocess.find(kind.name)
     }
 
-    deinit { if let child { FenceSystem.destroy(child) } }
+    deinit { if let child { Subprocess.destroy(child) } }
 
     /// Readable when there is something to take; changes with every start.
     var descriptor: Int32? { child?.descriptor }
@@ -61,7 +61,7 @@ struct FenceTool: ~Copyable {
         stop()
         guard let path else { return "no \(kind.name) on PATH: install \(kind.package)" }
         do throws(SystemError) {
-            let started = try FenceSystem.spawnTool(path, kind.arguments, keep: keep)
+            let started = try Subprocess.spawnTool(path, kind.arguments, keep: keep)
             child = started
             // A busy data plane must not delay it either.
             _ = clinux_raise_process(started.process)
@@ -79,7 +79,7 @@ struct FenceTool: ~Copyable {
     /// settings) still is: see `isGone`.
     mutating func stop() {
         if let child {
-            FenceSystem.destroy(child)
+            Subprocess.destroy(child)
             dying.append(child.process)
         }
         child = nil
@@ -87,7 +87,7 @@ struct FenceTool: ~Copyable {
 
     /// Every one that was killed is gone, so nothing it was told can take effect any more.
     mutating func isGone() -> Bool {
-        dying.removeAll { FenceSystem.reap($0) }
+        dying.removeAll { Subprocess.reap($0) }
         return dying.isEmpty
     }
 
@@ -95,7 +95,7 @@ struct FenceTool: ~Copyable {
     mutating func write(_ text: String, id: UInt64) -> Bool {
         guard let child else { return false }
         let bytes = Array("\(text)\n".utf8)
-        guard FenceSystem.write(child.descriptor, bytes) == .moved(bytes.count) else { return false }
+        guard Subprocess.write(child.descriptor, bytes) == .moved(bytes.count) else { return false }
         linesWritten += 1
         if recent.count == Self.linesKept { recent.removeFirst() }
         recent.append(Line(number: linesWritten, id: id, text: text))
@@ -108,11 +108,11 @@ struct FenceTool: ~Copyable {
         if !dying.isEmpty { _ = isGone() }
         var sayings: [Saying] = []
         while let child {
-            switch FenceSystem.read(child.descriptor, max: Self.outputBytesMax) {
+            switch Subprocess.read(child.descriptor, max: Self.outputBytesMax) {
             case .bytes(let bytes): hear(bytes, &sayings)
             case .nothing: return sayings
             case .ended, .failed:
-                let end = FenceSystem.endSoon(of: child.process)
+                let end = Subprocess.endSoon(of: child.process)
                 let how = end.map { " (\($0))" } ?? ""
                 let words = complaint.isEmpty ? "" : ": \(complaint.joined(separator: "; "))"
                 if end == nil {

@@ -120,7 +120,7 @@ struct Gate: ~Copyable {
     }
 
     private static func indices(of settings: FenceSettings) -> [UInt32] {
-        settings.vips.map { FenceSystem.interface($0.interface).map { UInt32($0.index) } ?? 0 }
+        settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
     }
 
     // MARK: what it does
@@ -224,7 +224,7 @@ struct Gate: ~Copyable {
             case .sought: way.isSought = true
             case .none: complain(vip, route.next)
             }
-            guard way.target != nil, let index = FenceSystem.interface(vip.interface)?.index else { return way }
+            guard way.target != nil, let index = Subprocess.interface(vip.interface)?.index else { return way }
             for detour in route.detours {
                 guard let from = host(detour.from) else { continue }
                 guard let sender = hardware(from, UInt32(index), &addresses) else { continue }
@@ -255,7 +255,7 @@ struct Gate: ~Copyable {
     private mutating func target(
         _ member: MemberID, _ vip: FenceAddress, _ addresses: inout AddressWatch
     ) -> Search {
-        guard let host = host(member), let interface = FenceSystem.interface(vip.interface),
+        guard let host = host(member), let interface = Subprocess.interface(vip.interface),
             links?.isOnLink(host, interface: UInt32(interface.index)) ?? true
         else { return .none }
         if vip.address.isIPv6 == host.isIPv6 { return .known(.address(host)) }

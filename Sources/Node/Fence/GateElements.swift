@@ -35,20 +35,20 @@ struct GateElements: ~Copyable {
         let batch = Self.batch(
             table: table, families: owning, owns: owns, serves: serves, milliseconds: milliseconds, line: line)
         // Errors of an earlier line are no news.
-        while case .bytes = FenceSystem.read(socket, max: 4096) {}
-        switch FenceSystem.write(socket, batch) {
+        while case .bytes = Subprocess.read(socket, max: 4096) {}
+        switch Subprocess.write(socket, batch) {
         case .moved: break
         case .failed(let code): return System.explain(code)
         case .wouldBlock, .ended: return "the kernel accepts no message"
         }
         // It has been carried out when the call returns, and a refusal is there.
-        guard case .bytes(let answer) = FenceSystem.read(socket, max: 4096) else { return nil }
+        guard case .bytes(let answer) = Subprocess.read(socket, max: 4096) else { return nil }
         return NetlinkMessage.all(in: answer).first { $0.errorCode != 0 }.map { System.explain($0.errorCode) }
     }
 
     /// The families in which there is a table of the gate's name, from whatever life.
     func families() -> [GateFamily] {
-        while case .bytes = FenceSystem.read(socket, max: 4096) {}
+        while case .bytes = Subprocess.read(socket, max: 4096) {}
         let all = try? GateTable.all(on: socket)
         return (all ?? []).filter { $0.name == table }.map(\.family)
     }

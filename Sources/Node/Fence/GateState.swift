@@ -85,7 +85,7 @@ struct GateState: Sendable {
         case report(FenceAnswer)
     }
 
-    enum Wish: Equatable, Sendable {
+    enum Goal: Equatable, Sendable {
         case closed
         case open(until: Instant)
         /// Take packets, but answer no question for the VIP.
@@ -137,7 +137,7 @@ struct GateState: Sendable {
         let at: Instant
     }
 
-    var wish = Wish.closed {
+    var wish = Goal.closed {
         didSet {
             if case .open = wish { return }
             if openUntil != nil || inFlight?.line.opens == true { isStale = true }

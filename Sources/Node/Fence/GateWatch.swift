@@ -57,7 +57,7 @@ struct GateWatch: ~Copyable {
         var changes: [GateChange] = []
         hasMore = true
         for _ in 0..<Self.readsPerCall {
-            switch FenceSystem.read(descriptor, max: NetlinkMessage.readBytes) {
+            switch Subprocess.read(descriptor, max: NetlinkMessage.readBytes) {
             case .bytes(let bytes): take(bytes, &changes)
             case .failed(ENOBUFS):
                 isOurs = false

@@ -9,7 +9,7 @@ struct HardwareWatch: Sendable {
     /// - Returns: those whose address isn't the one that they had at the last call.
     mutating func changes(of interfaces: some Sequence<String>) -> [String] {
         Set(interfaces).sorted().filter { name in
-            guard let found = FenceSystem.interface(name), found.ethernet != 0 else { return false }
+            guard let found = Subprocess.interface(name), found.ethernet != 0 else { return false }
             let bytes = found.hardware
             let address = [bytes.0, bytes.1, bytes.2, bytes.3, bytes.4, bytes.5]
             defer { known[name] = address }

@@ -42,8 +42,8 @@ package struct LinkCheck: ~Copyable {
         body += [UInt8](repeating: 0, count: 10) + Netlink.attribute(1, host.hostBytes)
         let request = NetlinkMessage.request(
             kind: Self.getRoute, flags: NetlinkMessage.flagRequest, sequence: sequence, body: body)
-        _ = FenceSystem.write(question, request)
-        guard case .bytes(let bytes) = FenceSystem.read(question, max: NetlinkMessage.readBytes),
+        _ = Subprocess.write(question, request)
+        guard case .bytes(let bytes) = Subprocess.read(question, max: NetlinkMessage.readBytes),
             let answer = NetlinkMessage.all(in: bytes).first(where: { $0.sequence == sequence }),
             answer.kind == Self.newRoute, answer.body.count >= 12
         else { return nil }

@@ -121,8 +121,8 @@ final class LocalClients: Sendable {
         let request = NetlinkMessage.request(
             kind: destroyKind, flags: NetlinkMessage.flagRequest | NetlinkMessage.flagAcknowledge, sequence: 1,
             body: body + end.id)
-        _ = FenceSystem.write(socket, request)
-        guard case .bytes(let bytes) = FenceSystem.read(socket, max: NetlinkMessage.readBytes) else { return 0 }
+        _ = Subprocess.write(socket, request)
+        guard case .bytes(let bytes) = Subprocess.read(socket, max: NetlinkMessage.readBytes) else { return 0 }
         return NetlinkMessage.all(in: bytes).first?.errorCode ?? 0
     }
 

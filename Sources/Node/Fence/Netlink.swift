@@ -69,12 +69,12 @@ package struct NetlinkMessage {
         _ kind: UInt16, body: [UInt8], sequence: UInt32, on socket: Int32, limit: Int
     ) throws(SystemError) -> [NetlinkMessage] {
         let question = request(kind: kind, flags: flagRequest | flagDump, sequence: sequence, body: body)
-        if case .failed(let code) = FenceSystem.write(socket, question) {
+        if case .failed(let code) = Subprocess.write(socket, question) {
             throw SystemError(call: "netlink send", code: code)
         }
         var messages: [NetlinkMessage] = []
         while messages.count < limit {
-            switch FenceSystem.read(socket, max: readBytes) {
+            switch Subprocess.read(socket, max: readBytes) {
             case .bytes(let bytes):
                 for message in all(in: bytes) where message.sequence == sequence {
                     if message.kind == error { throw SystemError(call: "netlink dump", code: message.errorCode) }

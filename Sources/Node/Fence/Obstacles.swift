@@ -27,7 +27,7 @@ struct Obstacles {
         let lacking = vips.indices.filter { index in
             let vip = vips[index]
             // An interface that isn't there is another problem.
-            return vip.address.isIPv6 && FenceSystem.interface(vip.interface) != nil
+            return vip.address.isIPv6 && Subprocess.interface(vip.interface) != nil
                 && FencePreflight.lacksIPv6(vip.interface)
         }
         if let vip = lacking.first.map({ vips[$0] }) {
@@ -37,7 +37,7 @@ struct Obstacles {
             return Obstacle(reason: reason, impossible: lacking)
         }
         for vip in vips {
-            guard let index = FenceSystem.interface(vip.interface)?.index else { continue }
+            guard let index = Subprocess.interface(vip.interface)?.index else { continue }
             let isAlone = !own.leads(to: vip, on: UInt32(index))
             if let reason = KernelSettings.silence(of: vip, isAlone: isAlone) { return Obstacle(reason: reason) }
         }

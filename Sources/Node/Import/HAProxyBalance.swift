@@ -9,7 +9,7 @@ struct HAProxyBalance: Sendable, Equatable {
     /// Of the mean load, in percent; nil: a key stays with its server whatever comes.
     var bound: Int?
 
-    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Fate {
+    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         switch words.keyword {
         case "hash-balance-factor":
             guard let factor = words.takeNumber(0...Int.max) else { return .unknown }
@@ -25,7 +25,7 @@ struct HAProxyBalance: Sendable, Equatable {
     }
 
     /// What stands behind the algorithm means something else here, and is named.
-    private mutating func balance(_ words: inout ImportWords) -> HAProxyProxy.Fate {
+    private mutating func balance(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         let algorithm = words.take() ?? ""
         let found = Self.balance(algorithm, words.next)
         (name, hashOn) = found ?? ("roundrobin", nil)

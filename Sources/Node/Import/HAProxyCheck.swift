@@ -126,7 +126,7 @@ struct HAProxyCheck: Sendable {
 
     // MARK: lines
 
-    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Fate {
+    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         let second = words.next ?? ""
         switch (words.keyword, second) {
         case ("option", "httpchk"): option(words)
@@ -208,7 +208,7 @@ struct HAProxyCheck: Sendable {
         }
     }
 
-    private mutating func rule(_ line: ImportWords, _ name: String) -> HAProxyProxy.Fate {
+    private mutating func rule(_ line: ImportWords, _ name: String) -> HAProxyProxy.Verdict {
         var words = line
         _ = words.take()
         switch name {

@@ -17,7 +17,7 @@ extension HAProxyProxy {
     private static let cookieValues: Set<String> = ["domain", "maxidle", "maxlife", "attr"]
 
     /// `cookie NAME insert indirect nocache`.
-    mutating func readCookie(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Fate {
+    mutating func readCookie(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Verdict {
         let name = words.take() ?? ""
         let options = Set(words.rest)
         stickCookie = nil

@@ -50,7 +50,7 @@ struct HAProxyLog: Sendable, Equatable {
 }
 
 extension HAProxyProxy {
-    mutating func readLog(_ words: inout ImportWords) -> Fate {
+    mutating func readLog(_ words: inout ImportWords) -> Verdict {
         if words.take("global") {
             logsLikeGlobal = true
             return .needless("one log for all frontends: log.access")

@@ -117,15 +117,15 @@ struct HAProxyProxy: Sendable {
     }
 
     /// What reading a line comes to.
-    enum Fate {
+    enum Verdict {
         case told(ImportNote.Outcome)
         /// It is noted when the section, or the file, is read.
         case later
         case unknown
 
-        static func converted(_ text: String) -> Fate { .told(.converted(text)) }
-        static func lost(_ text: String) -> Fate { .told(.notConverted(text)) }
-        static func needless(_ text: String) -> Fate { .told(.notNeeded(text)) }
+        static func converted(_ text: String) -> Verdict { .told(.converted(text)) }
+        static func lost(_ text: String) -> Verdict { .told(.notConverted(text)) }
+        static func needless(_ text: String) -> Verdict { .told(.notNeeded(text)) }
     }
 
     mutating func read(_ line: ImportLine, _ notes: inout ImportNotes) {
@@ -165,7 +165,7 @@ struct HAProxyProxy: Sendable {
 
     // MARK: frontends
 
-    private mutating func readRouting(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Fate {
+    private mutating func readRouting(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Verdict {
         switch words.keyword {
         case "mode":
             isTCP = words.next != "http"
@@ -218,7 +218,7 @@ struct HAProxyProxy: Sendable {
     }
 
     /// `errorfile 503 /etc/haproxy/errors/503.http`
-    private mutating func readErrorPage(_ words: inout ImportWords) -> Fate {
+    private mutating func readErrorPage(_ words: inout ImportWords) -> Verdict {
         guard let status = words.takeNumber(100...599), let file = words.take() else {
             return .lost("expected a status and a file")
         }
@@ -240,7 +240,7 @@ struct HAProxyProxy: Sendable {
     // MARK: options
 
     /// `option NAME`, `no option NAME`, `default option NAME`.
-    private mutating func readOption(_ words: inout ImportWords) -> Fate {
+    private mutating func readOption(_ words: inout ImportWords) -> Verdict {
         let meant = [
             "allbackups": "backends[].backups: \"all\"", "abortonclose": "backends[].abortOnClose",
             "httplog": "log.access, in haproxy's format", "tcplog": "log.access, in haproxy's format",
@@ -267,7 +267,7 @@ struct HAProxyProxy: Sendable {
 
     // MARK: backends
 
-    private mutating func readBackend(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Fate {
+    private mutating func readBackend(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Verdict {
         switch words.keyword {
         case "balance", "hash-balance-factor", "hash-type": return balance.read(&words)
         case "server":
@@ -313,7 +313,7 @@ struct HAProxyProxy: Sendable {
 
     // MARK: statistics
 
-    private mutating func readStats(_ words: inout ImportWords) -> Fate {
+    private mutating func readStats(_ words: inout ImportWords) -> Verdict {
         statsLine = statsLine ?? words.line
         switch words.next {
         case "uri":

@@ -46,7 +46,7 @@ struct HAProxyTimeouts: Sendable, Equatable {
 
     mutating func beginSection() { own = [] }
 
-    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Fate {
+    mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         let old = Self.old[words.keyword]
         guard let key = old ?? (words.keyword == "timeout" ? words.next.flatMap(Key.init) : nil) else {
             return .unknown

@@ -206,7 +206,7 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "figures are those of the status port: /metrics",
+                "metrics are those of the status port: /metrics",
                 [
                     "enable_snmp_vrrp", "enable_snmp_checker", "enable_snmp_rfc", "enable_snmp_rfcv2",
                     "enable_snmp_rfcv3", "enable_traps", "snmp_socket *", "enable_dbus",

@@ -30,7 +30,7 @@ struct MachineAddresses {
             try watch.look().compactMap { entry in
                 let isLinkLocal = entry.address.isIPv6 && entry.address.high >> 54 == 0xfe80 >> 6
                 guard !entry.address.isLoopback, !isLinkLocal,
-                    let interface = FenceSystem.interfaceName(entry.interfaceIndex)
+                    let interface = Subprocess.interfaceName(entry.interfaceIndex)
                 else { return nil }
                 return Place(interface: interface, address: entry.address, prefix: entry.prefix)
             })

@@ -125,13 +125,13 @@ struct NodeFolder: Sendable {
     /// The package's, where systemd runs.
     var hasService: Bool {
         isStandard && access("/run/systemd/system", F_OK) == 0
-            && FenceSystem.output(of: "systemctl", ["cat", "triad.service"], patienceMs: 10_000)?.end == .exited(0)
+            && Subprocess.output(of: "systemctl", ["cat", "triad.service"], patienceMs: 10_000)?.end == .exited(0)
     }
 
     /// Starts it, now and with the machine, and waits until its node serves.
     /// - Returns: what is still missing; nil: nothing.
     func startService(isAwaited: Bool) throws(ChangeProblem) -> String? {
-        let said = FenceSystem.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
+        let said = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
         guard said?.end == .exited(0) else { throw failure("the service doesn't start") }
         guard isAwaited, let url = try? StatusURL(LocalNode.url) else { return nil }
         let end = HTTPCall.deadline(afterMs: 20_000)
@@ -149,7 +149,7 @@ struct NodeFolder: Sendable {
     }
 
     private func failure(_ text: String) -> ChangeProblem {
-        let journal = FenceSystem.output(of: "journalctl", ["-u", "triad", "-n", "5", "-o", "cat"], patienceMs: 5_000)
+        let journal = Subprocess.output(of: "journalctl", ["-u", "triad", "-n", "5", "-o", "cat"], patienceMs: 5_000)
         let lines = journal.map { ". The last lines of `journalctl -u triad`:\n\($0.text.trimmed)" } ?? ""
         return ChangeProblem(description: text + lines)
     }

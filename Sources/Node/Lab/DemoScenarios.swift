@@ -97,7 +97,7 @@ enum DemoScenarios {
         }
     }
 
-    /// A line per scenario; figures of several runs with a slash between them.
+    /// A line per scenario; metrics of several runs with a slash between them.
     private static func table(_ rows: [Row]) -> String {
         var text =
             "| event | the clients' outage | with empty neighbour cache | the VIP moved after | without an owner "

@@ -145,7 +145,7 @@ struct DemoWindow {
         var causes: [(name: String, count: Int)] = []
         let count = { (who: String, results: [LoadResult]) in
             for result in results where !result.outcome.isSuccess || result.outcome == .reconnected {
-                LoadFigures.count("\(who) \(result.outcome.word)", in: &causes)
+                LoadMetrics.count("\(who) \(result.outcome.word)", in: &causes)
             }
         }
         count("new", fresh)
@@ -227,7 +227,7 @@ struct DemoWindow {
     /// `outage 14 ms, 3 of 412 requests failed (refused 2, reset 1)`.
     static func describe(_ results: [LoadResult], until: UInt64) -> String {
         var causes: [(name: String, count: Int)] = []
-        for result in results where !result.outcome.isSuccess { LoadFigures.count(result.outcome.word, in: &causes) }
+        for result in results where !result.outcome.isSuccess { LoadMetrics.count(result.outcome.word, in: &causes) }
         let again = results.filter { $0.outcome == .reconnected }.count
         let suffix = again > 0 ? ", \(again) on a second connection" : ""
         let failed = causes.reduce(0) { $0 + $1.count }
@@ -247,13 +247,13 @@ struct DemoWindow {
     /// Who answered in the window: `API #1: 40, API #2: 40`.
     var answered: String {
         var servers: [(name: String, count: Int)] = []
-        for result in fresh where result.outcome.isSuccess { LoadFigures.count(result.who ?? "?", in: &servers) }
-        return LoadFigures.list(servers)
+        for result in fresh where result.outcome.isSuccess { LoadMetrics.count(result.who ?? "?", in: &servers) }
+        return LoadMetrics.list(servers)
     }
 
     static func ms(_ milliseconds: Double) -> String {
         guard milliseconds.isFinite else { return "ever" }
         return milliseconds >= 1000
-            ? "\((milliseconds / 10).rounded() / 100) s" : LoadFigures.milliseconds(UInt64(max(0, milliseconds) * 1e6))
+            ? "\((milliseconds / 10).rounded() / 100) s" : LoadMetrics.milliseconds(UInt64(max(0, milliseconds) * 1e6))
     }
 }

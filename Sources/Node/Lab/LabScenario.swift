@@ -1,5 +1,5 @@
 // LabScenario: what is done to a cluster whose every kind of client is busy, and what it may cost them: one scenario for
-// each promise about failover. `triad demo --scenario` runs them with the promised figures as limits, the end-to-end
+// each promise about failover. `triad demo --scenario` runs them with the promised metrics as limits, the end-to-end
 // tests with wide ones; that there are never two owners is exact in both.
 //
 // Every scenario leaves the cluster as it found it. It belongs to the lab's thread, and blocks.

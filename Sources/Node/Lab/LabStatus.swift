@@ -33,8 +33,8 @@ struct LabStatus {
     var handshakes: Int { count(.newTLS12, .newTLS13) + resumed }
     var resumed: Int { count(.resumedTLS12, .resumedTLS13) }
 
-    private func count(_ figures: FrontendFigure...) -> Int {
-        report.traffic.frontends.reduce(0) { sum, frontend in figures.reduce(sum) { $0 + frontend.figures[$1] } }
+    private func count(_ metrics: FrontendMetric...) -> Int {
+        report.traffic.frontends.reduce(0) { sum, frontend in metrics.reduce(sum) { $0 + frontend.metrics[$1] } }
     }
 }
 

@@ -150,7 +150,7 @@ enum LabSystem {
 
     /// Where a command is: on PATH, or where system commands are (an ordinary user's PATH may lack those).
     static func find(_ command: String) -> String? {
-        command.contains("/") ? command : FenceSystem.find(command, in: searchPath)
+        command.contains("/") ? command : Subprocess.find(command, in: searchPath)
     }
 
     static var searchPath: String {

@@ -41,10 +41,10 @@ package enum Load {
                     + (options.usesNewConnections ? "each on a new connection" : "\(options.connections) connections")
                     + ", timeout \(options.timeoutMs) ms\n")
             engine.run { LabSystem.say($0) }
-            let figures = engine.figures
+            let metrics = engine.metrics
             LabSystem.say(
-                figures.summary(intervalNs: UInt64(options.intervalNs), endedAt: System.bootNanoseconds()))
-            return figures.failed == 0 && figures.requests > 0 ? 0 : 1
+                metrics.summary(intervalNs: UInt64(options.intervalNs), endedAt: System.bootNanoseconds()))
+            return metrics.failed == 0 && metrics.requests > 0 ? 0 : 1
         } catch {
             LabSystem.say("triad load: \(error)\n", to: STDERR_FILENO)
             return 1

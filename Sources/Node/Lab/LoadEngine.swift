@@ -93,7 +93,7 @@ struct LoadEngine: ~Copyable {
     private var logText = ""
     private var second: [(name: String, count: Int)] = []
     private var secondFailures: [(name: String, count: Int)] = []
-    private(set) var figures = LoadFigures()
+    private(set) var metrics = LoadMetrics()
 
     init(_ options: LoadOptions) throws {
         self.options = options
@@ -135,7 +135,7 @@ struct LoadEngine: ~Copyable {
             }
             var due = begin + UInt64(Double(started) * options.intervalNs)
             while !isStopping, !options.isClosedLoop, started < total, due <= now {
-                figures.lagMax = max(figures.lagMax, now - due)
+                metrics.lagMax = max(metrics.lagMax, now - due)
                 start(request: started)
                 started += 1
                 due = begin + UInt64(Double(started) * options.intervalNs)
@@ -256,7 +256,7 @@ struct LoadEngine: ~Copyable {
             case .pending: return
             case .failed(let outcome): return end(slot, outcome)
             case .ready:
-                if let session = connections[slot].channel.session { figures.addHandshake(session.isResumed) }
+                if let session = connections[slot].channel.session { metrics.addHandshake(session.isResumed) }
                 connections[slot].state = .waiting
                 return send(slot)
             }
@@ -382,19 +382,19 @@ struct LoadEngine: ~Copyable {
     // MARK: reports
 
     private mutating func note(_ result: LoadResult, _ request: Int) {
-        figures.add(result, number: request)
+        metrics.add(result, number: request)
         if logDescriptor >= 0 { logText += result.line }
         if result.outcome.isSuccess {
-            LoadFigures.count(result.who ?? "?", in: &second)
+            LoadMetrics.count(result.who ?? "?", in: &second)
         } else {
-            LoadFigures.count(result.outcome.word, in: &secondFailures)
+            LoadMetrics.count(result.outcome.word, in: &secondFailures)
         }
     }
 
-    /// The peer ended a connection that it had promised to keep. No request was lost, so it is none of the figures.
+    /// The peer ended a connection that it had promised to keep. No request was lost, so it is none of the metrics.
     private mutating func noteDropped() {
         let now = System.bootNanoseconds()
-        figures.dropped += 1
+        metrics.dropped += 1
         if logDescriptor >= 0 { logText += LoadResult(start: now, end: now, outcome: .dropped, who: nil).line }
     }
 
@@ -405,7 +405,7 @@ struct LoadEngine: ~Copyable {
     }
 
     private mutating func line(second number: Int) -> String {
-        var text = "\(number) s  " + (second.isEmpty ? "no answers" : LoadFigures.list(second))
+        var text = "\(number) s  " + (second.isEmpty ? "no answers" : LoadMetrics.list(second))
         if !secondFailures.isEmpty {
             text += "  FAILED " + secondFailures.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
         }

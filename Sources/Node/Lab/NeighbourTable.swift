@@ -11,7 +11,7 @@ final class NeighbourTable {
     private let interface: UInt32
 
     init(interface name: String) throws(LabProblem) {
-        guard let found = FenceSystem.interface(name) else { throw LabProblem("no interface \(name)") }
+        guard let found = Subprocess.interface(name) else { throw LabProblem("no interface \(name)") }
         interface = UInt32(found.index)
         socket = clinux_netlink_socket(0, 0)  // NETLINK_ROUTE
         if socket < 0 { throw LabProblem(call: "netlink") }

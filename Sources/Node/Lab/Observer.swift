@@ -31,7 +31,7 @@ package enum Observer {
     /// ARP or neighbour solicitation, until it is killed.
     private static func observe(_ target: SocketAddress, on name: String, log path: String, everyUs: Int) -> Int32 {
         do {
-            guard let interface = FenceSystem.interface(name) else { throw LabProblem("no interface \(name)") }
+            guard let interface = Subprocess.interface(name) else { throw LabProblem("no interface \(name)") }
             let log = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0o644)
             if log < 0 { throw LabProblem(call: "cannot write \(path)") }
             let bytes = interface.hardware

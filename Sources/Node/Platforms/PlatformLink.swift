@@ -10,14 +10,14 @@ import Synchronization
 
 final class PlatformLink: Sendable {
     private struct State {
-        var program: PlatformProgram
+        var program: PlatformScript
         var course = AddressCourse()
         /// There is a thread.
         var isBusy = false
     }
 
     private struct Job {
-        var program: PlatformProgram
+        var program: PlatformScript
         var call: AddressCourse.Call
         var patience: Duration
         var tenure: Int
@@ -25,9 +25,9 @@ final class PlatformLink: Sendable {
 
     private let state: Mutex<State>
 
-    init(_ program: PlatformProgram) { state = Mutex(State(program: program)) }
+    init(_ program: PlatformScript) { state = Mutex(State(program: program)) }
 
-    func use(_ program: PlatformProgram) { state.withLock { $0.program = program } }
+    func use(_ program: PlatformScript) { state.withLock { $0.program = program } }
 
     /// Starts what is due. A few times a second, and at once when the stage changes.
     /// - Returns: how it stands, and what happened since the last call.

@@ -31,14 +31,14 @@ final class EventCommand: Sendable {
         /// Those that failed.
         var failed: [Order] = []
         var isRunning = false
-        var figures = EventCommandFigures()
+        var metrics = EventCommandMetrics()
         /// The latest failure, until it is taken.
         var problem: String?
     }
 
     private let state = Mutex(State())
 
-    var figures: EventCommandFigures { state.withLock { $0.figures } }
+    var metrics: EventCommandMetrics { state.withLock { $0.metrics } }
 
     /// Why the latest command failed, once.
     func takeProblem() -> String? { state.withLock { $0.problem.take() } }
@@ -54,7 +54,7 @@ final class EventCommand: Sendable {
     private func submit(_ order: Order) {
         let mustStart = state.withLock { state in
             guard state.queue.count < Self.queueMax else {
-                state.figures.dropped += 1
+                state.metrics.dropped += 1
                 return false
             }
             state.queue.append(order)
@@ -69,7 +69,7 @@ final class EventCommand: Sendable {
             }
         } catch {
             state.withLock { state in
-                state.figures.dropped += UInt64(state.queue.count)
+                state.metrics.dropped += UInt64(state.queue.count)
                 (state.queue, state.isRunning) = ([], false)
                 state.problem = "\(error)"
             }
@@ -107,7 +107,7 @@ final class EventCommand: Sendable {
 
     private func run(_ order: Order) {
         switch order.job.run() {
-        case .done: return state.withLock { $0.figures.done += 1 }
+        case .done: return state.withLock { $0.metrics.done += 1 }
         case .failed(let problem): note(problem) { $0.failed += 1 }
         case .killed(let path): note("\(path) was killed: it took longer than notify.timeout") { $0.killed += 1 }
         }
@@ -119,10 +119,10 @@ final class EventCommand: Sendable {
         state.withLock { if $0.failed.count < Self.queueMax { $0.failed.append(order) } }
     }
 
-    private func note(_ problem: String, _ count: (inout EventCommandFigures) -> Void) {
+    private func note(_ problem: String, _ count: (inout EventCommandMetrics) -> Void) {
         state.withLock { state in
             state.problem = problem
-            count(&state.figures)
+            count(&state.metrics)
         }
     }
 }
@@ -139,7 +139,7 @@ extension EventJob {
         let first = event.text.split(separator: " ").first.map(String.init) ?? ""
         let server = event.kind.hasPrefix("server-") && first.contains("/") ? first : nil
         var environment = [
-            "PATH=\(FenceSystem.searchPath)", "TRIAD_EVENT=\(event.kind)", "TRIAD_TEXT=\(event.text)",
+            "PATH=\(Subprocess.searchPath)", "TRIAD_EVENT=\(event.kind)", "TRIAD_TEXT=\(event.text)",
             "TRIAD_TIME=\(time)", "TRIAD_NODE=\(event.node)", "TRIAD_CLUSTER=\(configuration.cluster)",
             "TRIAD_ROLE=\(role)", "TRIAD_VIPS=\(vips.joined(separator: ","))",
         ]

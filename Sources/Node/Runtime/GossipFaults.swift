@@ -7,7 +7,7 @@ import Gossip
 import Proxy
 
 /// Something that happens again and again. Times are of the boot clock, nanoseconds.
-struct Spell: Equatable, Sendable {
+struct Episode: Equatable, Sendable {
     static let lasting: UInt64 = 1_000_000_000
     static let pause: UInt64 = 2_000_000_000
 
@@ -24,11 +24,11 @@ struct Spell: Equatable, Sendable {
 
 struct GossipFaults: Equatable, Sendable {
     private struct Peer: Equatable {
-        var failing = Spell()
+        var failing = Episode()
         var code: Int32 = 0
-        var refused = Spell()
+        var refused = Episode()
         var reason = DropReason.tooShort
-        var deaf = Spell()
+        var deaf = Episode()
     }
 
     /// See Envelope.
@@ -45,7 +45,7 @@ struct GossipFaults: Equatable, Sendable {
     mutating func sent(to member: MemberID, _ outcome: Transfer, now: UInt64) {
         guard case .failed(let code) = outcome else {
             if case .moved = outcome, peers[member.index].code != 0 {
-                (peers[member.index].failing, peers[member.index].code) = (Spell(), 0)
+                (peers[member.index].failing, peers[member.index].code) = (Episode(), 0)
             }
             return
         }
@@ -67,7 +67,7 @@ struct GossipFaults: Equatable, Sendable {
 
     /// A member sent something that counts.
     mutating func understood(_ member: MemberID) {
-        (peers[member.index].refused, peers[member.index].deaf) = (Spell(), Spell())
+        (peers[member.index].refused, peers[member.index].deaf) = (Episode(), Episode())
     }
 
     /// Why nothing can be sent to that member (errno).

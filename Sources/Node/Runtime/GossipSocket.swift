@@ -33,7 +33,7 @@ struct GossipSocket {
     /// The last datagram from a node's address that was refused for how it or this node is set up, and when (boot clock).
     private(set) var refusal: (reason: DropReason, atNanoseconds: UInt64)?
     private(set) var faults: GossipFaults
-    private(set) var twins: Twins
+    private(set) var twins: DuplicateNode
     /// Authentic, but not a message: a sender with other code.
     private(set) var undecodable: UInt64 = 0
     /// What came beside the messages, for `takeBulletins`; bounded by what one turn takes.
@@ -50,7 +50,7 @@ struct GossipSocket {
         self.envelope = envelope
         hellos = Array(repeating: (0, 0), count: named.count)
         faults = GossipFaults(memberCount: named.count)
-        twins = Twins(memberCount: named.count)
+        twins = DuplicateNode(memberCount: named.count)
         sent = Array(repeating: 0, count: named.count)
         received = sent
     }

@@ -33,7 +33,7 @@ struct LinkWatch: ~Copyable {
     }
 
     /// The kernel's numbers of those there are.
-    var indices: [UInt32] { links.compactMap { FenceSystem.interface($0.name).map { UInt32($0.index) } } }
+    var indices: [UInt32] { links.compactMap { Subprocess.interface($0.name).map { UInt32($0.index) } } }
 
     deinit { if let descriptor { System.close(descriptor) } }
 
@@ -41,7 +41,7 @@ struct LinkWatch: ~Copyable {
     func drain() {
         guard let descriptor else { return }
         for _ in 0..<Self.readsPerTurn {
-            switch FenceSystem.read(descriptor, max: 16) {
+            switch Subprocess.read(descriptor, max: 16) {
             // The rest of a message is gone with it.
             case .bytes, .failed: continue
             case .nothing, .ended: return
@@ -73,7 +73,7 @@ struct LinkWatch: ~Copyable {
     func deadline(now: Instant) -> Instant? { links.compactMap { $0.health.deadline(now: now) }.min() }
 
     private static func fault(of interface: String) -> LinkFault? {
-        guard let found = FenceSystem.interface(interface) else { return .missing }
+        guard let found = Subprocess.interface(interface) else { return .missing }
         if found.up == 0 { return .off }
         return found.running == 0 ? .noCarrier : nil
     }

@@ -1,5 +1,5 @@
 // OwnedVIPs: which VIPs this cluster has had. One that it never had may be somebody else's, by a mistake in the file or because an
-// old balancer still runs: the fence asks the network for it before this node takes it (Inquiry).
+// old balancer still runs: the fence asks the network for it before this node takes it (AddressProbe).
 //
 // Each node learns them from whoever owns them, and keeps them in the file `vips` of its data directory, an address a line. So no
 // failover waits for an answer. In a directory without that file a node has worked that knew of no such list: what is configured

@@ -45,8 +45,8 @@ package enum RunCommand {
     }
 
     private static func run(config: String, node: String) -> Int32 {
-        let former = FormerLife.begin()
-        _ = ProgramFile.path
+        let former = PreviousRun.begin()
+        _ = InstalledBinary.path
         let start = NodeFile.start(config, node: node)
         switch start.configuration {
         case .failure(let problems):
@@ -77,7 +77,7 @@ package enum RunCommand {
                 runtime.finishCommands()
                 if runtime.isRestarting { runtime.beginAnew() }
                 guard code == Runtime.startsAgain else { return code }
-                FormerLife.startAgain()
+                PreviousRun.startAgain()
                 return 1
             } catch {
                 Console.error(error.description)

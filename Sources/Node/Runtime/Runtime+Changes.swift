@@ -89,8 +89,8 @@ extension Runtime {
     func noteTrafficRates(now: Instant) {
         var totals: [Int: TrafficRates.Counts] = [:]
         for member in configuration.members {
-            totals[member.index] = overview.figures.whole(of: member.index).map {
-                .init(requests: Int(clamping: $0.figures[.requests]), connections: Int(clamping: $0.figures[.accepted]))
+            totals[member.index] = overview.metrics.whole(of: member.index).map {
+                .init(requests: Int(clamping: $0.metrics[.requests]), connections: Int(clamping: $0.metrics[.accepted]))
             }
         }
         changeControl.rates.note(totals, now: now)

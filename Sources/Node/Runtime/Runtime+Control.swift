@@ -39,7 +39,7 @@ struct Move {
     let startedAt: Instant
     var phase: Phase
     /// What the kernel still has for clients whose connections are closed.
-    let deliveries = Deliveries()
+    let deliveries = UnackedBytes()
 }
 
 /// An operator who waits for a move.

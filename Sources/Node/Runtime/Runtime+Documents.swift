@@ -1,4 +1,4 @@
-// Runtime+Documents: takes changes of agreed documents to the cluster, one after the other (`DocumentDesk`).
+// Runtime+Documents: takes changes of agreed documents to the cluster, one after the other (`DocumentWriteQueue`).
 //
 //   its pieces, one after the other ──▶ all live nodes have them ──▶ it is published ──▶ all live nodes have that
 //

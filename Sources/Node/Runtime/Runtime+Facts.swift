@@ -16,7 +16,7 @@ extension Runtime {
             FileFact(
                 problem: reloading.problem, certificateProblem: reloading.certificateProblem,
                 awaitsRestart: reloading.awaitsRestart, revisionProblem: changes.follower.problem),
-            LeftOutFact(works: scout.leftOut.works),
+            QuarantineFact(works: scout.leftOut.works),
             NewcomerFact(names: joinServer.newcomers.present.map(\.id), problem: joinServer.newcomers.problem),
         ]
         facts += processorFacts(now: now) as [any Fact]
@@ -129,8 +129,8 @@ extension Runtime {
     private func driftFact(now: Instant) -> DriftFact {
         let revision = changeControl.view.log?.last?.number ?? 0
         let drifted = configuration.members.filter { member in
-            guard revision > 0, let word = overview.figures.whole(of: member.index) else { return false }
-            return word.isFresh(now: now) && word.figures[.driftedFrom] == UInt64(revision)
+            guard revision > 0, let word = overview.metrics.whole(of: member.index) else { return false }
+            return word.isFresh(now: now) && word.metrics[.driftedFrom] == UInt64(revision)
         }
         return DriftFact(revision: revision, nodes: drifted.map(name).sorted())
     }
@@ -138,8 +138,8 @@ extension Runtime {
     /// Of every node, by what it last said of itself.
     private func processorFacts(now: Instant) -> [ProcessorFact] {
         configuration.nodes.indices.compactMap { index in
-            guard let word = overview.figures.whole(of: index), word.isFresh(now: now) else { return nil }
-            var fact = word.figures.processor
+            guard let word = overview.metrics.whole(of: index), word.isFresh(now: now) else { return nil }
+            var fact = word.metrics.processor
             fact.node = configuration.nodes[index].id
             return fact
         }
@@ -165,14 +165,14 @@ extension Runtime {
 
     /// What keeps clients from it, as it says.
     private func heard(from member: MemberID, now: Instant) -> HeardFact? {
-        guard let word = overview.figures.whole(of: member.index), word.isFresh(now: now), member != me else {
+        guard let word = overview.metrics.whole(of: member.index), word.isFresh(now: now), member != me else {
             return nil
         }
         var fact = HeardFact(node: name(member))
-        if let told = overview.heard[member], told.at.duration(to: now) <= ClusterFigures.freshFor {
+        if let told = overview.heard[member], told.at.duration(to: now) <= ClusterMetrics.freshFor {
             fact.outages = told.outages
         }
-        let place = Int(clamping: word.figures[.shutOut]) - 1
+        let place = Int(clamping: word.metrics[.shutOut]) - 1
         if configuration.frontends.indices.contains(place) { fact.shutOut = configuration.frontends[place].name }
         return fact.outages.isEmpty && fact.shutOut == nil ? nil : fact
     }
@@ -188,10 +188,10 @@ extension Runtime {
         if gossip.faults.isDeaf(member, now: now.nanoseconds) { return .deafUntold }
         guard peer.isAlive else { return .silent }
         if startedAt.duration(to: now) > PeerFact.settlingTime,
-            let word = overview.figures.whole(of: member.index), word.isFresh(now: now)
+            let word = overview.metrics.whole(of: member.index), word.isFresh(now: now)
         {
-            let code = word.figures[.deafTo] >> UInt64(me.index * PeerFact.deafnessBits) & 15
-            // It hears this node, and another machine that runs as this one (TwinFact).
+            let code = word.metrics[.deafTo] >> UInt64(me.index * PeerFact.deafnessBits) & 15
+            // It hears this node, and another machine that runs as this one (DuplicateNodeFact).
             if code == DropReason.oldBoot.told { return .good }
             if code > 0 { return .deaf(DropReason(rawValue: Int(code) - 1)) }
         }

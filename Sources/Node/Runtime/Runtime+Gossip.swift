@@ -14,7 +14,7 @@ extension Runtime {
             // Read after the datagram: were it older than the datagram's arrival, the promise that an answer makes would
             // end too early.
             feed(.message(message, from: sender, boot: boot), now: Self.now())
-            // Its figures say it exactly, a second later. A new cluster has to know at once who can't say what its file names.
+            // Its metrics say it exactly, a second later. A new cluster has to know at once who can't say what its file names.
             if core.wireVersion(of: sender) == nil, let isNamed = gossip.knowsNames(sender),
                 isNamed || core.isRecovering
             {
@@ -44,7 +44,7 @@ extension Runtime {
         knownBoot = max(former, boot)
         log.log(
             .warning,
-            "the other nodes know a start of this node that its disk doesn't (\(TwinFact.text(boot: former))): "
+            "the other nodes know a start of this node that its disk doesn't (\(DuplicateNodeFact.text(boot: former))): "
                 + (isLater
                     ? "a copy of this machine ran, or its clock was behind when it started (set it: NTP)"
                     : "its disk was replaced, or restored from a copy")

@@ -16,7 +16,7 @@ extension Runtime {
         var isHere = true
         for vip in configuration.vips {
             guard network.routes != nil, let host = SocketAddress(address: vip.host, port: 0),
-                let interface = FenceSystem.interface(configuration.interface(of: vip, on: me.index))?.index
+                let interface = Subprocess.interface(configuration.interface(of: vip, on: me.index))?.index
             else { return }
             if network.routes?.isOnLink(host, interface: loopback) == true { return }
             if network.routes?.isOnLink(host, interface: UInt32(interface)) == false { isHere = false }
@@ -33,13 +33,13 @@ extension Runtime {
         disks.standstill = core.disksProblem(now: now)
         var twins = configuration.nodes.indices.map { MemberID($0) }.filter { $0 != me }.compactMap { member in
             gossip.second(of: member, now: now.nanoseconds).map {
-                TwinFact(node: name(member), boots: [$0, gossip.knownBoots[member.index]].sorted())
+                DuplicateNodeFact(node: name(member), boots: [$0, gossip.knownBoots[member.index]].sorted())
             }
         }
         if let later = gossip.twins.later(now: now.nanoseconds) {
-            twins.append(TwinFact(node: name(me), boots: [boot, later], own: boot))
+            twins.append(DuplicateNodeFact(node: name(me), boots: [boot, later], own: boot))
         } else if isDoubled(now: now) {
-            twins.append(TwinFact(node: name(me), boots: [storage.formerBoot, boot], own: boot))
+            twins.append(DuplicateNodeFact(node: name(me), boots: [storage.formerBoot, boot], own: boot))
         }
         let absent = core.heldBack(now: now).map {
             AbsenceFact(node: name($0.member), losses: $0.losses, waitSeconds: $0.wait.wholeSeconds)
@@ -50,10 +50,10 @@ extension Runtime {
     /// The other nodes hear this one, and an earlier start of it as well.
     private func isDoubled(now: Instant) -> Bool {
         configuration.nodes.indices.contains { index in
-            guard index != me.index, let word = overview.figures.whole(of: index), word.isFresh(now: now) else {
+            guard index != me.index, let word = overview.metrics.whole(of: index), word.isFresh(now: now) else {
                 return false
             }
-            return word.figures[.deafTo] >> UInt64(me.index * PeerFact.deafnessBits) & 15 == DropReason.oldBoot.told
+            return word.metrics[.deafTo] >> UInt64(me.index * PeerFact.deafnessBits) & 15 == DropReason.oldBoot.told
         }
     }
 }

@@ -1,4 +1,4 @@
-// Runtime+Overview: tells the other nodes once a second what this one does, and takes in what they tell: the figures and
+// Runtime+Overview: tells the other nodes once a second what this one does, and takes in what they tell: the metrics and
 // events of the whole cluster, for status, page and metrics.
 
 import Gossip
@@ -9,7 +9,7 @@ import NodeReport
 /// What this node knows of everybody's work; what the nodes did with each server, the reporter knows.
 struct Overview {
     /// Of the nodes as a whole.
-    var figures: ClusterFigures
+    var metrics: ClusterMetrics
     var news: ClusterNews
     var tenure: Tenure
     /// The least that was left of this node's lease in the last second.
@@ -18,7 +18,7 @@ struct Overview {
     var losses: [LossMeter]
     /// What the journal was told of problems.
     var problems = ProblemWatch()
-    /// Why no server of a backend answers clients, by the last second's figures.
+    /// Why no server of a backend answers clients, by the last second's metrics.
     var unserved: String?
     /// What keeps clients from this node, and a frontend that most can't connect to here: the other nodes are told.
     var outages: [String] = []
@@ -27,7 +27,7 @@ struct Overview {
     var heard: [MemberID: (outages: [String], at: Instant)] = [:]
 
     init(nodeCount: Int, now: Instant) {
-        figures = ClusterFigures(nodeCount: nodeCount)
+        metrics = ClusterMetrics(nodeCount: nodeCount)
         news = ClusterNews(nodeCount: nodeCount)
         tenure = Tenure(now: now)
         losses = Array(repeating: LossMeter(), count: nodeCount)
@@ -63,8 +63,8 @@ extension Runtime {
         whole.stateDigest = core.table.digest
         whole[.leaseLowMs] = UInt64(max(0, overview.leaseLow?.milliseconds ?? 0))
 
-        overview.figures.take([whole.row], from: me.index, boot: boot, now: now)
-        overview.figures.sample(now: now)
+        overview.metrics.take([whole.row], from: me.index, boot: boot, now: now)
+        overview.metrics.sample(now: now)
         noteTrafficRates(now: now)
         reporter.close(
             ServerSecond(
@@ -72,7 +72,7 @@ extension Runtime {
                 situation: situation(now: now), agreed: certificates.state, wallMs: System.wallMilliseconds()))
         for member in configuration.members where member != me {
             whole[.datagramsSent] = gossip.sent[member.index]
-            gossip.send(Bulletin.figures([whole.row]).encode(), to: member)
+            gossip.send(Bulletin.metrics([whole.row]).encode(), to: member)
         }
         if !overview.outages.isEmpty { tellPeers(Bulletin.outages(overview.outages).encode()) }
         tellNews()
@@ -104,11 +104,11 @@ extension Runtime {
         var notes: [MemberID: TicketNote] = [:]
         for (bulletin, sender, boot) in gossip.takeBulletins() where sender != me {
             switch bulletin {
-            case .figures(let rows):
+            case .metrics(let rows):
                 let servers = rows.filter { !$0.name.isEmpty }
                 if !servers.isEmpty { reporter.note(servers, from: sender.index, boot: boot, at: now) }
                 if let row = rows.first(where: { $0.name.isEmpty }) {
-                    overview.figures.take([row], from: sender.index, boot: boot, now: now)
+                    overview.metrics.take([row], from: sender.index, boot: boot, now: now)
                     let whole = NodeRow(row)
                     overview.losses[sender.index].note(
                         sent: whole[.datagramsSent], received: gossip.received[sender.index])

@@ -23,15 +23,15 @@ extension Runtime {
         if servers.panics[backend] != nil { return "so few servers are up that verdicts are ignored" }
         // Any of them may have the traffic.
         let stale = core.peerStatus(now: now).filter(\.isAlive).map(\.member).filter { member in
-            overview.figures.whole(of: member.index).map { $0.age(now: now) > ClusterFigures.freshFor } ?? true
+            overview.metrics.whole(of: member.index).map { $0.age(now: now) > ClusterMetrics.freshFor } ?? true
         }
         guard stale.isEmpty else {
-            return "no fresh figures of \(stale.map { configuration.nodes[$0.index].id }.joined(separator: ", "))"
+            return "no fresh metrics of \(stale.map { configuration.nodes[$0.index].id }.joined(separator: ", "))"
         }
         return nil
     }
 
-    /// Once a second, after the figures.
+    /// Once a second, after the metrics.
     /// - Parameter loads: by backend, as the reporter added them up.
     func decideScaling(_ loads: [String: Double], now: Instant) {
         forgetScaling(now: now)
@@ -44,7 +44,7 @@ extension Runtime {
                 scaling[backend.name] = nil
                 continue
             }
-            // One that has just come is in the next figures.
+            // One that has just come is in the next metrics.
             guard let load = loads[backend.name] else { continue }
             var decision = scaling[backend.name] ?? ScalingDecision()
             defer { scaling[backend.name] = decision }

@@ -17,7 +17,7 @@ struct Shortages {
     private var logProblem: String?
 
     /// What there is to tell now, called once a second.
-    mutating func news(_ totals: Tally<WorkerFigure>, logProblem problem: String?) -> [(text: String, isOver: Bool)] {
+    mutating func news(_ totals: Tally<WorkerMetric>, logProblem problem: String?) -> [(text: String, isOver: Bool)] {
         var news: [(text: String, isOver: Bool)] = []
         let all = totals[.acceptPausesSystem] + totals[.acceptPausesFull]
         if all > pauses {
@@ -51,7 +51,7 @@ struct Shortages {
             + "may open too few files to serve more; raise its limit (LimitNOFILE, ulimit -n)"
     }
 
-    private static func reason(_ totals: Tally<WorkerFigure>, since last: Shortages) -> String {
+    private static func reason(_ totals: Tally<WorkerMetric>, since last: Shortages) -> String {
         totals[.acceptPausesFull] > last.pausesFull
             ? "no new connections are accepted for a moment: a worker has as many as it may have (limits.connections, ulimit -n)"
             : "no new connections are accepted for a moment: descriptors or memory are used up (see ulimit -n)"

@@ -40,7 +40,7 @@ extension Runtime {
     /// - Parameter former: this process's life before, if it ended by a fault.
     /// - Throws: everything that keeps this node from starting, with remedies.
     static func start(
-        _ configuration: Configuration, node: String, after former: FormerLife?
+        _ configuration: Configuration, node: String, after former: PreviousRun?
     ) throws(RuntimeProblem) -> Runtime {
         let place: Int
         do {
@@ -63,7 +63,7 @@ extension Runtime {
     }
 
     private static func assemble(
-        _ file: Configuration, node: String, after former: FormerLife?, now: Instant
+        _ file: Configuration, node: String, after former: PreviousRun?, now: Instant
     ) throws -> Runtime {
         var configuration = file
         if configuration.hasPrivateKeys { System.forbidCoreDumps() }

@@ -39,7 +39,7 @@ extension Runtime {
             hasServers: servers.backends.contains { !$0.isEmpty }, outage: unserved)
     }
 
-    /// Why no server of a backend answers clients. That all fail everybody is known by figures, a second later.
+    /// Why no server of a backend answers clients. That all fail everybody is known by metrics, a second later.
     private var unserved: String? {
         servers.outage(used: configuration.backendsInUse, held: Set(published.held.byBackend.keys)) ?? overview.unserved
     }
@@ -60,10 +60,10 @@ extension Runtime {
                 address: $0.address, interface: $0.interface, owner: owner.map { name($0) },
                 lastOwner: overview.tenure.lastOwner.map { name($0) }.flatMap { $0.isEmpty ? nil : $0 },
                 heldHere: core.holdsAddress,
-                sinceSeconds: overview.figures.span(overview.tenure.owner, .ownsMs, now: now)?.seconds)
+                sinceSeconds: overview.metrics.span(overview.tenure.owner, .ownsMs, now: now)?.seconds)
         }
         for (index, fact) in platformFacts(now: now).enumerated() { report.vips[index].platform = fact.platform }
-        report.leaderSinceSeconds = overview.figures.span(overview.tenure.leader, .leadsMs, now: now)?.seconds
+        report.leaderSinceSeconds = overview.metrics.span(overview.tenure.leader, .leadsMs, now: now)?.seconds
         report.leaseRemainingMs = Int(core.leaseRemaining(now: now)?.milliseconds ?? 0)
         report.leaseMs = Int(configuration.gossip.lease.milliseconds)
         report.nodes = nodes(now: now)
@@ -82,13 +82,13 @@ extension Runtime {
         report.unserved = unserved
         report.leftOut = scout.leftOut.works
         report.elections = tally.elections
-        report.gossip = gossipFigures
+        report.gossip = gossipMetrics
         report.storage = tally.storage
-        report.commands = command.figures
-        report.work = overview.figures.work(
+        report.commands = command.metrics
+        report.work = overview.metrics.work(
             alive: configuration.nodes.map { node in report.nodes.first { $0.id == node.id }?.alive ?? false }, now: now
         )
-        report.process = ProcessFigures.current(network.processor.fact)
+        report.process = ProcessMetrics.current(network.processor.fact)
         report.control = turns.longest
         report.configurationFile = configuration.source.place ?? configuration.file
         reportChanges(in: &report)
@@ -119,9 +119,9 @@ extension Runtime {
                 configDiffers: configuration.sectionsDiffering(from: peer.sections).map(\.rawValue),
                 draining: peer.isDraining, gate: gate(peer.condition),
                 unfit: unfit(peer.member, peer.condition, now: now),
-                word: overview.figures.word(of: peer.member.index, now: now),
+                word: overview.metrics.word(of: peer.member.index, now: now),
                 loss: overview.losses[peer.member.index].loss, disagrees: disagrees(peer.member),
-                version: Version.text(of: overview.figures.whole(of: peer.member.index)?.figures[.version] ?? 0),
+                version: Version.text(of: overview.metrics.whole(of: peer.member.index)?.metrics[.version] ?? 0),
                 wireVersion: core.wireVersion(of: peer.member))
         }
         nodes.append(
@@ -129,7 +129,7 @@ extension Runtime {
                 id: name(me), url: url(of: me), alive: true, lastHeardMs: 0, rttMs: 0, role: shown(core.role),
                 index: core.appliedIndex,
                 configDigest: configuration.digest, draining: core.isDraining, gate: gate(core.condition),
-                unfit: unfit(me, core.condition, now: now), word: overview.figures.word(of: me.index, now: now),
+                unfit: unfit(me, core.condition, now: now), word: overview.metrics.word(of: me.index, now: now),
                 version: version,
                 wireVersion: core.wireVersion(of: me)))
         return nodes.sorted { $0.id < $1.id }
@@ -137,7 +137,7 @@ extension Runtime {
 
     /// Told of the same index, and another state: never, unless something is broken.
     func disagrees(_ member: MemberID) -> Bool {
-        guard let word = overview.figures.whole(of: member.index)?.figures, word.stateDigest > 0 else { return false }
+        guard let word = overview.metrics.whole(of: member.index)?.metrics, word.stateDigest > 0 else { return false }
         return word[.stateIndex] == core.appliedIndex && word.stateDigest != core.table.digest
     }
 
@@ -168,19 +168,19 @@ extension Runtime {
         return (isGated ? Configuration.Fencing.gate : .wait).rawValue
     }
 
-    private var gossipFigures: StatusReport.Gossip {
-        var figures = StatusReport.Gossip()
-        figures.datagramsSent = gossip.datagramsSent
-        figures.bytesSent = gossip.bytesSent
-        figures.datagramsReceived = gossip.datagramsReceived
-        figures.bytesReceived = gossip.bytesReceived
-        figures.sendErrors = gossip.sendErrors
-        figures.drops = DropReason.allCases.map {
+    private var gossipMetrics: StatusReport.Gossip {
+        var metrics = StatusReport.Gossip()
+        metrics.datagramsSent = gossip.datagramsSent
+        metrics.bytesSent = gossip.bytesSent
+        metrics.datagramsReceived = gossip.datagramsReceived
+        metrics.bytesReceived = gossip.bytesReceived
+        metrics.sendErrors = gossip.sendErrors
+        metrics.drops = DropReason.allCases.map {
             StatusReport.Drop(reason: String(describing: $0), count: gossip.drops($0))
         }
-        figures.drops.append(StatusReport.Drop(reason: "undecodable", count: gossip.undecodable))
-        figures.drops.append(StatusReport.Drop(reason: "byKernel", count: gossip.dropsOfKernel()))
-        return figures
+        metrics.drops.append(StatusReport.Drop(reason: "undecodable", count: gossip.undecodable))
+        metrics.drops.append(StatusReport.Drop(reason: "byKernel", count: gossip.dropsOfKernel()))
+        return metrics
     }
 }
 

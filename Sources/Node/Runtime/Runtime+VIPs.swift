@@ -77,10 +77,10 @@ extension Runtime {
     }
 
     /// nil: this node's file names the cluster's VIPs.
-    func vipWishFact(now: Instant) -> VIPWishFact? {
+    func vipWishFact(now: Instant) -> VIPProposalFact? {
         guard vips.differs, let agreed = vips.agreed else { return nil }
         let (roster, wanting) = (core.configuration.roster, nodesWantingOwnVIPs(now: now))
-        return VIPWishFact(
+        return VIPProposalFact(
             node: roster.name(me), agreed: agreed.all.map(\.host),
             changes: Configuration.changes(from: agreed.all, to: vips.wanted.all),
             awaited: roster.isMajority(wanting.contains)

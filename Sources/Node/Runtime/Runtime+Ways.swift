@@ -70,6 +70,6 @@ extension Runtime {
     private func linkFaults(of member: MemberID, now: Instant) -> UInt64 {
         if member == me { return linkFaults(now: now) }
         guard core.isAlive(member, now: now) else { return 0 }
-        return overview.figures.whole(of: member.index)?.figures[.linkFaults] ?? 0
+        return overview.metrics.whole(of: member.index)?.metrics[.linkFaults] ?? 0
     }
 }

@@ -99,7 +99,7 @@ final class Runtime {
     let reporter: Reporter
     var log: EventLog
     var page: PageState
-    /// Everybody's figures and events.
+    /// Everybody's metrics and events.
     var overview: Overview
 
     /// Servers in use, as of the core's table.

@@ -81,7 +81,7 @@ extension Runtime {
         if leads, tickets.rotate(now: now) { tickets.install(in: Configuration.tickets) }
         for index in configuration.nodes.indices where index != me.index {
             // One of an earlier version would count it as garbage.
-            guard overview.figures.whole(of: index)?.figures[.sharesTickets] == 1,
+            guard overview.metrics.whole(of: index)?.metrics[.sharesTickets] == 1,
                 let note = tickets.note(for: MemberID(index), leads: leads, now: now)
             else { continue }
             gossip.send(Bulletin.tickets(note).encode(), to: MemberID(index))

@@ -64,7 +64,7 @@ struct ScalingExecutor {
     private static let looksInVainMax = 4
 
     private struct Child {
-        var process: FenceChild
+        var process: ChildProcess
         var backend: String
         var step: ScalingPlan.Step
         var deadline: Instant
@@ -203,7 +203,7 @@ struct ScalingExecutor {
                 "TRIAD_BACKEND=\(backend.name)", "TRIAD_SERVER=\(id)", "TRIAD_ADDRESS=\(address)",
             ]
         do throws(SystemError) {
-            let process = try FenceSystem.spawnCommand(path, [path, verb, digits.isEmpty ? id : digits], environment)
+            let process = try Subprocess.spawnCommand(path, [path, verb, digits.isEmpty ? id : digits], environment)
             System.close(process.descriptor)
             let deadline = Runtime.now().advanced(by: options.startTimeout)
             children.append(Child(process: process, backend: backend.name, step: step, deadline: deadline))
@@ -217,7 +217,7 @@ struct ScalingExecutor {
         let running = children
         children = []
         for child in running {
-            switch FenceSystem.end(of: child.process.process) {
+            switch Subprocess.end(of: child.process.process) {
             case .exited(0): ended(child.step, child.backend, problem: nil)
             case .exited(let code): ended(child.step, child.backend, problem: "\(path) exited with \(code)")
             case .signalled(let number):

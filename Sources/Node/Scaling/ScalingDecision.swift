@@ -5,7 +5,7 @@
 // and a number isn't left for one that would be left again at once. Down in one step, not one server at a time: what was
 // enough for the whole of that time is enough. `upCoolDown` lies between any two changes, so that what was asked for can begin.
 //
-// Nothing is decided while figures aren't complete, and a gap of more than `gapMax` begins window and cool-down anew.
+// Nothing is decided while metrics aren't complete, and a gap of more than `gapMax` begins window and cool-down anew.
 
 import Gossip
 import NodeBase
@@ -24,7 +24,7 @@ struct ScalingDecision: Sendable {
     /// Without a sample for longer what came before tells nothing any more: a node's start takes less, or an election.
     static let gapMax = Duration.seconds(5)
 
-    /// The figures aren't complete now.
+    /// The metrics aren't complete now.
     mutating func interrupt() { load = nil }
 
     /// Takes in the load of a moment; call it once a second.

@@ -13,7 +13,7 @@ struct ScoutCoder {
     private var reader: ByteReader?
     private var writer = ByteWriter()
     // What many settings share is written once.
-    private var authorities: [TLSAuthorities] = []
+    private var authorities: [CABundle] = []
     private var certificates: [TLSCertificate] = []
 
     /// To write a message.
@@ -217,7 +217,7 @@ struct ScoutCoder {
     // MARK: TLS
 
     private mutating func tls(_ settings: inout TLSClientSettings) {
-        var trusted: TLSAuthorities? = if case .authorities(let known) = settings.trust { known } else { nil }
+        var trusted: CABundle? = if case .authorities(let known) = settings.trust { known } else { nil }
         var isAnyone = settings.trust == .anyone
         trust(&trusted)
         flag(&isAnyone)
@@ -234,8 +234,8 @@ struct ScoutCoder {
         texts(&settings.protocols)
     }
 
-    mutating func trust(_ trusted: inout TLSAuthorities?) {
-        shared(&trusted, \.authorities, pem: \.pem) { try? TLSAuthorities("authorities", pem: $0) }
+    mutating func trust(_ trusted: inout CABundle?) {
+        shared(&trusted, \.authorities, pem: \.pem) { try? CABundle("authorities", pem: $0) }
     }
 
     /// A value that stands in the list of those before it, or is new there. 0: none.

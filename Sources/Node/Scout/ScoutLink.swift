@@ -44,7 +44,7 @@ struct ScoutLink: ~Copyable {
     private let token: Token
     private let program: String
     private let environment = Environment.all
-    private var child: (process: FenceChild, stream: FrameStream, faultFile: Int32)?
+    private var child: (process: ChildProcess, stream: FrameStream, faultFile: Int32)?
     private var startedAt: UInt64 = 0
     private var startAt: UInt64 = 0
     private var pauseNs: UInt64 = 0
@@ -79,7 +79,7 @@ struct ScoutLink: ~Copyable {
 
     /// What is known of the servers that are checked, by their ids.
     private(set) var views: Prober.Views = [:]
-    private(set) var leftOut = LeftOut.kept()
+    private(set) var leftOut = Quarantine.kept()
 
     /// - Parameters:
     ///   - node: this node's place among `nodeCount`.
@@ -248,7 +248,7 @@ struct ScoutLink: ~Copyable {
         (startedAt, hasSpoken, isDoubted, silentAt) = (now, false, false, now + firstWordNs)
         let file = clinux_faults_file()
         do throws(SystemError) {
-            let process = try FenceSystem.spawnScout(program: program, environment: environment, keep: file)
+            let process = try Subprocess.spawnScout(program: program, environment: environment, keep: file)
             child = (process, FrameStream(process.descriptor), file)
             try reactor.registerForReading(process.descriptor, token)
         } catch {
@@ -290,7 +290,7 @@ struct ScoutLink: ~Copyable {
     private mutating func died(now: UInt64) {
         guard let child else { return }
         guard let fault = Fault(notedIn: child.faultFile) else {
-            let how = FenceSystem.endSoon(of: child.process.process)
+            let how = Subprocess.endSoon(of: child.process.process)
             let text = how.map { " (\($0))" } ?? ""
             return end("\(Self.name) ended\(text), and is started again", isGone: how != nil, now: now)
         }
@@ -311,7 +311,7 @@ struct ScoutLink: ~Copyable {
         ends.append(text)
         if let child {
             // It leaves a zombie for a second (`clinux_reap_strays`).
-            if isGone { System.close(child.process.descriptor) } else { FenceSystem.destroy(child.process) }
+            if isGone { System.close(child.process.descriptor) } else { Subprocess.destroy(child.process) }
             System.close(child.faultFile)
         }
         child = nil

@@ -27,7 +27,7 @@ public struct AccessLogSettings: Sendable, Equatable {
 }
 
 /// What became of the access log's lines.
-public struct AccessLogFigures: Sendable, Equatable {
+public struct AccessLogMetrics: Sendable, Equatable {
     public var written: UInt64 = 0
     /// Not written: a ring was full, or the file took no more.
     public var dropped: UInt64 = 0
@@ -52,7 +52,7 @@ final class AccessLog: Sendable {
         var stops = false
         var hasEnded = false
         var thread: BackgroundThread?
-        var figures = AccessLogFigures()
+        var metrics = AccessLogMetrics()
     }
 
     /// Records of one ring that are written before orders are looked at again.
@@ -99,10 +99,10 @@ final class AccessLog: Sendable {
         System.signal(wake)
     }
 
-    var figures: AccessLogFigures {
-        var figures = shared.withLock { $0.figures }
-        figures.dropped += UInt64(rings.reduce(0) { $0 + $1.dropped })
-        return figures
+    var metrics: AccessLogMetrics {
+        var metrics = shared.withLock { $0.metrics }
+        metrics.dropped += UInt64(rings.reduce(0) { $0 + $1.dropped })
+        return metrics
     }
 
     /// Writes what there is and ends the thread. One that waits for a reader is left behind after a second.
@@ -267,9 +267,9 @@ final class AccessLog: Sendable {
     private func publish(_ work: borrowing Work) {
         let (written, lost, problem) = (work.written, work.lost, work.problem)
         shared.withLock {
-            $0.figures.written = UInt64(written)
-            $0.figures.dropped = UInt64(lost)
-            $0.figures.problem = problem
+            $0.metrics.written = UInt64(written)
+            $0.metrics.dropped = UInt64(lost)
+            $0.metrics.problem = problem
         }
     }
 

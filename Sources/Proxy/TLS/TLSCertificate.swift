@@ -146,7 +146,7 @@ public struct TLSCertificate: Sendable, Equatable {
 }
 
 /// Who may have issued the certificates of the other side.
-public struct TLSAuthorities: Sendable, Equatable {
+public struct CABundle: Sendable, Equatable {
     public let file: String
     let certificates: [X509Certificate]
 
@@ -160,7 +160,7 @@ public struct TLSAuthorities: Sendable, Equatable {
         fingerprints = certificates.map(\.fingerprint)
     }
 
-    public static func == (left: TLSAuthorities, right: TLSAuthorities) -> Bool {
+    public static func == (left: CABundle, right: CABundle) -> Bool {
         left.fingerprints == right.fingerprints
     }
 }

@@ -50,7 +50,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
     }
 
     /// What a client's handshake is counted as that failed so.
-    var figure: FrontendFigure {
+    var figure: FrontendMetric {
         switch self {
         case .unknownName: .failedTLSName
         case .noCommonVersion, .noCommonCipher, .noCommonProtocol: .failedTLSCommon

@@ -65,7 +65,7 @@ enum TLSPolicy {
     }
 
     /// Has connections trust what these authorities issued.
-    static func trust(_ authorities: TLSAuthorities, _ template: OpaquePointer) {
+    static func trust(_ authorities: CABundle, _ template: OpaquePointer) {
         for certificate in authorities.certificates {
             X509_STORE_add_cert(SSL_CTX_get_cert_store(template), certificate.pointer)
         }

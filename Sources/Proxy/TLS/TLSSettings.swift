@@ -40,8 +40,8 @@ public struct TLSServerSettings: Sendable, Equatable {
     public enum ClientCertificates: Sendable, Equatable {
         case ignored
         /// A client may have none, but not a bad one.
-        case optional(TLSAuthorities)
-        case required(TLSAuthorities)
+        case optional(CABundle)
+        case required(CABundle)
     }
 
     public init(certificates: [TLSCertificate]) { self.certificates = certificates }
@@ -53,7 +53,7 @@ public struct TLSClientSettings: Sendable, Equatable {
     public enum Trust: Sendable, Equatable {
         /// The authorities that this machine trusts.
         case system
-        case authorities(TLSAuthorities)
+        case authorities(CABundle)
         /// Anyone's: the connection is encrypted, and whoever stands between may read it.
         case anyone
     }

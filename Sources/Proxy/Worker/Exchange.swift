@@ -70,7 +70,7 @@ struct Exchange: BitwiseCopyable {
     var awaitsPassword = false
     /// Its head is understood, and it counts as under way.
     var isBusy = false
-    /// It is counted in `FrontendFigure.waiting`.
+    /// It is counted in `FrontendMetric.waiting`.
     var isWaiting = false
 
     // The response.
@@ -116,7 +116,7 @@ struct Exchange: BitwiseCopyable {
     /// What the access log knows of it.
     var logEntry = Slot<LogRecord>.missing
     /// How long its client may go on being slow.
-    var patience = Patience.none
+    var patience = MinimumRate.none
     /// What the kernel held for the client when it last took nothing more.
     var unsent: Int32 = 0
 

@@ -12,7 +12,7 @@
 struct FlowEnds: BitwiseCopyable {
     var source: Channel
     var sink: Channel
-    /// Bytes that left the source and reached the sink, for the figures.
+    /// Bytes that left the source and reached the sink, for the metrics.
     var received = 0
     var sent = 0
 }

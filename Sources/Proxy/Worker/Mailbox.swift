@@ -3,7 +3,7 @@
 
 import Synchronization
 
-/// A server as routing snapshots name it: by its figures' slot instead of its id.
+/// A server as routing snapshots name it: by its metrics' slot instead of its id.
 struct ServerSlot: Sendable, Equatable {
     let slot: Int
     /// The hash of its id.

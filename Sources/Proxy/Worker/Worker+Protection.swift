@@ -1,6 +1,6 @@
 // Worker+Protection: limits per source, patience with slow clients, and what is counted of them.
 //
-// A frontend without limits per source costs a look at one flag per connection and request. Patience costs a few numbers
+// A frontend without limits per source costs a look at one flag per connection and request. MinimumRate costs a few numbers
 // per wait. Neither reads a clock.
 
 extension Worker {
@@ -67,8 +67,8 @@ extension Worker {
     // MARK: slow clients
 
     /// For a request that begins.
-    @inline(__always) var freshPatience: Patience {
-        limits.minimumRate > 0 ? Patience(spanMs: Int32(clamping: limits.minimumRateSpanMs)) : .none
+    @inline(__always) var freshPatience: MinimumRate {
+        limits.minimumRate > 0 ? MinimumRate(spanMs: Int32(clamping: limits.minimumRateSpanMs)) : .none
     }
 
     /// The client moved bytes of a body or response.

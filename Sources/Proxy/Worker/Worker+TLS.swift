@@ -88,7 +88,7 @@ extension Worker {
 
     private mutating func noteHandshake(_ slot: ConnectionSlot) {
         guard let session = connections[slot].channel.session else { return }
-        let figure: FrontendFigure =
+        let figure: FrontendMetric =
             switch (session.version, session.isResumed) {
             case (.v12, false): .newTLS12
             case (.v12, true): .resumedTLS12

@@ -10,7 +10,7 @@ struct FuzzFinding: Error, CustomStringConvertible {
 
 enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, configuration, gossip, proxy, hello, records, hpack, frames
-    case checks, answers, authority, names, figures, documents, imports
+    case checks, answers, authority, names, metrics, documents, imports
     case status, rules, worker, calls, entries, storage, files, samples
 
     /// Bytes that make sense as one input; the fuzzer stays below.
@@ -41,7 +41,7 @@ enum FuzzTarget: String, CaseIterable {
         case .answers: try AnswerFuzz.run(input)
         case .authority: try AuthorityFuzz.run(input)
         case .names: try NameFuzz.run(input)
-        case .figures: try FigureFuzz.run(input)
+        case .metrics: try MetricFuzz.run(input)
         case .documents: try DocumentFuzz.run(input)
         case .imports: try ImportFuzz.run(input)
         case .status: try StatusFuzz.run(input)

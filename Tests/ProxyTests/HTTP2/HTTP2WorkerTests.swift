@@ -30,7 +30,7 @@ import Testing
             try wire.send(head)
             #expect(try wire.readMessage().status == status)
         }
-        #expect(plane.figures { $0.totals[.refused] == 6 }.totals[.refused] == 6)
+        #expect(plane.metrics { $0.totals[.refused] == 6 }.totals[.refused] == 6)
         #expect(plane.plane.takeNotices().map(\.reason).contains(Refusal.targetLength.text))
     }
 
@@ -44,7 +44,7 @@ import Testing
         let field = TestFrame.block([("x", String(repeating: "v", count: 3_900))]).dropFirst()
         let block = TestFrame.block(TestFrame.get) + [0x40] + field + [UInt8](repeating: 0xbe, count: 900)
         try wire.send(TestFrame(kind: 1, flags: 5, stream: 1, payload: block).bytes)
-        #expect(plane.figures { $0.totals[.refused] == 1 }.totals[.refused] == 1)
+        #expect(plane.metrics { $0.totals[.refused] == 1 }.totals[.refused] == 1)
         #expect(try plane.get().status == 200)
     }
 
@@ -58,7 +58,7 @@ import Testing
         #expect(try client.response(request).hasPrefix("HTTP/1.1 400 "))
         // Its connection is over, and so is the server's turn.
         let id = server.route.id
-        #expect(plane.figures { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
+        #expect(plane.metrics { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
         #expect(server.requests.isEmpty)
     }
 

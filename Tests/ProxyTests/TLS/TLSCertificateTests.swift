@@ -75,17 +75,17 @@ import Testing
         let text = try certificates.text("shop.pem")
         let damaged = try files.write("damaged.pem", text + text.replacing("MII", with: "MMM"))
         #expect(
-            problem { try TLSAuthorities(file: damaged) }.hasPrefix("damaged.pem: certificate 2 in it is damaged ("))
+            problem { try CABundle(file: damaged) }.hasPrefix("damaged.pem: certificate 2 in it is damaged ("))
         let key = try files.write(
             "damaged.key", certificates.text("shop.pem+shop.key").replacing("KEY-----\nM", with: "KEY-----\nA"))
         #expect(
             problem { try TLSCertificate(file: key) }
                 == "damaged.key: the private key in it is damaged; copy the file again")
         #expect(
-            problem { try TLSAuthorities(file: files.path("nothing.pem")) }
+            problem { try CABundle(file: files.path("nothing.pem")) }
                 == "can't read nothing.pem: No such file or directory; write the file there, on every node, or correct its name"
         )
-        #expect(problem { try TLSAuthorities(file: files.folder.path) }.contains("Is a directory; name a file in it"))
+        #expect(problem { try CABundle(file: files.folder.path) }.contains("Is a directory; name a file in it"))
     }
 
     @Test func objections() throws {

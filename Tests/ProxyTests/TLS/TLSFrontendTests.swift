@@ -54,7 +54,7 @@ import Testing
         let upload = "head -c 2000000 /dev/zero > zeros; "
         try files.run(upload)
         #expect(try curl(plane, "\(version) --data-binary @zeros URL/") == "2000000 https\n")
-        #expect(plane.figures { $0[.connections] == 0 }[.connections] == 0)
+        #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
     @Test func eachNameHasItsCertificate() throws {
@@ -71,7 +71,7 @@ import Testing
         let wire = try plane.connect()
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         #expect(throws: WireFailure.self) { try wire.readMessage() }
-        #expect(plane.figures { $0[.refused] == 1 }[.refused] == 1)
+        #expect(plane.metrics { $0[.refused] == 1 }[.refused] == 1)
     }
 
     /// Bytes that are forwarded as they come: the server sees clear text.

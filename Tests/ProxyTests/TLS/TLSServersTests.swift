@@ -34,15 +34,15 @@ import Testing
             #expect(try wire.readMessage().text == "ok")
         }
         // One connection for all, and it came over TLS.
-        #expect(back.figures { $0[.accepted] == 1 }[.accepted] == 1)
+        #expect(back.metrics { $0[.accepted] == 1 }[.accepted] == 1)
         #expect(server.requests.last?["x-forwarded-proto"] == ["https"])
         // A connection more goes on with the session.
         let other = try front.connect()
         try other.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n")
-        #expect(back.figures { $0[.accepted] == 1 }[.accepted] == 1)
+        #expect(back.metrics { $0[.accepted] == 1 }[.accepted] == 1)
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         #expect(try wire.readMessage().text == "ok")
-        let resumed = back.figures { ($0.frontends["http"]?[.resumedTLS13] ?? 0) == 1 }
+        let resumed = back.metrics { ($0.frontends["http"]?[.resumedTLS13] ?? 0) == 1 }
         #expect(resumed.frontends["http"]?[.newTLS13] == 1 && resumed.frontends["http"]?[.resumedTLS13] == 1)
     }
 

@@ -49,8 +49,8 @@ struct TestCertificates: Sendable {
     let blog: TLSCertificate
     /// A client.
     let alice: TLSCertificate
-    let authority: TLSAuthorities
-    let stranger: TLSAuthorities
+    let authority: CABundle
+    let stranger: CABundle
     /// The files that they were read from and others, by name.
     let texts: [String: String]
 
@@ -91,8 +91,8 @@ struct TestCertificates: Sendable {
         shopRSA = try load("shop-rsa")
         blog = try load("blog")
         alice = try load("alice")
-        authority = try TLSAuthorities(file: files.path("ca.pem"))
-        stranger = try TLSAuthorities(file: files.path("stranger.pem"))
+        authority = try CABundle(file: files.path("ca.pem"))
+        stranger = try CABundle(file: files.path("stranger.pem"))
         var texts: [String: String] = [:]
         for name in try FileManager.default.contentsOfDirectory(atPath: files.folder.path) {
             texts[name] = try files.read(name)

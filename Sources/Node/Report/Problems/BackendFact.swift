@@ -173,12 +173,12 @@ extension BackendFact {
     ///   - isCutOff: as in `Situation`.
     static func all(
         _ configuration: Configuration, _ servers: ServerList, held: [String: [String]], scaling: [String: String],
-        isCutOff: Bool, _ figures: ClusterFigures, now: Instant
+        isCutOff: Bool, _ metrics: ClusterMetrics, now: Instant
     ) -> [BackendFact] {
         let used = configuration.backendsInUse
         return configuration.backends.indices.map { index in
             let backend = configuration.backends[index]
-            let work = servers.backends[index].map { figures.recent(of: $0.name, now: now) }
+            let work = servers.backends[index].map { metrics.recent(of: $0.name, now: now) }
             var fact = BackendFact(
                 name: backend.name,
                 servers: zip(servers.backends[index], work).map { server, work in
@@ -193,7 +193,7 @@ extension BackendFact {
             let isKnown = !isCutOff || servers.backends[index].contains { $0.health != .unknown }
             fact.outage = fact.isUsed && fact.held.isEmpty && isKnown ? servers.whyNobodyServes(index) : nil
             if work.contains(where: { $0?.now.errors ?? 0 > 0 }) {
-                let totals = servers.backends[index].map { figures.figures(of: $0.name, now: now) }
+                let totals = servers.backends[index].map { metrics.metrics(of: $0.name, now: now) }
                 let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
                 fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99
             }

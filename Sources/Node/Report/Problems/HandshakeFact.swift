@@ -6,7 +6,7 @@ import NodeBase
 
 struct HandshakeFact: Fact {
     /// Those who leave, or speak something else, are as a rule no clients.
-    static let reasons: [(figure: FrontendFigure, text: String)] = [
+    static let reasons: [(figure: FrontendMetric, text: String)] = [
         (.failedTLSRefused, "clients refuse the certificate: see what `triad certificates` says of it"),
         (.failedTLSName, "no certificate has the name that they ask for: `triad certificates` lists those there are"),
         (.failedTLSCommon, "they know none of the versions and ciphers here: see tls.minVersion"),

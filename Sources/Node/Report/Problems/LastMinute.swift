@@ -11,15 +11,15 @@ struct LastMinute: Sendable {
 
     private struct Sample {
         let at: Instant
-        let frontends: [String: Tally<FrontendFigure>]
-        let backends: [String: BackendFigures]
+        let frontends: [String: Tally<FrontendMetric>]
+        let backends: [String: BackendMetrics]
     }
     private var samples: [Sample] = []
     /// Hosts that clients asked for, and that no certificate has any more.
     var lostNames: [String] = []
 
     mutating func take(
-        _ frontends: [String: Tally<FrontendFigure>], _ backends: [String: BackendFigures], now: Instant
+        _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics], now: Instant
     ) {
         // The last one is always of now, and those before it are some seconds apart.
         if samples.count > 1, samples[samples.count - 2].at.duration(to: now) < Self.step { samples.removeLast() }
@@ -43,8 +43,8 @@ struct LastMinute: Sendable {
 
     private func handshakes(of frontend: String, from first: Sample, to last: Sample) -> HandshakeFact {
         let (before, after) = (first.frontends[frontend] ?? Tally(), last.frontends[frontend] ?? Tally())
-        func count(_ figure: FrontendFigure) -> Int { max(0, after[figure] - before[figure]) }
-        let good: [FrontendFigure] = [.newTLS12, .resumedTLS12, .newTLS13, .resumedTLS13]
+        func count(_ figure: FrontendMetric) -> Int { max(0, after[figure] - before[figure]) }
+        let good: [FrontendMetric] = [.newTLS12, .resumedTLS12, .newTLS13, .resumedTLS13]
         return HandshakeFact(
             frontend: frontend, good: good.reduce(0) { $0 + count($1) },
             failed: HandshakeFact.reasons.map { count($0.figure) }, lost: lostNames)
@@ -52,14 +52,14 @@ struct LastMinute: Sendable {
 
     private var queues: [QueueFact] {
         guard let first = samples.first, let last = samples.last else { return [] }
-        func refused(_ backend: BackendFigures?) -> Int { backend.map { $0[.queueFull] + $0[.queueTimeouts] } ?? 0 }
+        func refused(_ backend: BackendMetrics?) -> Int { backend.map { $0[.queueFull] + $0[.queueTimeouts] } ?? 0 }
         return last.backends.sorted { $0.key < $1.key }.map { name, counted in
             QueueFact(backend: name, refused: max(0, refused(counted) - refused(first.backends[name])))
         }
     }
 }
 
-/// Requests that found no place at a server. They reach none, so no server's figures tell of them.
+/// Requests that found no place at a server. They reach none, so no server's metrics tell of them.
 struct QueueFact: Fact {
     private static let refusedMin = 20
 

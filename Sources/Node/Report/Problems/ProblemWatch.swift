@@ -26,7 +26,7 @@ package struct ProblemWatch: Sendable {
         package var text: String
     }
 
-    private struct Spell {
+    private struct Episode {
         var problem: Problem
         var since: Instant
         var seenAt: Instant
@@ -35,13 +35,13 @@ package struct ProblemWatch: Sendable {
     }
 
     /// By what is wrong.
-    private var spells: [String: Spell] = [:]
+    private var spells: [String: Episode] = [:]
 
     /// - Parameter problems: all that there are now.
     package mutating func news(_ problems: [Problem], now: Instant) -> [News] {
         var news: [News] = []
         for problem in problems where !problem.hasEvent {
-            var spell = spells[problem.what] ?? Spell(problem: problem, since: now, seenAt: now)
+            var spell = spells[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
             (spell.problem, spell.seenAt) = (problem, now)
             let isNews = spell.told == nil || problem.level == .outage && spell.told != .outage
             if isNews, news.count < Self.newsMax, spell.since.duration(to: now) >= Self.lasting {

@@ -1,5 +1,5 @@
 // Situation: all that is known of what may be wrong, as one value: the facts that the control thread has, and those that the
-// reporter makes of figures, servers and certificates. Pure.
+// reporter makes of metrics, servers and certificates. Pure.
 
 import Gossip
 import Proxy
@@ -22,10 +22,10 @@ package struct Situation: Sendable {
     package init(facts: [any Fact] = [], heard: [HeardFact] = []) { (self.facts, self.heard) = (facts, heard) }
 
     func backends(
-        _ configuration: Configuration, _ servers: ServerList, _ figures: ClusterFigures, now: Instant
+        _ configuration: Configuration, _ servers: ServerList, _ metrics: ClusterMetrics, now: Instant
     ) -> [BackendFact] {
         BackendFact.all(
-            configuration, servers, held: held, scaling: scaling, isCutOff: isCutOff, figures, now: now)
+            configuration, servers, held: held, scaling: scaling, isCutOff: isCutOff, metrics, now: now)
     }
 
     /// All that is wrong, the worst first. What this node sees as well isn't told twice.

@@ -97,7 +97,7 @@ struct HTMLWriter {
     mutating func spark(_ trace: Trace, _ what: String) {
         let (wide, high) = (120.0, 28.0)
         let highest = Double(trace.requests.max() ?? 0)
-        let seconds = Int(ClusterFigures.samplePeriod.nanoseconds / 1_000_000_000) * trace.requests.count
+        let seconds = Int(ClusterMetrics.samplePeriod.nanoseconds / 1_000_000_000) * trace.requests.count
         open(
             "svg",
             [

@@ -44,7 +44,7 @@ struct MetricsWriter {
     private var name = ""
     /// The upper bounds of a histogram's buckets, in seconds.
     private static let bounds =
-        LatencyFigures.boundsUs.map { JSONWriter.text(Double($0) / 1e6, decimals: 6) } + ["+Inf"]
+        LatencyMetrics.boundsUs.map { JSONWriter.text(Double($0) / 1e6, decimals: 6) } + ["+Inf"]
 
     /// Begins a family: its samples follow, in one group as the format demands.
     mutating func family(_ name: String, _ kind: Kind, _ help: String) {
@@ -62,9 +62,9 @@ struct MetricsWriter {
 
     mutating func sample(_ flag: Bool, _ labels: Labels = [:]) { line(flag ? "1" : "0", labels) }
 
-    mutating func histogram(_ figures: LatencyFigures, _ labels: Labels) {
+    mutating func histogram(_ metrics: LatencyMetrics, _ labels: Labels) {
         var count: UInt64 = 0
-        for (bucket, bound) in zip(figures.counts, Self.bounds) {
+        for (bucket, bound) in zip(metrics.counts, Self.bounds) {
             count = count +| bucket
             append(name)
             append("_bucket{")
@@ -73,15 +73,15 @@ struct MetricsWriter {
             append(bound)
             append("\"} \(count)\n")
         }
-        line(JSONWriter.text(Double(figures.sumUs) / 1e6, decimals: 6), labels, suffix: "_sum")
+        line(JSONWriter.text(Double(metrics.sumUs) / 1e6, decimals: 6), labels, suffix: "_sum")
         line(String(count), labels, suffix: "_count")
     }
 
-    /// The metrics that these figures have, each with the samples of all subjects.
+    /// The metrics that these metrics have, each with the samples of all subjects.
     mutating func families<Subject>(
-        _ figures: [Figure<Subject>], ofEach subjects: [(subject: Subject, labels: Labels)]
+        _ metrics: [Metric<Subject>], ofEach subjects: [(subject: Subject, labels: Labels)]
     ) {
-        var rest = figures[...]
+        var rest = metrics[...]
         while let first = rest.popFirst() {
             guard let metric = first.metric else { continue }
             family(metric, first.kind, first.help)
@@ -94,14 +94,14 @@ struct MetricsWriter {
     }
 
     /// The same for the one thing of its kind.
-    mutating func families<Subject>(_ figures: [Figure<Subject>], of subject: Subject) {
+    mutating func families<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
         let none: Labels = [:]
-        families(figures, ofEach: [(subject, none)])
+        families(metrics, ofEach: [(subject, none)])
     }
 
     // MARK: - Pieces
 
-    private mutating func sample<Subject>(_ figure: Figure<Subject>, of subject: Subject, _ labels: Labels) {
+    private mutating func sample<Subject>(_ figure: Metric<Subject>, of subject: Subject, _ labels: Labels) {
         let labels = labels.with(figure.labels)
         switch figure.value(subject) {
         case .count(let count): sample(count, labels)

@@ -17,7 +17,7 @@ struct NodeTrust {
     static func known(for url: StatusURL) -> [NodeTrust?] {
         var verified = TLSClientSettings(name: url.host)
         if let file = Environment.variable("TRIAD_CA"), !file.isEmpty {
-            guard let authorities = try? TLSAuthorities(file: file) else { return [NodeTrust(settings: verified)] }
+            guard let authorities = try? CABundle(file: file) else { return [NodeTrust(settings: verified)] }
             verified.trust = .authorities(authorities)
             return [NodeTrust(expecting: authorities.fingerprints), NodeTrust(settings: verified)]
         }

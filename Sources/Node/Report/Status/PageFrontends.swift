@@ -43,7 +43,7 @@ enum PageFrontends {
             page.text(rule.backend == nil || rule.outcome.isEmpty ? rule.outcome : ", \(rule.outcome)")
         }
         page.cell("clients here", "n") { page in
-            page.text(String(frontend.figures[.connections]))
+            page.text(String(frontend.metrics[.connections]))
             if frontend.maxConnections > 0 { page.element("small", "of \(frontend.maxConnections)") }
         }
         page.close("tr")

@@ -49,7 +49,7 @@ enum PageTables {
         writeConfiguration(node, report, to: &page)
         let word = (node.word?.ageMs ?? .max) > 3000 ? nil : node.word
         page.cell("requests/s", word.map { StatusPage.rate($0.requestsPerSecond) } ?? "–", "n")
-        page.cell("clients", word.map { String($0.figures[.connections]) } ?? "–", "n")
+        page.cell("clients", word.map { String($0.metrics[.connections]) } ?? "–", "n")
         let age = node.word.map { StatusText.span(Double($0.ageMs) / 1000) + " old" } ?? "none yet"
         page.cell("stats age", age, (node.word?.ageMs ?? .max) > 3000 ? "n bad" : "n")
         page.cell("", "acts") { page in
@@ -68,8 +68,8 @@ enum PageTables {
     }
 
     private static func writeDigest(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
-        guard let word = node.word, word.figures.stateDigest > 0 else { return page.cell("digest", "–") }
-        let digits = String(word.figures.stateDigest, radix: 16)
+        guard let word = node.word, word.metrics.stateDigest > 0 else { return page.cell("digest", "–") }
+        let digits = String(word.metrics.stateDigest, radix: 16)
         let text = String(repeating: "0", count: 16 - digits.count) + digits
         page.cell("digest", "\(text.prefix(8))", node.disagrees ? "bad" : "")
     }
@@ -136,11 +136,11 @@ enum PageTables {
         page.cell("last 2 min", "wide") { $0.spark(work.trace, "Requests per second") }
         page.cell("p50", work.p50Seconds.map(StatusText.latency) ?? "–", server.isSlow ? "n bad" : "n")
         page.cell("p99", work.p99Seconds.map(StatusText.latency) ?? "–", "n")
-        let isFull = server.maxConnections > 0 && server.figures[.sessions] >= server.maxConnections
+        let isFull = server.maxConnections > 0 && server.metrics[.sessions] >= server.maxConnections
         page.cell("sessions", isFull ? "n odd" : "n") { page in
             page.text(String(work[.sessions]))
             if server.maxConnections > 0 {
-                page.element("small", "here \(server.figures[.sessions]) of \(server.maxConnections)")
+                page.element("small", "here \(server.metrics[.sessions]) of \(server.maxConnections)")
             }
         }
         page.cell("requests", "n") { page in
@@ -274,7 +274,7 @@ enum PageTables {
 }
 
 extension StatusEvent {
-    /// What it is about: each node words a problem with figures of its own.
+    /// What it is about: each node words a problem with metrics of its own.
     fileprivate var subject: String {
         switch EventKind(rawValue: kind) {
         case .problem: Problem(.notice, text).what

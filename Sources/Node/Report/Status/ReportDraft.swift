@@ -39,25 +39,25 @@ package struct ReportDraft: Sendable {
 
     /// The whole report.
     /// - Parameters:
-    ///   - figures: of this node's data plane.
+    ///   - metrics: of this node's data plane.
     ///   - work: all nodes' work with the servers.
     ///   - certificates: what is wrong with them.
-    func complete(_ figures: Figures, _ work: ClusterFigures, _ certificates: CertificateFact) -> StatusReport {
+    func complete(_ metrics: Metrics, _ work: ClusterMetrics, _ certificates: CertificateFact) -> StatusReport {
         var whole = report
         let nodes = configuration.nodes.map(\.id)
         let silent = Set(report.nodes.lazy.filter { !$0.alive }.map(\.id))
         for index in whole.backends.indices {
             let backend = configuration.backends[index]
-            whole.backends[index].queue = figures.backends[backend.name] ?? BackendFigures()
+            whole.backends[index].queue = metrics.backends[backend.name] ?? BackendMetrics()
             whole.backends[index].servers = servers.backends[index].map {
                 server(
-                    from: $0, of: backend, figures.servers[$0.name] ?? ServerFigures(),
+                    from: $0, of: backend, metrics.servers[$0.name] ?? ServerMetrics(),
                     work.work(with: $0.name, nodes: nodes, now: now), nodes: nodes, silent: silent)
             }
         }
         let voters = Set(configuration.nodes.lazy.filter(\.votesOnly).map(\.id))
         for index in whole.nodes.indices { whole.nodes[index].votesOnly = voters.contains(whole.nodes[index].id) }
-        whole.traffic = traffic(figures)
+        whole.traffic = traffic(metrics)
         whole.certificates = configuration.servedCertificates
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
         let facts = situation.backends(configuration, servers, work, now: now)
@@ -68,7 +68,7 @@ package struct ReportDraft: Sendable {
     }
 
     private func server(
-        from server: ActiveServer, of backend: Configuration.Backend, _ figures: ServerFigures,
+        from server: ActiveServer, of backend: Configuration.Backend, _ metrics: ServerMetrics,
         _ work: StatusReport.ServerWork, nodes: [String], silent: Set<String>
     ) -> StatusReport.Server {
         // What a node saw before it fell silent is no view of now.
@@ -82,7 +82,7 @@ package struct ReportDraft: Sendable {
             id: server.id.server, address: server.address.description, health: server.health.rawValue,
             admin: server.admin.rawValue, weight: server.weight, isBackup: server.isBackup,
             maxConnections: server.connectionsMax, reason: reason(of: server, check), sinceSeconds: since, views: views,
-            figures: figures, checkSeconds: check.flatMap { $0.checkedNs > 0 ? Double($0.latencyNs) / 1e9 : nil },
+            metrics: metrics, checkSeconds: check.flatMap { $0.checkedNs > 0 ? Double($0.latencyNs) / 1e9 : nil },
             work: work)
         if server.health == .up, server.sinceMs > 0, backend.slowStartMs > 0 {
             shown.slowStart = StatusReport.SlowStart(upSeconds: since, spanMs: backend.slowStartMs)
@@ -105,7 +105,7 @@ package struct ReportDraft: Sendable {
         return isOther ? "\(server.reason); here: \(check.reason)" : server.reason
     }
 
-    private func traffic(_ figures: Figures) -> StatusReport.Traffic {
+    private func traffic(_ metrics: Metrics) -> StatusReport.Traffic {
         let frontends = configuration.frontends.map { frontend in
             let (rules, rest) = configuration.rules(of: frontend)
             let tls = frontend.settings.tls.flatMap { tls in
@@ -120,8 +120,8 @@ package struct ReportDraft: Sendable {
                         host: $0.sni ?? $0.host, path: $0.path, backend: configuration.backends[$0.backend].name)
                 }, rest: rest,
                 certifiedNames: tls.map { Array($0.certificates.lazy.flatMap(\.names).prefix(Self.namesMax)) },
-                maxConnections: frontend.connectionsMax ?? 0, figures: figures.frontends[frontend.name] ?? Tally())
+                maxConnections: frontend.connectionsMax ?? 0, metrics: metrics.frontends[frontend.name] ?? Tally())
         }
-        return StatusReport.Traffic(totals: figures.totals, accessLog: figures.accessLog, frontends: frontends)
+        return StatusReport.Traffic(totals: metrics.totals, accessLog: metrics.accessLog, frontends: frontends)
     }
 }

@@ -1,7 +1,7 @@
-// StatusCSV: this node's figures in the columns of haproxy's `/stats;csv`, for the checks and exporters that read those.
+// StatusCSV: this node's metrics in the columns of haproxy's `/stats;csv`, for the checks and exporters that read those.
 //
 // Columns are found by name or place, so all of them are there, in haproxy's order; those that mean nothing here stay
-// empty. As with haproxy the figures are this process's own. RFC 4180 quoting.
+// empty. As with haproxy the metrics are this process's own. RFC 4180 quoting.
 
 import NodeBase
 
@@ -25,8 +25,8 @@ enum StatusCSV {
         let frontends = report.traffic.frontends
         for (index, frontend) in frontends.enumerated() {
             // What is counted for all frontends together is that of a frontend only when there is just one.
-            var values = frontends.count == 1 ? cells(FigureTables.traffic, of: report.traffic.totals) : [:]
-            values.merge(cells(FigureTables.frontend, of: frontend)) { _, own in own }
+            var values = frontends.count == 1 ? cells(MetricTables.traffic, of: report.traffic.totals) : [:]
+            values.merge(cells(MetricTables.frontend, of: frontend)) { _, own in own }
             values["mode"] = frontend.mode
             append(.frontend, frontend.name, "FRONTEND", index, values, to: &text)
         }
@@ -35,11 +35,11 @@ enum StatusCSV {
             let mode = tcp.contains(backend.name) ? "tcp" : "http"
             let place = frontends.count + index
             for (number, server) in backend.servers.enumerated() {
-                var values = figures(server)
+                var values = metrics(server)
                 (values["sid"], values["mode"]) = (String(number + 1), mode)
                 append(.server, backend.name, server.id, place, values, to: &text)
             }
-            var values = figures(backend)
+            var values = metrics(backend)
             values["mode"] = mode
             append(.backend, backend.name, "BACKEND", place, values, to: &text)
         }
@@ -64,14 +64,14 @@ enum StatusCSV {
         text.append(UInt8(ascii: "\n"))
     }
 
-    /// Figures by their columns.
-    private static func cells<Subject>(_ figures: [Figure<Subject>], of subject: Subject) -> [String: String] {
-        sums(figures, of: [subject])
+    /// Metrics by their columns.
+    private static func cells<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) -> [String: String] {
+        sums(metrics, of: [subject])
     }
 
-    private static func sums<Subject>(_ figures: [Figure<Subject>], of subjects: [Subject]) -> [String: String] {
+    private static func sums<Subject>(_ metrics: [Metric<Subject>], of subjects: [Subject]) -> [String: String] {
         var cells: [String: String] = [:]
-        for figure in figures where !figure.columns.isEmpty {
+        for figure in metrics where !figure.columns.isEmpty {
             var sum = 0
             var isMissing = false
             for subject in subjects {
@@ -83,8 +83,8 @@ enum StatusCSV {
         return cells
     }
 
-    private static func figures(_ server: StatusReport.Server) -> [String: String] {
-        var values = cells(FigureTables.server, of: server.figures)
+    private static func metrics(_ server: StatusReport.Server) -> [String: String] {
+        var values = cells(MetricTables.server, of: server.metrics)
         values["weight"] = String(server.weight)
         values["addr"] = server.address
         values["status"] = status(server)
@@ -97,10 +97,10 @@ enum StatusCSV {
         return values
     }
 
-    private static func figures(_ backend: StatusReport.Backend) -> [String: String] {
+    private static func metrics(_ backend: StatusReport.Backend) -> [String: String] {
         let up = backend.servers.filter { $0.health == "up" && $0.admin == "ready" }
-        var values = sums(FigureTables.server, of: backend.servers.map(\.figures))
-        values.merge(cells(FigureTables.backend, of: backend)) { _, own in own }
+        var values = sums(MetricTables.server, of: backend.servers.map(\.metrics))
+        values.merge(cells(MetricTables.backend, of: backend)) { _, own in own }
         values["status"] = up.isEmpty ? "DOWN" : "UP"
         values["act"] = String(up.count { !$0.isBackup })
         values["bck"] = String(up.count(where: \.isBackup))

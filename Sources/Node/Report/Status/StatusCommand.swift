@@ -12,7 +12,7 @@ package enum StatusCommand {
         options: [urlOption, .flag("json", "prints the status as JSON")],
         details: [
             "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… where reading needs them. Without a port: 8084.",
-            "Lines that begin with `!` say what is wrong, the worst first. Servers have the figures of all nodes; FAILED is the part of the",
+            "Lines that begin with `!` say what is wrong, the worst first. Servers have the metrics of all nodes; FAILED is the part of the",
             "last minute's requests that got status 500 and above, or no answer.",
             "VIEWS has a sign for each node, in the nodes' order: + up, - down, ~ asks to be drained, ? unknown.",
         ],

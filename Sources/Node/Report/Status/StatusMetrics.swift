@@ -1,4 +1,4 @@
-// StatusMetrics: a report as Prometheus reads it: base units, `_total` for counters. Most metrics come from FigureTables.swift;
+// StatusMetrics: a report as Prometheus reads it: base units, `_total` for counters. Most metrics come from MetricTables.swift;
 // here are those with labels of their own, and the order of all.
 
 import Proxy
@@ -16,11 +16,11 @@ enum StatusMetrics {
         writeShares(report, to: &writer)
         writeQueues(report, to: &writer)
         writeScaling(report, to: &writer)
-        writer.families(FigureTables.traffic, of: report.traffic.totals)
-        writer.families(FigureTables.accessLog, of: report.traffic.accessLog)
+        writer.families(MetricTables.traffic, of: report.traffic.totals)
+        writer.families(MetricTables.accessLog, of: report.traffic.accessLog)
         StatusCertificates.write(report, to: &writer)
-        writer.families(FigureTables.elections, of: report.elections)
-        writer.families(FigureTables.gossip, of: report.gossip)
+        writer.families(MetricTables.elections, of: report.elections)
+        writer.families(MetricTables.gossip, of: report.gossip)
         writer.family("gossip_dropped_datagrams_total", .counter, "Datagrams refused, by reason.")
         for drop in report.gossip.drops { writer.sample(drop.count, ["reason": drop.reason]) }
         writeProcess(report, to: &writer)
@@ -30,7 +30,7 @@ enum StatusMetrics {
     private static func writeNode(_ report: StatusReport, to writer: inout MetricsWriter) {
         writer.family("info", .gauge, "Constant 1, labelled with what runs here.")
         writer.sample(1, ["cluster": report.cluster, "node": report.node, "version": report.version])
-        writer.families(FigureTables.node, of: report)
+        writer.families(MetricTables.node, of: report)
         writer.family("problem_info", .gauge, "1 for each thing that is wrong, by how bad it is and what it is.")
         var known: Set<String> = []
         for problem in report.problems.prefix(problemsMax) where known.insert(problem.what).inserted {
@@ -39,7 +39,7 @@ enum StatusMetrics {
         writer.family("vip_held", .gauge, "1 while the address is on this node's interface.")
         for vip in report.vips { writer.sample(vip.heldHere, ["address": vip.address, "interface": vip.interface]) }
         writePlatforms(report, to: &writer)
-        writer.families(FigureTables.state, of: report.state)
+        writer.families(MetricTables.state, of: report.state)
     }
 
     private static func writeMembers(_ report: StatusReport, to writer: inout MetricsWriter) {
@@ -82,7 +82,7 @@ enum StatusMetrics {
     private static func writeProcessors(_ report: StatusReport, to writer: inout MetricsWriter) {
         // 0: that one doesn't tell.
         let told = report.nodes.compactMap { node -> (ProcessorFact, MetricsWriter.Labels)? in
-            node.word.flatMap { $0.figures[.cpuLimit] > 0 ? ($0.figures.processor, ["peer": node.id]) : nil }
+            node.word.flatMap { $0.metrics[.cpuLimit] > 0 ? ($0.metrics.processor, ["peer": node.id]) : nil }
         }
         writer.family("node_cpu_limit", .gauge, "Processors that that node's process may use.")
         for (processor, labels) in told { writer.sample(processor.limit, labels) }
@@ -120,12 +120,12 @@ enum StatusMetrics {
         for (server, labels) in servers { writer.sample(server.weight, labels) }
         writer.family("server_check_duration_seconds", .gauge, "Duration of this node's last check of the server.")
         for (server, labels) in servers { if let seconds = server.checkSeconds { writer.sample(seconds, labels) } }
-        let figures = servers.map { (subject: $0.figures, labels: $1) }
-        writer.families(FigureTables.server, ofEach: figures)
+        let metrics = servers.map { (subject: $0.metrics, labels: $1) }
+        writer.families(MetricTables.server, ofEach: metrics)
         writer.family(
             "server_response_seconds", .histogram,
             "Time from this node's choice of the server to the head of its response, connecting included.")
-        for (figures, labels) in figures { writer.histogram(figures.latency, labels) }
+        for (metrics, labels) in metrics { writer.histogram(metrics.latency, labels) }
     }
 
     /// All servers, each with the labels of its samples.
@@ -138,7 +138,7 @@ enum StatusMetrics {
     }
 
     private static func writeProcess(_ report: StatusReport, to writer: inout MetricsWriter) {
-        writer.families(FigureTables.storage, of: report.storage)
+        writer.families(MetricTables.storage, of: report.storage)
         if let seconds = report.storage.syncSeconds {
             writer.family("storage_sync_seconds", .gauge, "Duration of the last durable write.")
             writer.sample(seconds)
@@ -147,9 +147,9 @@ enum StatusMetrics {
         for event in report.eventCounts { writer.sample(event.count, ["kind": event.kind.rawValue]) }
         writer.family("log_dropped_total", .counter, "Lines of this node's log that standard error had no room for.")
         writer.sample(report.logLinesDropped)
-        writer.families(FigureTables.commands, of: report.commands)
-        writer.families(FigureTables.process, of: report.process)
-        writer.families(FigureTables.control, of: report.control)
-        writer.families(FigureTables.statusPort, of: report.statusPort)
+        writer.families(MetricTables.commands, of: report.commands)
+        writer.families(MetricTables.process, of: report.process)
+        writer.families(MetricTables.control, of: report.control)
+        writer.families(MetricTables.statusPort, of: report.statusPort)
     }
 }

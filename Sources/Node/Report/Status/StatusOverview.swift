@@ -5,24 +5,24 @@ import NodeBase
 
 extension StatusReport {
     /// What a node last said of its own work.
-    package struct NodeWord: Sendable, Equatable {
+    package struct PeerSample: Sendable, Equatable {
         var ageMs: Int
-        var figures: NodeRow
+        var metrics: NodeRow
         var requestsPerSecond: Double
         var errorsPerSecond: Double
     }
 
     /// What a node last said of its work with one server.
-    struct ServerWord: Sendable, Equatable {
+    struct ServerSample: Sendable, Equatable {
         var node: String
         var ageMs: Int
-        var figures: ServerRow
+        var metrics: ServerRow
         var requestsPerSecond: Double
     }
 
     /// All nodes' work with one server. Counters since each node's start; of nodes that fell silent, up to their last word.
     package struct ServerWork: Sendable, Equatable {
-        var figures = ServerRow()
+        var metrics = ServerRow()
         var requestsPerSecond = 0.0
         var errorsPerSecond = 0.0
         /// How long its answers took in the last ten to twenty seconds; nil when there were none.
@@ -33,64 +33,64 @@ extension StatusReport {
         var minute = ServerOutcomes()
         /// For the page's graph.
         var trace = Trace()
-        var byNode: [ServerWord] = []
+        var byNode: [ServerSample] = []
 
-        package subscript(place: ServerPlace) -> UInt64 { figures[place] }
+        package subscript(place: ServerPlace) -> UInt64 { metrics[place] }
     }
 
     /// All nodes' work together.
     package struct ClusterWork: Sendable, Equatable {
-        var figures = NodeRow()
+        var metrics = NodeRow()
         var requestsPerSecond = 0.0
         var errorsPerSecond = 0.0
         /// Of the oldest word that is in it; nil when a node that is alive has said nothing yet.
         var ageMs: Int?
         var trace = Trace()
 
-        subscript(place: NodePlace) -> UInt64 { figures[place] }
+        subscript(place: NodePlace) -> UInt64 { metrics[place] }
 
         /// The part of the requests that got errors, as clients saw it; nil when there were none.
         func failedShare(seconds: Double) -> Double? {
-            let samples = Int(seconds * 1000 / ClusterFigures.samplePeriod.milliseconds)
+            let samples = Int(seconds * 1000 / ClusterMetrics.samplePeriod.milliseconds)
             let requests = trace.requests.suffix(samples).reduce(0, +)
             return requests > 0 ? min(1, Double(trace.errors.suffix(samples).reduce(0, +) / requests)) : nil
         }
     }
 }
 
-extension StatusReport.NodeWord {
+extension StatusReport.PeerSample {
     /// Named as in `traffic`, with the rates behind what they are rates of.
-    private static let counted: [Figure<Self>] =
-        NodeRow.figures(FigureTables.traffic, named: \.json).flatMap { told -> [Figure<Self>] in
-            let count = Figure<Self>(told.kind, told.json) { told.value($0.figures) }
+    private static let counted: [Metric<Self>] =
+        NodeRow.metrics(MetricTables.traffic, named: \.json).flatMap { told -> [Metric<Self>] in
+            let count = Metric<Self>(told.kind, told.json) { told.value($0.metrics) }
             return [count] + rates.filter { $0.of == told.json }.map { $0.rate }
         }
 
-    private static let rates: [(of: String, rate: Figure<Self>)] = [
-        ("requests", Figure(.gauge, "requestsPerSecond") { .number($0.requestsPerSecond, decimals: 1) }),
-        ("errors", Figure(.gauge, "errorsPerSecond") { .number($0.errorsPerSecond, decimals: 1) }),
+    private static let rates: [(of: String, rate: Metric<Self>)] = [
+        ("requests", Metric(.gauge, "requestsPerSecond") { .number($0.requestsPerSecond, decimals: 1) }),
+        ("errors", Metric(.gauge, "errorsPerSecond") { .number($0.errorsPerSecond, decimals: 1) }),
     ]
 
     func write(to writer: inout JSONWriter) {
         writer.object("figures") { writer in
             writer.field("ageMs", ageMs)
-            writer.field("uptimeSeconds", Double(figures[.uptimeMs]) / 1000, decimals: 1)
-            writer.field("leaseLowMs", figures[.leaseLowMs])
+            writer.field("uptimeSeconds", Double(metrics[.uptimeMs]) / 1000, decimals: 1)
+            writer.field("leaseLowMs", metrics[.leaseLowMs])
             writer.fields(Self.counted, of: self)
-            writer.field("stateIndex", figures[.stateIndex])
-            writer.field("cpuLimit", figures.processor.limit, decimals: 3)
-            writer.field("cpuStandstills", figures.processor.standstills)
-            writer.field("cpuStolen", figures.processor.stolen, decimals: 3)
+            writer.field("stateIndex", metrics[.stateIndex])
+            writer.field("cpuLimit", metrics.processor.limit, decimals: 3)
+            writer.field("cpuStandstills", metrics.processor.standstills)
+            writer.field("cpuStolen", metrics.processor.stolen, decimals: 3)
         }
     }
 }
 
 extension StatusReport.ServerWork {
-    private static let counted = ServerRow.figures(FigureTables.server, named: \.total)
+    private static let counted = ServerRow.metrics(MetricTables.server, named: \.total)
 
     func write(to writer: inout JSONWriter) {
         writer.object("cluster") { writer in
-            writer.fields(Self.counted, of: figures)
+            writer.fields(Self.counted, of: metrics)
             writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
             writer.field("errorsPerSecond", errorsPerSecond, decimals: 1)
             for (name, value) in [("p50Ms", p50Seconds), ("p99Ms", p99Seconds)] {
@@ -132,23 +132,23 @@ extension StatusReport.Backend {
     var minute: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.minute)).felt }
 }
 
-extension StatusReport.ServerWord {
-    private static let counted = ServerRow.figures(FigureTables.server, named: \.json)
+extension StatusReport.ServerSample {
+    private static let counted = ServerRow.metrics(MetricTables.server, named: \.json)
 
     fileprivate func write(to writer: inout JSONWriter) {
         writer.field("ageMs", ageMs)
-        writer.fields(Self.counted, of: figures)
-        writer.field("errorsInRow", figures[.errorsInRow])
+        writer.fields(Self.counted, of: metrics)
+        writer.field("errorsInRow", metrics[.errorsInRow])
         writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
     }
 }
 
 extension StatusReport.ClusterWork {
-    private static let counted = NodeRow.figures(FigureTables.traffic, named: \.total)
+    private static let counted = NodeRow.metrics(MetricTables.traffic, named: \.total)
 
     func write(to writer: inout JSONWriter) {
         writer.object("clusterTraffic") { writer in
-            writer.fields(Self.counted, of: figures)
+            writer.fields(Self.counted, of: metrics)
             writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
             writer.field("errorsPerSecond", errorsPerSecond, decimals: 1)
             writer.field("ageMs", ageMs)

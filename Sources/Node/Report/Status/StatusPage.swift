@@ -187,9 +187,9 @@ enum StatusPage {
 
     /// As the leader says it: how close the lease came to its end in the last second.
     private static func writeLease(_ report: StatusReport, to page: inout HTMLWriter) {
-        guard let word = report.nodes.first(where: { $0.id == report.leader })?.word, word.figures[.leaseLowMs] > 0
+        guard let word = report.nodes.first(where: { $0.id == report.leader })?.word, word.metrics[.leaseLowMs] > 0
         else { return }
-        let (low, whole) = (word.figures[.leaseLowMs], max(report.leaseMs, 1))
+        let (low, whole) = (word.metrics[.leaseLowMs], max(report.leaseMs, 1))
         fact("lease", "≥ \(low) ms", bad: low * 4 < UInt64(whole), to: &page) {
             $0.bar(Double(low) / Double(whole), isLow: low * 4 < UInt64(whole))
             $0.element("small", "left of \(whole) ms before each renewal")

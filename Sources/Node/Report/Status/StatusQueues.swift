@@ -12,7 +12,7 @@ extension StatusReport.Backend {
 
 extension StatusMetrics {
     static func writeQueues(_ report: StatusReport, to writer: inout MetricsWriter) {
-        writer.families(FigureTables.backend, ofEach: report.backends.map { ($0, ["backend": $0.name]) })
+        writer.families(MetricTables.backend, ofEach: report.backends.map { ($0, ["backend": $0.name]) })
         writer.family(
             "server_sessions_max", .gauge, "Requests this node may have under way at the server; 0: any number.")
         for backend in report.backends {
@@ -20,6 +20,6 @@ extension StatusMetrics {
                 writer.sample(server.maxConnections, ["backend": backend.name, "server": server.id])
             }
         }
-        writer.families(FigureTables.frontend, ofEach: report.traffic.frontends.map { ($0, ["frontend": $0.name]) })
+        writer.families(MetricTables.frontend, ofEach: report.traffic.frontends.map { ($0, ["frontend": $0.name]) })
     }
 }

@@ -53,7 +53,7 @@ extension StatusReport {
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])
         let work = root["clusterTraffic"]
-        self.work.figures = NodeRow(sums: FigureTables.traffic, in: work)
+        self.work.metrics = NodeRow(sums: MetricTables.traffic, in: work)
         self.work.requestsPerSecond = work["requestsPerSecond"].number
         self.work.errorsPerSecond = work["errorsPerSecond"].number
         let here = root["traffic"]
@@ -65,13 +65,13 @@ extension StatusReport {
 }
 
 extension StatusReport.Frontend {
-    private static let handshakes: [(String, FrontendFigure)] = [
+    private static let handshakes: [(String, FrontendMetric)] = [
         ("full12", .newTLS12), ("resumed12", .resumedTLS12), ("full13", .newTLS13), ("resumed13", .resumedTLS13),
     ]
 
     fileprivate init(_ json: JSONValue) {
         self.init(name: json["name"].text ?? "", address: json["address"].text ?? "", backend: json["backend"].text)
-        for (name, figure) in Self.handshakes { figures[figure] = Int(clamping: json["tls"][name].count) }
+        for (name, figure) in Self.handshakes { metrics[figure] = Int(clamping: json["tls"][name].count) }
     }
 }
 
@@ -91,23 +91,23 @@ extension StatusReport.Peer {
 
 extension StatusReport.Server {
     /// What commands show of a server's work.
-    private static let counted: [(String, ServerFigure)] = [
+    private static let counted: [(String, ServerMetric)] = [
         ("sessions", .sessions), ("requests", .requests), ("retries", .retries), ("errors", .errors),
     ]
 
     fileprivate init(_ json: JSONValue) {
         var work = StatusReport.ServerWork()
-        work.figures = ServerRow(sums: FigureTables.server, in: json["cluster"])
+        work.metrics = ServerRow(sums: MetricTables.server, in: json["cluster"])
         work.minute = ServerOutcomes(json["cluster"]["lastMinute"])
         work.requestsPerSecond = json["cluster"]["requestsPerSecond"].number
-        var figures = ServerFigures()
-        for (name, figure) in Self.counted { figures.counted[figure] = Int(clamping: json[name].count) }
+        var metrics = ServerMetrics()
+        for (name, figure) in Self.counted { metrics.counted[figure] = Int(clamping: json[name].count) }
         self.init(
             id: json["id"].text ?? "", address: json["address"].text ?? "", health: json["health"].text ?? "",
             admin: json["admin"].text ?? "", weight: Int(clamping: json["weight"].count), isBackup: json["backup"].flag,
             reason: json["reason"].text ?? "", sinceSeconds: json["sinceSeconds"].number,
             views: json["views"].members.map { .init(node: $0.key, health: JSONValue($0.value).text ?? "") },
-            figures: figures, slowStart: StatusReport.SlowStart(json["slowStart"]),
+            metrics: metrics, slowStart: StatusReport.SlowStart(json["slowStart"]),
             setAsideBy: json["setAsideBy"].isMissing ? nil : json["setAsideBy"].elements.compactMap(\.text), work: work,
             isSlow: json["slow"].flag)
     }
@@ -115,9 +115,9 @@ extension StatusReport.Server {
 
 extension Row {
     /// What a status has of the sums over all nodes.
-    fileprivate init<Subject>(sums figures: [Figure<Subject>], in json: JSONValue) {
+    fileprivate init<Subject>(sums metrics: [Metric<Subject>], in json: JSONValue) {
         self.init()
-        for figure in figures {
+        for figure in metrics {
             guard let name = figure.total, let place = figure.place else { continue }
             values[place] = name.split(separator: ".").reduce(json) { $0[String($1)] }.count
         }

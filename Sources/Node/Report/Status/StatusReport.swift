@@ -26,7 +26,7 @@ package struct StatusReport: Sendable, Equatable {
     /// 0 for a node that holds no lease.
     package var leaseRemainingMs: Int = 0
     /// The least that was left of it before it was renewed, in the last second; 0 without one.
-    var leaseLowMs: Int { nodes.first { $0.id == node }?.word.map { Int(clamping: $0.figures[.leaseLowMs]) } ?? 0 }
+    var leaseLowMs: Int { nodes.first { $0.id == node }?.word.map { Int(clamping: $0.metrics[.leaseLowMs]) } ?? 0 }
     /// The whole lease, as configured.
     package var leaseMs: Int = 0
     /// How long the leader has led, as far as this node knows; nil without a leader.
@@ -58,8 +58,8 @@ package struct StatusReport: Sendable, Equatable {
     package var gossip = Gossip()
     package var traffic = Traffic()
     package var storage = Storage()
-    package var commands = EventCommandFigures()
-    package var process = ProcessFigures()
+    package var commands = EventCommandMetrics()
+    package var process = ProcessMetrics()
     /// The longest turns of its control thread in the last one to two minutes.
     package var control = TurnMeter.Turn()
     package var statusPort = StatusPort()
@@ -151,7 +151,7 @@ package struct StatusReport: Sendable, Equatable {
         /// What keeps it from being fit to lead, of `faults`; empty when nothing does.
         var unfit: [String]
         /// What it last said of its work; nil: nothing yet.
-        var word: NodeWord?
+        var word: PeerSample?
         /// The part of its gossip that doesn't get here, 0 to 1; nil: not known yet.
         var loss: Double?
         /// At the same index it has another state than this node.
@@ -166,7 +166,7 @@ package struct StatusReport: Sendable, Equatable {
         package init(
             id: String, url: String? = nil, alive: Bool, lastHeardMs: Int? = nil, rttMs: Double? = nil, role: String,
             index: UInt64, configDigest: String, configDiffers: [String] = [], draining: Bool = false,
-            gate: Bool? = nil, unfit: [String] = [], word: NodeWord? = nil, loss: Double? = nil,
+            gate: Bool? = nil, unfit: [String] = [], word: PeerSample? = nil, loss: Double? = nil,
             disagrees: Bool = false, version: String? = nil, wireVersion: Int? = nil
         ) {
             (self.id, self.url, self.alive, self.lastHeardMs, self.rttMs) = (id, url, alive, lastHeardMs, rttMs)
@@ -184,7 +184,7 @@ package struct StatusReport: Sendable, Equatable {
         var stickCookie: String?
         package var servers: [Server]
         /// Requests that wait at this node for a place at a server.
-        var queue = BackendFigures()
+        var queue = BackendMetrics()
         /// Too few servers are up to believe it: all that are ready get requests.
         var panic: Bool
         /// How long a server that came up takes to get its whole weight; nil: it has it at once.
@@ -221,7 +221,7 @@ package struct StatusReport: Sendable, Equatable {
         /// Each node's own view, by node id.
         package var views: [View]
         /// This node's work with it.
-        package var figures = ServerFigures()
+        package var metrics = ServerMetrics()
         /// nil when it is over, or there is none.
         package var slowStart: SlowStart?
         /// The nodes that set it aside now for errors in a row; nil where none would.
@@ -290,8 +290,8 @@ package struct StatusReport: Sendable, Equatable {
 
     /// What this node's data plane did.
     package struct Traffic: Sendable, Equatable {
-        var totals = Tally<WorkerFigure>()
-        var accessLog = AccessLogFigures()
+        var totals = Tally<WorkerMetric>()
+        var accessLog = AccessLogMetrics()
         package var frontends: [Frontend] = []
     }
 
@@ -311,7 +311,7 @@ package struct StatusReport: Sendable, Equatable {
         var certifiedNames: [String]?
         /// Clients that it may have at this node; 0: any number.
         var maxConnections = 0
-        package var figures = Tally<FrontendFigure>()
+        package var metrics = Tally<FrontendMetric>()
     }
 
     /// Requests of a frontend that go to another backend.
@@ -407,20 +407,20 @@ extension StatusReport {
         writer.array("outages") { writer in for text in problems(.outage) { writer.element(text) } }
         writer.array("notices") { writer in for text in problems(.notice) { writer.element(text) } }
         writer.array("leftOut") { writer in for work in leftOut { writer.element(work) } }
-        writer.object("elections") { $0.fields(FigureTables.elections, of: elections) }
+        writer.object("elections") { $0.fields(MetricTables.elections, of: elections) }
         writer.object("gossip") { writer in
-            writer.fields(FigureTables.gossip, of: gossip)
+            writer.fields(MetricTables.gossip, of: gossip)
             writer.object("drops") { writer in for drop in gossip.drops { writer.field(drop.reason, drop.count) } }
         }
         writer.object("traffic") { writer in traffic.write(to: &writer) }
         work.write(to: &writer)
         writer.object("storage") { writer in
-            writer.fields(FigureTables.storage, of: storage)
+            writer.fields(MetricTables.storage, of: storage)
             if let seconds = storage.syncSeconds { writer.field("syncMs", seconds * 1000, decimals: 3) }
         }
-        writer.object("process") { $0.fields(FigureTables.process, of: process) }
-        writer.object("control") { $0.fields(FigureTables.control, of: control) }
-        writer.object("statusPort") { $0.fields(FigureTables.statusPort, of: statusPort) }
+        writer.object("process") { $0.fields(MetricTables.process, of: process) }
+        writer.object("control") { $0.fields(MetricTables.control, of: control) }
+        writer.object("statusPort") { $0.fields(MetricTables.statusPort, of: statusPort) }
         writer.field("leaseMs", leaseMs)
         writer.field("leaderSinceSeconds", leaderSinceSeconds, decimals: 1)
         writer.object("eventCounts") { writer in
@@ -431,7 +431,7 @@ extension StatusReport {
         writer.array("refusals") { writer in for refusal in refusals { refusal.write(to: &writer) } }
         writer.array("certificates") { writer in for certificate in certificates { certificate.write(to: &writer) } }
         writer.array("certificateOrders") { writer in for order in orders { order.write(to: &writer) } }
-        writer.fields(FigureTables.node, of: self)
+        writer.fields(MetricTables.node, of: self)
         writer.field("configurationFile", configurationFile)
         writer.array("revisions") { writer in for revision in revisions { revision.write(to: &writer) } }
         if let change { writer.object("change") { change.write(to: &$0) } } else { writer.null("change") }
@@ -483,7 +483,7 @@ extension StatusReport.Backend {
             writer.field("balance", balance)
             if let stickCookie { writer.field("stickCookie", stickCookie) }
             writer.array("servers") { writer in for server in servers { server.write(to: &writer) } }
-            writer.fields(FigureTables.backend, of: self)
+            writer.fields(MetricTables.backend, of: self)
             if let slowStartMs { writer.field("slowStartMs", slowStartMs) }
             outlier?.write(to: &writer)
             autoscale?.write(to: &writer)
@@ -503,7 +503,7 @@ extension StatusReport.Server {
             writer.field("reason", reason)
             writer.field("sinceSeconds", sinceSeconds, decimals: 1)
             writer.object("views") { writer in for view in views { writer.field(view.node, view.health) } }
-            writer.fields(FigureTables.server, of: figures)
+            writer.fields(MetricTables.server, of: metrics)
             slowStart?.write(to: &writer)
             if let setAsideBy {
                 writer.array("setAsideBy") { writer in for node in setAsideBy { writer.element(node) } }
@@ -518,8 +518,8 @@ extension StatusReport.Server {
 
 extension StatusReport.Traffic {
     fileprivate func write(to writer: inout JSONWriter) {
-        writer.fields(FigureTables.traffic, of: totals)
-        writer.object("accessLog") { $0.fields(FigureTables.accessLog, of: accessLog) }
+        writer.fields(MetricTables.traffic, of: totals)
+        writer.object("accessLog") { $0.fields(MetricTables.accessLog, of: accessLog) }
         writer.array("frontends") { writer in
             for frontend in frontends {
                 writer.object { writer in
@@ -527,7 +527,7 @@ extension StatusReport.Traffic {
                     writer.field("address", frontend.address)
                     writer.field("backend", frontend.backend)
                     writer.field("mode", frontend.mode)
-                    writer.fields(FigureTables.frontend, of: frontend)
+                    writer.fields(MetricTables.frontend, of: frontend)
                     writer.array("rules") { writer in
                         for rule in frontend.rules + [frontend.rest] { rule.write(to: &writer) }
                     }
@@ -561,7 +561,7 @@ extension StatusReport.Rule {
 }
 
 /// What became of the commands so far.
-package struct EventCommandFigures: Sendable, Equatable {
+package struct EventCommandMetrics: Sendable, Equatable {
     package var done: UInt64
     /// Ended with another status than 0, or could not be started.
     package var failed: UInt64

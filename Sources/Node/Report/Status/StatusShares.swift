@@ -55,9 +55,9 @@ extension StatusReport {
         }
 
         /// The nodes that set a server aside now, by what they said lately.
-        func nodesAside(_ words: [ServerWord]) -> [String] {
-            let freshMs = Int(ClusterFigures.freshFor.milliseconds)
-            return words.filter { $0.figures[.errorsInRow] >= errors && $0.ageMs <= freshMs }.map(\.node)
+        func nodesAside(_ words: [ServerSample]) -> [String] {
+            let freshMs = Int(ClusterMetrics.freshFor.milliseconds)
+            return words.filter { $0.metrics[.errorsInRow] >= errors && $0.ageMs <= freshMs }.map(\.node)
         }
     }
 }

@@ -192,7 +192,7 @@ struct StatusTable {
         ]
     }
 
-    /// Figures of all nodes.
+    /// Metrics of all nodes.
     /// - Parameter withSums: a row for each backend with several servers, too.
     private func servers(_ report: StatusReport, withSums: Bool) -> [[Cell]] {
         var rows = [

@@ -1,0 +1,40 @@
+// CrashMemory: records that this process's next life finds after a fault (CLinux, Faults.c). Each has a checksum, so that one that the
+// fault left half written doesn't count. Control thread only.
+
+import CLinux
+import Gossip
+
+enum CrashMemory {
+    /// Where a record begins: far enough from the next one.
+    enum Place: UInt32 {
+        case promises = 0
+        case laterPromises = 0x1000
+        case leftOut = 0x2000
+    }
+
+    private static let recordBytesMax = 0x1000
+
+    /// False when it can't be kept, or is too long.
+    static func write(_ bytes: [UInt8], at place: Place) -> Bool {
+        var writer = ByteWriter()
+        writer.block(bytes)
+        let record = writer.bytes + checksum(writer.bytes)
+        return record.count <= recordBytesMax
+            && clinux_faults_write(record, record.count, place.rawValue) == record.count
+    }
+
+    /// nil: there is none.
+    static func read(_ place: Place) -> [UInt8]? {
+        var record = [UInt8](repeating: 0, count: recordBytesMax)
+        guard clinux_faults_read(&record, record.count, place.rawValue) > 0 else { return nil }
+        var reader = ByteReader(record)
+        let bytes = reader.block(limit: recordBytesMax)
+        let end = record.count - reader.remaining
+        return reader.raw(4) == checksum(Array(record[..<end])) && !reader.failed ? bytes : nil
+    }
+
+    private static func checksum(_ bytes: [UInt8]) -> [UInt8] {
+        let sum = CRC32C.checksum(bytes)
+        return [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: sum >> $0) }
+    }
+}

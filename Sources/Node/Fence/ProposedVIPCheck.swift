@@ -1,0 +1,31 @@
+// ProposedVIPCheck: checks once whether another machine has the address of a proposed VIP, as the fence does before it adds a new one.
+// It blocks for half a second, so it runs neither in the fence nor on the control thread.
+
+import Glibc
+import Gossip
+import NodeBase
+package import Proxy
+
+package enum ProposedVIPCheck {
+    /// Describes the first conflict; nil if there is none, or if this process may not send probes.
+    /// - Parameter members: the nodes' addresses. A VIP that one of these machines has is no conflict.
+    package static func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? {
+        guard !vips.isEmpty, let announcer = try? Announcer(), var watch = try? AddressWatch() else { return nil }
+        var conflicts = ConflictWatch(vips)
+        var inquiry = AddressProbe()
+        var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }
+        inquiry.begin(now: now)
+        while let deadline = inquiry.deadline {
+            usleep(UInt32(clamping: (deadline.nanoseconds -| now.nanoseconds) / 1_000))
+            if inquiry.next(now: now) == .ask { for vip in vips { announcer.inquire(vip) } }
+        }
+        for (index, vip) in vips.enumerated() {
+            guard let station = conflicts.takeClaim(index), let link = Subprocess.interface(vip.interface)?.index,
+                !members.contains(where: { watch.hardware(of: $0, on: UInt32(clamping: link)) == station })
+            else { continue }
+            return
+                "VIP \(vip.address.host) is the address of another machine (\(station.stationText)); choose a spare address"
+        }
+        return nil
+    }
+}

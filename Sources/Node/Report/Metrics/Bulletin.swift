@@ -1,0 +1,197 @@
+// Bulletin: what a node tells the others about its own work, so that any node's status shows the whole cluster. For
+// people to look at: nothing is decided by it, none is ever asked for again, and a lost one only makes metrics older.
+//
+// It travels as a datagram of the gossip, sealed like any other, and never reaches the cluster's core: its first byte is
+// none of a `Message`. Each stands for itself. A node sends at most `Limit.datagramsPerSecond` to each peer, however
+// many servers there are; then it takes longer until each server's turn comes again, and the age that is shown grows.
+
+import Gossip
+import Proxy
+
+/// One thing's metrics: the numbers have their meaning by their place, and later versions only add at the end. Whatever another node
+/// says, none is beyond what such a figure can be (`RowPlace.limit`).
+package struct MetricRow: Equatable, Sendable {
+    /// A server's name, or empty for the node as a whole.
+    package var name: String
+    var values: [UInt64]
+
+    subscript(place: Int) -> UInt64 { place < values.count ? values[place] : 0 }
+}
+
+/// An event of another node's log.
+package struct NewsItem: Equatable, Sendable {
+    /// Counts that process's events, from 1.
+    var sequence: UInt64
+    var atMs: UInt64
+    var kind: String
+    var text: String
+
+    package init(sequence: UInt64, atMs: UInt64, kind: String, text: String) {
+        (self.sequence, self.atMs, self.kind, self.text) = (sequence, atMs, kind, text)
+    }
+}
+
+/// What one node's process tells another's for the tickets of TLS sessions: see `TicketSharing`.
+package struct TicketNote: Equatable, Sendable {
+    package var publicKey: [UInt8]
+    /// The keys, readable for the one that it is sent to; empty: none are told.
+    package var sealed: [UInt8]
+
+    package init(publicKey: [UInt8], sealed: [UInt8] = []) { (self.publicKey, self.sealed) = (publicKey, sealed) }
+}
+
+package enum Bulletin: Equatable, Sendable {
+    case metrics([MetricRow])
+    /// For one node only.
+    case tickets(TicketNote)
+    /// The latest events, oldest first. Told again and again, so that a lost datagram loses none.
+    case news([NewsItem])
+    /// What keeps clients from the sender now, in words.
+    case outages([String])
+
+    enum Limit {
+        static let datagramsPerSecond = 16
+        static let bytes = Envelope.payloadBytesMax
+        static let nameBytes = 2 &* Limits.nameBytesMax + 1
+        static let values = 64
+        static let kindBytes = 32
+        static let textBytes = 300
+        static let outages = 3
+        static let sealedBytes = 512
+    }
+
+    private static let metricsByte: UInt8 = 0x80
+    private static let newsByte: UInt8 = 0x81
+    private static let ticketsByte: UInt8 = 0x82
+    private static let outagesByte: UInt8 = 0x83
+
+    /// nil when the bytes aren't exactly one well-formed bulletin.
+    package static func decode(_ bytes: [UInt8]) -> Bulletin? {
+        var reader = ByteReader(bytes)
+        let kind = reader.byte()
+        var bulletin: Bulletin?
+        if kind == metricsByte { bulletin = .metrics(reader.rows { MetricRow(from: &$0) }) }
+        if kind == newsByte { bulletin = .news(reader.rows { NewsItem(from: &$0) }) }
+        if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
+        if kind == ticketsByte {
+            let publicKey = reader.raw(KeyExchange.keyBytes)
+            bulletin = .tickets(TicketNote(publicKey: publicKey, sealed: reader.block(limit: Limit.sealedBytes)))
+        }
+        return reader.finished ? bulletin : nil
+    }
+
+    package func encode() -> [UInt8] {
+        switch self {
+        case .metrics(let rows): Self.metricsByte.followed(by: rows.map(\.bytes))
+        case .tickets(let note):
+            Self.ticketsByte.followed(by: [note.publicKey, ByteWriter.block(note.sealed)])
+        case .news(let items): Self.newsByte.followed(by: items.map(\.bytes))
+        case .outages(let texts):
+            Self.outagesByte.followed(
+                by: texts.prefix(Limit.outages).map { ByteWriter.text(String($0.cut(toBytes: Limit.textBytes))) })
+        }
+    }
+
+    /// As many of the rows from `start` on, round and round, as fit the datagrams of a second; each row at most once.
+    /// - Returns: the datagrams' payloads, and how many rows they hold.
+    static func metrics(of rows: [MetricRow], from start: Int) -> (payloads: [[UInt8]], count: Int) {
+        var payloads: [[UInt8]] = []
+        var payload = [metricsByte]
+        var count = 0
+        while count < rows.count {
+            let bytes = rows[(start &+ count) % rows.count].bytes
+            if payload.count &+ bytes.count > Limit.bytes {
+                payloads.append(payload)
+                payload = [metricsByte]
+                if payloads.count == Limit.datagramsPerSecond { return (payloads, count) }
+            }
+            payload.append(contentsOf: bytes)
+            count += 1
+        }
+        if payload.count > 1 { payloads.append(payload) }
+        return (payloads, count)
+    }
+
+    /// The latest items that fit one datagram; nil when there are none.
+    package static func news(latestOf items: [NewsItem]) -> [UInt8]? {
+        var room = Limit.bytes - 1
+        var fitting: [[UInt8]] = []
+        for item in items.reversed() {
+            let bytes = item.bytes
+            room &-= bytes.count
+            if room < 0 { break }
+            fitting.append(bytes)
+        }
+        return fitting.isEmpty ? nil : newsByte.followed(by: fitting.reversed())
+    }
+}
+
+extension ByteWriter {
+    fileprivate static func text(_ text: String) -> [UInt8] {
+        var writer = ByteWriter(reserving: text.utf8.count + 2)
+        writer.string(text)
+        return writer.bytes
+    }
+
+    fileprivate static func block(_ bytes: [UInt8]) -> [UInt8] {
+        var writer = ByteWriter(reserving: bytes.count + 2)
+        writer.block(bytes)
+        return writer.bytes
+    }
+}
+
+extension UInt8 {
+    fileprivate func followed(by parts: [[UInt8]]) -> [UInt8] {
+        parts.reduce(into: [self]) { $0.append(contentsOf: $1) }
+    }
+}
+
+extension ByteReader {
+    /// Rows up to the end: a datagram has no room for too many.
+    fileprivate mutating func rows<Row>(_ read: (inout ByteReader) -> Row) -> [Row] {
+        var rows: [Row] = []
+        while remaining > 0, !failed { rows.append(read(&self)) }
+        return rows
+    }
+}
+
+extension MetricRow {
+    fileprivate var bytes: [UInt8] {
+        var writer = ByteWriter(reserving: 64)
+        writer.string(name)
+        // Zeros at the end go without saying: most of a histogram is empty.
+        let count = min(values.lastIndex { $0 != 0 }.map { $0 + 1 } ?? 0, Bulletin.Limit.values)
+        writer.varint(count)
+        for value in values.prefix(count) { writer.varint(value) }
+        return writer.bytes
+    }
+
+    fileprivate init(from reader: inout ByteReader) {
+        name = reader.string(limit: Bulletin.Limit.nameBytes)
+        let count = reader.count(limit: Bulletin.Limit.values)
+        values = []
+        let limit = name.isEmpty ? NodePlace.limit : ServerPlace.limit
+        while values.count < count, !reader.failed { values.append(min(reader.ordinal(), limit(values.count))) }
+    }
+}
+
+extension NewsItem {
+    fileprivate var bytes: [UInt8] {
+        var writer = ByteWriter(reserving: 96)
+        writer.varint(sequence)
+        writer.varint(atMs)
+        writer.string(String(kind.cut(toBytes: Bulletin.Limit.kindBytes)))
+        writer.string(String(text.cut(toBytes: Bulletin.Limit.textBytes)))
+        return writer.bytes
+    }
+
+    /// The end of the year 9999.
+    private static let latestMs: UInt64 = 253_402_300_799_999
+
+    fileprivate init(from reader: inout ByteReader) {
+        sequence = reader.ordinal()
+        atMs = min(reader.ordinal(), Self.latestMs)
+        kind = reader.string(limit: Bulletin.Limit.kindBytes)
+        text = reader.string(limit: Bulletin.Limit.textBytes)
+    }
+}

@@ -1,0 +1,182 @@
+// ClusterMetrics: what every node last said of its work, how old that is, and how much of it happens per second.
+// Pure: rows and `now` in, metrics out. Control thread.
+//
+// Counters start at 0 with a node's process. What is added up over nodes is therefore what they counted since their
+// starts, and falls when one of them starts again; rates and graphs are made of differences, node by node, and don't.
+
+package import Gossip
+import Proxy
+
+/// One node's word about one thing.
+package struct PeerRow<Place: RowPlace>: Sendable, Equatable {
+    package var metrics: Row<Place>
+    var at: Instant
+    var requestsPerSecond = 0.0
+    var errorsPerSecond = 0.0
+
+    package func age(now: Instant) -> Duration { max(.zero, at.duration(to: now)) }
+
+    func ageMs(now: Instant) -> Int { Int(clamping: age(now: now).nanoseconds / 1_000_000) }
+
+    package func isFresh(now: Instant) -> Bool { age(now: now) <= ClusterMetrics.freshFor }
+}
+
+package struct ClusterMetrics: Sendable {
+    /// A node that said nothing for so long adds nothing to what happens now: rates, sessions, connections.
+    package static let freshFor = Duration.seconds(3)
+    /// Between two samples of the graphs.
+    static let samplePeriod = Duration.seconds(2)
+
+    private struct NodeWords: Sendable {
+        var boot: UInt64 = 0
+        var whole: PeerRow<NodePlace>?
+        var servers: [String: PeerRow<ServerPlace>] = [:]
+    }
+
+    private var nodes: [NodeWords]
+    private(set) var total = Trace()
+    private(set) var traces: [String: Trace] = [:]
+    private var recent: [String: RecentWork] = [:]
+    private var sampledAt: Instant?
+
+    package init(nodeCount: Int) { nodes = Array(repeating: NodeWords(), count: nodeCount) }
+
+    /// Takes in rows that a node said just now. Servers that nobody configured are ignored (see `keep`).
+    package mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
+        guard nodes.indices.contains(node), boot >= nodes[node].boot else { return }
+        if boot != nodes[node].boot { nodes[node] = NodeWords(boot: boot) }
+        for row in rows {
+            if row.name.isEmpty {
+                take(NodeRow(row), from: node, now: now)
+            } else {
+                take(row, from: node, now: now)
+            }
+        }
+    }
+
+    private mutating func take(_ metrics: NodeRow, from node: Int, now: Instant) {
+        let last = nodes[node].whole
+        var told = PeerRow(metrics: metrics, at: now)
+        let requests = Self.grown(metrics[.requests], last?.metrics[.requests])
+        let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
+        told.pace(requests, errors, since: last)
+        nodes[node].whole = told
+        // Answers made here and those of servers: each failed one counts once.
+        let failed = max(errors, Self.grown(metrics[.responses5], last?.metrics[.responses5]))
+        if last != nil { total.add(requests: requests, errors: failed) }
+    }
+
+    private mutating func take(_ row: MetricRow, from node: Int, now: Instant) {
+        guard traces[row.name] != nil else { return }
+        let metrics = ServerRow(row)
+        let last = nodes[node].servers[row.name]
+        var told = PeerRow(metrics: metrics, at: now)
+        let requests = Self.grown(metrics[.requests], last?.metrics[.requests])
+        let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
+        told.pace(requests, errors, since: last)
+        nodes[node].servers[row.name] = told
+        guard let last, metrics != last.metrics else { return }
+        let outcomes = ServerOutcomes(metrics, since: last.metrics)
+        traces[row.name]?.add(requests: requests, errors: outcomes.failed)
+        recent[row.name, default: RecentWork()].add(outcomes, at: now)
+    }
+
+    /// A counter that is lower than before began anew.
+    static func grown(_ count: UInt64, _ last: UInt64?) -> UInt64 {
+        guard let last else { return 0 }
+        return count >= last ? count &- last : count
+    }
+
+    /// Keeps metrics of these servers, and forgets all others'.
+    mutating func keep(_ names: [String]) {
+        let wanted = Set(names)
+        traces = traces.filter { wanted.contains($0.key) }
+        recent = recent.filter { wanted.contains($0.key) }
+        for name in names where traces[name] == nil { traces[name] = Trace() }
+        for node in nodes.indices { nodes[node].servers = nodes[node].servers.filter { wanted.contains($0.key) } }
+    }
+
+    /// Draws the graphs on, when it is time; call it about once a second.
+    package mutating func sample(now: Instant) {
+        guard let last = sampledAt else {
+            sampledAt = now
+            return
+        }
+        let spanMs = last.duration(to: now).milliseconds
+        guard spanMs >= Self.samplePeriod.milliseconds - 100 else { return }
+        sampledAt = now
+        total.sample(seconds: spanMs / 1000)
+        for name in traces.keys { traces[name]?.sample(seconds: spanMs / 1000) }
+    }
+
+    // MARK: - What is known
+
+    /// What a server did lately, all nodes together; nil: nothing since it is known.
+    func recent(of server: String, now: Instant) -> RecentWork? {
+        var work = recent[server]
+        work?.rotate(now)
+        return work
+    }
+
+    package func whole(of node: Int) -> PeerRow<NodePlace>? { nodes[node].whole }
+
+    func metrics(of server: String, at node: Int) -> PeerRow<ServerPlace>? { nodes[node].servers[server] }
+
+    /// All nodes' metrics of a server, added up.
+    func metrics(of server: String, now: Instant) -> ServerTotal {
+        var total = ServerTotal()
+        let words = nodes.compactMap { $0.servers[server] }
+        for told in words { total.metrics.add(told.metrics, .server, isFresh: told.isFresh(now: now)) }
+        let fresh = words.filter { $0.isFresh(now: now) }
+        total.requestsPerSecond = fresh.map(\.requestsPerSecond).reduce(0, +)
+        total.errorsPerSecond = fresh.map(\.errorsPerSecond).reduce(0, +)
+        return total
+    }
+}
+
+/// A server's metrics of all nodes together.
+struct ServerTotal: Sendable, Equatable {
+    var metrics = ServerRow()
+    var requestsPerSecond = 0.0
+    var errorsPerSecond = 0.0
+}
+
+extension PeerRow {
+    /// Sets the rates from what was counted since an earlier word.
+    fileprivate mutating func pace(_ requests: UInt64, _ errors: UInt64, since last: PeerRow?) {
+        guard let last else { return }
+        let seconds = last.at.duration(to: at).milliseconds / 1000
+        // Two words in one breath tell no rate.
+        guard seconds >= 0.1 else {
+            (requestsPerSecond, errorsPerSecond) = (last.requestsPerSecond, last.errorsPerSecond)
+            return
+        }
+        requestsPerSecond = Double(requests) / seconds
+        errorsPerSecond = Double(errors) / seconds
+    }
+}
+
+/// How much happened per second, over the last two minutes. Oldest first.
+struct Trace: Sendable, Equatable {
+    static let samplesMax = 60
+
+    private(set) var requests: [Float] = []
+    private(set) var errors: [Float] = []
+    private var newRequests: UInt64 = 0
+    private var newErrors: UInt64 = 0
+
+    mutating func add(requests: UInt64, errors: UInt64) {
+        newRequests = newRequests +| requests
+        newErrors = newErrors +| errors
+    }
+
+    mutating func sample(seconds: Double) {
+        guard seconds > 0 else { return }
+        requests.append(Float(Double(newRequests) / seconds))
+        errors.append(Float(Double(newErrors) / seconds))
+        if requests.count > Self.samplesMax { requests.removeFirst() }
+        if errors.count > Self.samplesMax { errors.removeFirst() }
+        newRequests = 0
+        newErrors = 0
+    }
+}

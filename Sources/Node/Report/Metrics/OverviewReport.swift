@@ -1,0 +1,64 @@
+// OverviewReport: puts what is known of all nodes' work into a report. Pure.
+
+package import Gossip
+import Proxy
+
+extension ClusterMetrics {
+    package func word(of node: Int, now: Instant) -> StatusReport.PeerSample? {
+        whole(of: node).map { told in
+            StatusReport.PeerSample(
+                ageMs: told.ageMs(now: now), metrics: told.metrics,
+                requestsPerSecond: told.requestsPerSecond, errorsPerSecond: told.errorsPerSecond)
+        }
+    }
+
+    /// - Parameter nodes: the ids, in order.
+    func work(with server: String, nodes: [String], now: Instant) -> StatusReport.ServerWork {
+        let total = metrics(of: server, now: now)
+        var work = StatusReport.ServerWork()
+        work.metrics = total.metrics
+        work.requestsPerSecond = total.requestsPerSecond
+        work.errorsPerSecond = total.errorsPerSecond
+        work.trace = traces[server] ?? Trace()
+        if let recent = recent(of: server, now: now) {
+            let latency = recent.now.latency
+            work.p50Seconds = latency.percentile(0.5)
+            work.p99Seconds = latency.percentile(0.99)
+            (work.lately, work.minute) = (recent.now, recent.minute)
+        }
+        work.byNode = nodes.enumerated().filter { !$0.element.isEmpty }.compactMap { index, id in
+            metrics(of: server, at: index).map { told in
+                StatusReport.ServerSample(
+                    node: id, ageMs: told.ageMs(now: now), metrics: told.metrics,
+                    requestsPerSecond: told.requestsPerSecond)
+            }
+        }
+        return work
+    }
+
+    /// - Parameter alive: whether each node is heard.
+    package func work(alive: [Bool], now: Instant) -> StatusReport.ClusterWork {
+        var work = StatusReport.ClusterWork(ageMs: 0, trace: total)
+        for (index, isAlive) in alive.enumerated() {
+            guard let told = whole(of: index) else {
+                if isAlive { work.ageMs = nil }
+                continue
+            }
+            work.metrics.add(told.metrics, .traffic, isFresh: told.isFresh(now: now))
+            if isAlive, let oldest = work.ageMs { work.ageMs = max(oldest, told.ageMs(now: now)) }
+        }
+        let fresh = alive.indices.compactMap { whole(of: $0) }.filter { $0.isFresh(now: now) }
+        work.requestsPerSecond = fresh.map(\.requestsPerSecond).reduce(0, +)
+        work.errorsPerSecond = fresh.map(\.errorsPerSecond).reduce(0, +)
+        return work
+    }
+
+    /// How long a node has led or owned the VIP: by its own word while that is fresh, else since this node saw it.
+    package func span(_ holding: Tenure.Holding, _ own: NodePlace, now: Instant) -> Duration? {
+        guard let member = holding.member else { return nil }
+        let seen = max(.zero, holding.since.duration(to: now))
+        guard let told = whole(of: member.index), told.isFresh(now: now), told.metrics[own] > 0
+        else { return seen }
+        return max(seen, .milliseconds(Int(clamping: told.metrics[own]) +| told.ageMs(now: now)))
+    }
+}

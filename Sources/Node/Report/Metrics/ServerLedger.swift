@@ -1,0 +1,128 @@
+// ServerLedger: all nodes' work with the servers, added up once a second. Pure. The reporter owns the one there is.
+
+package import Gossip
+import Proxy
+package import NodeCertificates
+package import NodeConfiguration
+
+/// What is known at the end of a second.
+package struct ServerSecond: Sendable {
+    let now: Instant
+    /// This node's place among the nodes, and its boot.
+    let node: Int
+    let boot: UInt64
+    let configuration: Configuration
+    let servers: ServerList
+    var situation: Situation
+    /// The certificates that the cluster has agreed on.
+    var agreed: AgreedState
+    /// The time of day, milliseconds since 1970.
+    var wallMs: Int64
+
+    package init(
+        now: Instant, node: Int, boot: UInt64, configuration: Configuration, servers: ServerList,
+        situation: Situation = Situation(), agreed: AgreedState = AgreedState(), wallMs: Int64 = 0
+    ) {
+        (self.now, self.node, self.boot, self.configuration, self.servers) = (now, node, boot, configuration, servers)
+        (self.situation, self.agreed, self.wallMs) = (situation, agreed, wallMs)
+    }
+}
+
+struct ServerLedger: Sendable {
+    private(set) var metrics: ClusterMetrics
+    /// Of the servers that there are.
+    private var names: [String] = []
+    /// The row that the next bulletin begins with.
+    private var nextRow = 0
+    private var certificates = JudgedCertificates()
+    private(set) var lastMinute = LastMinute()
+
+    init(nodeCount: Int) { metrics = ClusterMetrics(nodeCount: nodeCount) }
+
+    /// Takes in what another node told of servers.
+    mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
+        metrics.take(rows, from: node, boot: boot, now: instant)
+    }
+
+    /// Takes in what this node did.
+    /// - Returns: the bulletins of this second, encoded. Servers take turns when they are too many for one.
+    mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
+        lastMinute.take(own.frontends, own.backends, now: second.now)
+        let names = second.servers.backends.joined().map(\.name)
+        if names != self.names {
+            self.names = names
+            metrics.keep(names)
+        }
+        let rows = names.map { ServerRow(own.servers[$0] ?? ServerMetrics()).row(of: $0) }
+        metrics.take(rows, from: second.node, boot: second.boot, now: second.now)
+        metrics.sample(now: second.now)
+        guard !rows.isEmpty else { return [] }
+        let (payloads, count) = Bulletin.metrics(of: rows, from: nextRow % rows.count)
+        nextRow = (nextRow + count) % rows.count
+        return payloads
+    }
+
+    /// What is wrong by now.
+    mutating func findings(_ second: ServerSecond) -> Findings {
+        let certificates = judge(
+            second.configuration, second.agreed, late: second.situation.late, wallMs: second.wallMs, now: second.now)
+        let backends = second.situation.backends(second.configuration, second.servers, metrics, now: second.now)
+        var situation = second.situation
+        situation.facts += lastMinute.facts
+        var findings = Findings(situation.problems(backends, certificates), backends)
+        (findings.outages, findings.shutOut) = (situation.outages(certificates), lastMinute.shutOut)
+        return findings
+    }
+
+    /// What is wrong with certificates.
+    mutating func judge(
+        _ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant
+    ) -> CertificateFact {
+        if certificates.isOld(configuration, agreed, now: now) {
+            certificates = JudgedCertificates(configuration, agreed, late: late, wallMs: wallMs, now: now)
+            lastMinute.lostNames = configuration.lostNames
+        }
+        return certificates.fact
+    }
+
+    /// What each backend with `autoscale` has to do, in the unit of its rules, by name.
+    func loads(_ second: ServerSecond) -> [String: Double] {
+        var loads: [String: Double] = [:]
+        for (backend, servers) in zip(second.configuration.backends, second.servers.backends) {
+            guard let rules = backend.autoscale else { continue }
+            let totals = servers.lazy.map { metrics.metrics(of: $0.name, now: second.now) }
+            switch rules.share {
+            case .requests: loads[backend.name] = totals.reduce(0) { $0 + $1.requestsPerSecond }
+            case .sessions: loads[backend.name] = totals.reduce(0) { $0 + Double($1.metrics[.sessions]) }
+            }
+        }
+        return loads
+    }
+}
+
+/// What is wrong with certificates. There may be thousands, and they change by the day, so they are looked at when others came, or after a
+/// while.
+private struct JudgedCertificates {
+    private static let keptFor = Duration.seconds(10)
+
+    private(set) var fact = CertificateFact()
+    private var at: Instant?
+    private var digest = ""
+    private var agreed: [TLSCertificate] = []
+    private var revisions: [String: UInt64] = [:]
+
+    init() {}
+
+    init(_ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant) {
+        fact = CertificateFact(
+            configuration.servedCertificates, configuration, agreed, late: late, now: Int(wallMs / 1000))
+        (at, digest, self.agreed) = (now, configuration.digest, configuration.agreedCertificates)
+        revisions = agreed.revisions
+    }
+
+    func isOld(_ configuration: Configuration, _ agreed: AgreedState, now: Instant) -> Bool {
+        guard let at, at.duration(to: now) < Self.keptFor else { return true }
+        return digest != configuration.digest || self.agreed != configuration.agreedCertificates
+            || revisions != agreed.revisions
+    }
+}

@@ -1,0 +1,139 @@
+// MetricFuzz: what a node with the key says of its work, true or not: the others take it in, and show it in every way there is.
+//
+// Before each bulletin stand two bytes: the first says which node it is of (its rest by 3) and how long after the one before it comes (its
+// third part, in tenths of a second), the second how long it is.
+
+import Gossip
+import Proxy
+
+@testable import Node
+@testable import NodeBase
+@testable import NodeConfiguration
+@testable import NodeReport
+
+enum MetricFuzz {
+    private static let text = """
+        { cluster: "c",
+          nodes: [{ id: "a", address: "10.0.0.1" }, { id: "b", address: "10.0.0.2" }, { id: "c", address: "10.0.0.3" }],
+          frontends: [{ name: "f", port: 80, backend: "w" }],
+          backends: [{ name: "w", outlier: {}, autoscale: { min: 1, max: 9, sessionsPerServer: 5 },
+                       servers: [{ id: "s", address: "10.0.0.4:80" }, { id: "t", address: "10.0.0.5:80" }] }] }
+        """
+
+    private static let configuration: Configuration? = {
+        let secrets = ["TRIAD_GOSSIP_KEY": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="]
+        var reader = ConfigurationReader(file: "/triad.json5", disk: Disk(layer: NoFiles())) { secrets[$0] }
+        return try? reader.read(Array(text.utf8)).get()
+    }()
+
+    private static let tickets = TicketSharing(
+        nodeCount: 3, ring: TLSTicketRing(), now: Instant(nanoseconds: 0))
+
+    static func run(_ input: [UInt8]) throws { try hear(input).show() }
+
+    /// What the control thread has to do with it, and more: the rest is the reporter's.
+    @discardableResult
+    static func hear(_ input: [UInt8]) throws -> Listener {
+        guard let configuration else { throw FuzzFinding(description: "the configuration isn't valid") }
+        var listener = Listener(configuration, tickets)
+        var rest = input[...]
+        // As many as a turn of the control thread takes.
+        for _ in 0..<GossipSocket.datagramsPerTurn {
+            guard let header = rest.popFirst(), let length = rest.popFirst() else { break }
+            let payload = Array(rest.prefix(Int(length)))
+            rest = rest.dropFirst(payload.count)
+            try listener.hear(payload, from: Int(header % 3), after: .milliseconds(100 * Int(header / 3)))
+        }
+        return listener
+    }
+
+    /// Node a, as `Runtime+Overview` and the reporter have it.
+    struct Listener {
+        let configuration: Configuration
+        let core: Member
+        let servers: ServerList
+        var now = Instant(nanoseconds: 100_000_000_000)
+        var tickets: TicketSharing
+        var metrics = ClusterMetrics(nodeCount: 3)
+        var ledger = ServerLedger(nodeCount: 3)
+        var news = ClusterNews(nodeCount: 3)
+        var losses = [LossMeter](repeating: LossMeter(), count: 3)
+        var decision = ScalingDecision()
+        var heard: [String] = []
+        var closedAt = Instant(nanoseconds: 0)
+
+        init(_ configuration: Configuration, _ tickets: TicketSharing) {
+            (self.configuration, self.tickets) = (configuration, tickets)
+            core = Member(
+                configuration.clusterConfiguration(me: MemberID(0)), recovered: RecoveredState(), boot: 1, seed: 1,
+                now: now)
+            servers = ServerList(configuration: configuration, table: core.table)
+            close()
+        }
+
+        private var second: ServerSecond {
+            ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: servers)
+        }
+
+        /// The end of a second.
+        private mutating func close() {
+            closedAt = now
+            _ = ledger.close(second, Metrics())
+            metrics.sample(now: now)
+            guard let load = ledger.loads(second)["w"], let rules = configuration.backends[0].autoscale else { return }
+            decision.note(load, rules, now: now)
+            _ = decision.decide(current: 2, serving: 2, rules, now: now)
+        }
+
+        mutating func hear(_ payload: [UInt8], from node: Int, after span: Duration) throws {
+            now = now.advanced(by: span)
+            guard let bulletin = Bulletin.decode(payload) else { return }
+            let written = bulletin.encode()
+            try require(
+                Bulletin.decode(written)?.encode() == written, "written and read again it is another bulletin")
+            switch bulletin {
+            case .metrics(let rows):
+                ledger.take(rows.filter { !$0.name.isEmpty }, from: node, boot: 1, at: now)
+                let whole = rows.filter(\.name.isEmpty)
+                metrics.take(whole, from: node, boot: 1, now: now)
+                for row in whole { losses[node].note(sent: NodeRow(row)[.datagramsSent], received: 5) }
+            case .tickets(let note): _ = tickets.take(note, from: MemberID(node), leads: true, now: now)
+            case .news(let items): news.take(items, from: node, id: configuration.nodes[node].id, boot: 1)
+            case .outages(let texts): heard = texts
+            }
+            if closedAt.duration(to: now) >= .seconds(1) { close() }
+        }
+
+        /// What people, scripts and Prometheus get.
+        func show() throws {
+            let draft = ReportDraft(
+                report: report, now: now, wallMs: 1_767_225_600_000, configuration: configuration, core: core,
+                servers: servers, checks: Prober(kind: 1).views,
+                situation: Situation(heard: [HeardFact(node: "b", outages: heard)]))
+            let whole = draft.complete(Metrics(), ledger.metrics, CertificateFact())
+            for view in [StatusView.json, .metrics, .csv, .page] {
+                try require(view.response(whole).body.count > 100, "there is no \(view)")
+            }
+            try require(JSON5.parse(whole.json()).value != nil, "the status isn't JSON")
+        }
+
+        private var report: StatusReport {
+            var report = StatusReport(
+                node: "a", cluster: "c", version: Version.text, uptimeSeconds: 1, role: "leader", term: 1, leader: "a",
+                quorum: true, state: .init(index: 1, digest: "", configDigest: ""))
+            report.nodes = configuration.nodes.enumerated().map { index, node in
+                let version = metrics.whole(of: index)?.metrics[.version] ?? 0
+                return .init(
+                    id: node.id, alive: true, role: "follower", index: 1, configDigest: "",
+                    word: metrics.word(of: index, now: now), loss: losses[index].loss,
+                    version: Version.text(of: version))
+            }
+            let holding = Tenure.Holding(member: MemberID(1), since: now)
+            report.leaderSinceSeconds = metrics.span(holding, .leadsMs, now: now).map { $0.milliseconds / 1_000 }
+            report.eventsElsewhere = news.events
+            report.work = metrics.work(alive: [true, true, true], now: now)
+            report.backends = [.init(name: "w", servers: [])]
+            return report
+        }
+    }
+}
