@@ -10,19 +10,6 @@ import Testing
 @testable import NodeReport
 
 @Suite struct EventKindTests {
-    @Test func theOperationsGuideExplainsEachOnce() throws {
-        let text = try Project.text("cluster/OPERATIONS.md")
-        let chapter = try #require(text.components(separatedBy: "\n## The events\n").last).components(
-            separatedBy: "\n## ")[0]
-        let rows = chapter.split(separator: "\n").filter { $0.hasPrefix("| `") }
-        let kinds = rows.flatMap { row in
-            row.split(separator: "|")[0].split(separator: "`").map(String.init).filter {
-                $0.contains { $0.isLetter }
-            }
-        }
-        #expect(kinds.sorted() == EventKind.allCases.map(\.rawValue).sorted())
-    }
-
     @Test func countsAreInStatusAndMetrics() {
         var log = EventLog(node: "n1", .onlyErrors)
         log.add(.serverDown, "api/api_1 is down", level: .debug)

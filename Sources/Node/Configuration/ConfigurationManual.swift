@@ -1,14 +1,14 @@
-// ConfigurationManual: the page triad.json5(5), made from the keys that the reader knows.
+// ConfigurationManual: the manual page triad.json5(5) and the key reference, generated from the parser's key tables.
 
 import Proxy
 import NodeBase
 
 package enum ConfigurationManual {
-    /// - Parameter date: when what stands in it was last changed.
+    /// - Parameter date: the day on which the page last changed.
     package static func page(date: String) -> String {
         var lines = [
             ".TH TRIAD.JSON5 5 \(date) \"triad \(Version.text)\" \"File Formats\"",
-            ".SH NAME", "triad.json5 \\- configuration of the load balancer triad",
+            ".SH NAME", "triad.json5 \\- configuration file of the Triad load balancer",
             ".SH DESCRIPTION", description.map(\.roff).joined(separator: "\n.PP\n"),
         ]
         lines += [".SH EXAMPLE", ".nf"] + example.split(separator: "\n").map { String($0).roff } + [".fi"]
@@ -20,14 +20,29 @@ package enum ConfigurationManual {
         return lines.joined(separator: "\n") + "\n"
     }
 
+    /// The lines of cluster/docs/reference/keys.md.
+    package static var markdown: [String] {
+        var lines = ["# Configuration keys", "", "[Configuration](../configuration.md) explains how to use them.", ""]
+        lines += MarkdownTable.lines(["value", "format"], forms.map { [$0, $1] })
+        for section in sections {
+            let rows = section.keys.map { key in
+                let standard = key.isRequired ? "required" : key.standard.map { "`\($0)`" } ?? ""
+                return ["`\(key.name)`", key.form, standard, key.meaning]
+            }
+            lines += ["", "## \(section.title)", "", section.about, ""]
+            lines += MarkdownTable.lines(["key", "value", "default", "meaning"], rows)
+        }
+        return lines
+    }
+
     private static let description = [
         """
-        One file, the same on every node, in JSON5: JSON with comments, trailing commas and names without quotes. An unknown key is an
-        error that suggests the nearest known one; `triad check` tells all that is wrong, with its place and what would be right.
+        All nodes use the same file. Its format is JSON5: JSON with comments, trailing commas and unquoted keys. An unknown key is an
+        error. `triad check` lists every error with its position and a correction.
         """,
         """
-        A node reads it at its start and on SIGHUP: a file with a mistake changes nothing, and what needs a restart is said in its log and
-        status. Nodes whose files differ say so, too.
+        `triad apply` gives a file to all nodes. A node also reads its file at startup and on SIGHUP. An invalid file changes nothing.
+        The log and the status name settings that need a restart, and nodes whose files differ.
         """,
     ]
 
@@ -52,17 +67,17 @@ package enum ConfigurationManual {
         """
 
     private static let forms = [
-        ("DURATION", "A number with its unit: `\"500ms\"`, `\"30s\"`, `\"5m\"`, `\"1h\"`."),
-        ("SIZE", "Bytes with their unit: `\"250B\"`, `\"16KiB\"`, `\"10MiB\"`."),
-        ("RATE", "How many in a second, minute or hour: `\"50/s\"`, `\"600/m\"`, `\"1000/h\"`."),
+        ("DURATION", "A number with a unit: `\"500ms\"`, `\"30s\"`, `\"5m\"`, `\"1h\"`."),
+        ("SIZE", "A number of bytes with a unit: `\"250B\"`, `\"16KiB\"`, `\"10MiB\"`."),
+        ("RATE", "A count per second, minute or hour: `\"50/s\"`, `\"600/m\"`, `\"1000/h\"`."),
         ("PERCENT", "A whole percentage: `\"20%\"`."),
-        ("PATH", "Relative to the file's directory, where it names a file."),
-        ("NETWORK", "Such as `\"10.0.0.0/8\"`, `\"2001:db8::/32\"` or one address."),
-        ("NAME", "Letters, digits, `_`, `-` and `.`; a host, a cookie or an interface has the names that those have."),
+        ("PATH", "A URL path, or a file. Relative file names start at the directory of the configuration file."),
+        ("NETWORK", "A CIDR block such as `\"10.0.0.0/8\"` or `\"2001:db8::/32\"`, or one address."),
+        ("NAME", "Letters, digits, `_`, `-` and `.`. Names of hosts, cookies and interfaces follow their own rules."),
     ]
 
     private static func text(_ section: DocumentedSection) -> [String] {
-        var lines = [".SS \(section.path.isEmpty ? "The file" : section.path.roff)", section.about.roff]
+        var lines = [".SS \(section.title.roff)", section.about.roff]
         for key in section.keys {
             let extra = key.isRequired ? "required" : key.standard.map { "default \($0)" }
             lines += [".TP", "\\fB\(key.name)\\fR: \(key.form.roff)", key.meaning.roff]
@@ -71,20 +86,24 @@ package enum ConfigurationManual {
         return lines
     }
 
+    /// Every key table, except that of `rules[].unless[]`, which repeats the conditions of a rule.
     static let sections: [DocumentedSection] = [
         Configuration.keyTable.documented, Configuration.NodeEntry.keyTable.documented,
         Configuration.VIP.keyTable.documented, Configuration.VIPRoute.keyTable.documented,
         Configuration.GossipSection.keyTable.documented, Configuration.StatusSection.keyTable.documented,
         Configuration.LeadershipSection.keyTable.documented, Configuration.CertificateFile.keyTable.documented,
+        Configuration.ACMESection.keyTable.documented, Configuration.ExternalAccount.keyTable.documented,
+        Configuration.DNSCommand.keyTable.documented,
         Configuration.Frontend.keyTable.documented, Configuration.TLSOptions.keyTable.documented,
         Configuration.Route.keyTable.documented, Configuration.RequestRule.keyTable.documented,
         Configuration.PerSource.keyTable.documented,
         Configuration.Timeouts.frontendKeyTable.documented, Configuration.Backend.keyTable.documented,
         Configuration.ServerTLS.keyTable.documented, ProbeSettings.keyTable.documented,
-        Configuration.Server.keyTable.documented, Configuration.ResolversSection.keyTable.documented,
+        Configuration.Server.keyTable.documented, HostName.keyTable.documented,
         Configuration.StickCookie.keyTable.documented, RetrySettings.keyTable.documented,
         OutlierSettings.keyTable.documented, Configuration.Timeouts.backendKeyTable.documented,
-        ScalingRules.keyTable.documented, Configuration.Timeouts.keyTable.documented,
+        ScalingRules.keyTable.documented, Configuration.ResolversSection.keyTable.documented,
+        Configuration.Timeouts.keyTable.documented,
         ProxyLimits.keyTable.documented, Configuration.LogSection.keyTable.documented,
         SyslogOptions.keyTable.documented, AccessLogSettings.keyTable.documented,
         Configuration.NotifySection.keyTable.documented,
@@ -96,13 +115,15 @@ struct DocumentedSection: Sendable {
     let path: String
     let about: String
     let keys: [DocumentedKey]
+
+    var title: String { path.isEmpty ? "Top level" : path }
 }
 
 struct DocumentedKey: Sendable {
     let name: String
     let form: String
     let meaning: String
-    /// What holds without it, as the file would have it.
+    /// The default, in the syntax of the configuration file.
     let standard: String?
     let isRequired: Bool
 }
@@ -120,7 +141,7 @@ extension KeyTable {
 }
 
 extension String {
-    /// With what means something to roff escaped, and `words in backquotes` bold.
+    /// This text with roff's special characters escaped and `words in backquotes` in bold.
     package var roff: String {
         var result = ""
         var isBold = false
@@ -132,7 +153,7 @@ extension String {
             case "`":
                 isBold.toggle()
                 result += isBold ? "\\fB" : "\\fR"
-            // Would begin a request at the start of a line.
+            // At the start of a line, these would begin a roff request.
             case ".", "'": result += result.isEmpty || result.hasSuffix("\n") ? "\\&\(character)" : String(character)
             default: result.append(character)
             }

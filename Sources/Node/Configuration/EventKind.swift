@@ -1,7 +1,7 @@
-// EventKind: the one vocabulary of what happens. The log, the status, the page, the metrics and `notify` use these words, and
-// cluster/OPERATIONS.md explains each. Names are a promise to users: add, never rename.
+// EventKind: the kinds of events. The log, the status, the page, the metrics and `notify` use these names, and
+// cluster/docs/reference/events.md is generated from `meaning`. The names are a public interface: add, never rename.
 //
-// A StatusEvent's kind is a text all the same: other nodes may run a version that knows more.
+// `StatusEvent.kind` is a string, because other nodes may run a version that has more kinds.
 
 package import Gossip
 
@@ -48,7 +48,62 @@ package enum EventKind: String, Sendable, CaseIterable {
     case network
     case stopped
 
-    /// How much it matters, as the page colours it.
+    /// One line for the reference.
+    package var meaning: String {
+        switch self {
+        case .election: "This node stopped hearing from a leader and asked for votes."
+        case .leaderElected: "A node became the leader."
+        case .leaderLost: "The leader is no longer reachable."
+        case .leaderForced: "`triad force-leader` made this node own the VIP without a quorum, or that has ended."
+        case .handover: "A planned transfer of leadership began, or can't begin."
+        case .drain: "This node is stopping or handing over, and finishes the requests in flight."
+        case .vipAcquired: "This node added the VIP."
+        case .vipReleased: "This node removed the VIP."
+        case .vipMoved: "The new owner reports the time from the old owner's last message until it had the VIP."
+        case .vipFailed: "This node can't add the VIP."
+        case .vipContested: "Another machine answers for the VIP's address."
+        case .vipRecovered: "This node can add the VIP again."
+        case .vipRestored:
+            "Another process removed the VIP, and the fence added it again. Repeats are reported as a problem."
+        case .vipSwept: "This node found a VIP on its interface that it doesn't own, and removed it."
+        case .fenceDied: "The fence process exited and is restarted. The text has its exit status and last output."
+        case .scoutDied:
+            "The scout process exited and is restarted; known health and addresses stay. After a crash, the text names the check, lookup or order."
+        case .restarted:
+            "The node crashed and restarted itself. A backtrace follows in the log within seconds. Please report both."
+        case .nodeUp: "Another node became reachable."
+        case .nodeDown: "Another node became unreachable."
+        case .members: "Nodes joined or left the cluster."
+        case .serverUp: "The nodes agreed that a server is up."
+        case .serverDown: "The nodes agreed that a server is down, or the server asked to be drained."
+        case .serverOutlier: "This node ejected a server that failed several requests in a row."
+        case .panic: "A backend fell below its `panicThreshold`, so health checks are ignored."
+        case .panicOver: "Enough servers of the backend are up again."
+        case .problem: "A problem began that has no event of its own. The text has the cause and the remedy."
+        case .problemOver: "A problem ended. The text has its duration."
+        case .admin: "An operator changed a server: drain, ready, maint, weight, add or remove."
+        case .scaling: "The cluster wants a different number of servers."
+        case .names: "A server's host name resolves to another address, or can't be resolved."
+        case .reload: "The node reloaded its configuration. The text says what changed, or why nothing did."
+        case .certificate: "A certificate order succeeded or failed, or the shared certificates changed."
+        case .listener: "A frontend stopped accepting clients, or accepts them again."
+        case .accept: "A worker paused accepting connections, or resumed."
+        case .accessLog: "Access log lines are being dropped, or are written again."
+        case .refusal:
+            "A request or response violated HTTP and was not forwarded, or a TLS handshake failed. Logged once a minute per cause."
+        case .denied:
+            "The status port received a wrong admin token or password. The text names the most frequent source."
+        case .shortage:
+            "This machine lacks a resource for connecting to a server, such as local ports. Logged once a minute per cause."
+        case .storage:
+            "Writing the state failed or works again, or a node that started with an empty disk has caught up."
+        case .network:
+            "A cloud rerouted a VIP; a VIP's link or this node's address was lost or is back; or gossip can't be sent."
+        case .stopped: "The node finished draining and exits."
+        }
+    }
+
+    /// The severity, which selects the colour on the status page.
     package enum Tone { case good, odd, bad, plain }
 
     package var tone: Tone {
@@ -67,7 +122,7 @@ package enum EventKind: String, Sendable, CaseIterable {
         }
     }
 
-    /// What the cluster's core calls it.
+    /// The kind for a note of the Gossip module.
     package init(_ kind: Note.Kind) {
         self =
             switch kind {
@@ -92,7 +147,7 @@ package enum EventKind: String, Sendable, CaseIterable {
     }
 }
 
-/// How often something happened on a node since its start.
+/// The number of events of one kind since the node started.
 package struct EventCount: Sendable, Equatable {
     package var kind: EventKind
     package var count: UInt64
