@@ -1,25 +1,25 @@
-// Balancer+Choices: the choices that need no order of the servers: random, hash, first; and backups in reserve.
+// Balancer+Choices: the balancing methods that need no heap (random, hash, first), and the fallback to backup servers.
 //
-// random is the power of two choices (Mitzenmacher, 2001): nearly as even as leastConnections, and many nodes that don't
-// know of each other's requests don't all go for the same server.
-// hash has bounded loads (Mirrokni, Thorup & Zadimoghaddam, 2018): a key whose server is full goes to the next one on the
-// ring, and comes back when there is room.
+// random uses the power of two choices (Mitzenmacher, 2001). It is nearly as even as leastConnections, and nodes that
+// don't know of each other's requests don't all pick the same server.
+// hash uses bounded loads (Mirrokni, Thorup & Zadimoghaddam, 2018). A key whose server is full goes to the next server
+// on the ring, and returns when there is room.
 
 extension Balancer {
     // MARK: random
 
-    /// The better of two that are drawn by share.
+    /// Draws two servers at random, weighted by share, and returns the less loaded one.
     mutating func drawTwo(_ closed: Closed) -> Int? {
         if areSumsStale { sumShares() }
         let total = sums.last ?? 0
         guard total > 0 else { return nil }
-        // A few times, then the best of all: most may be closed.
+        // Most servers may be excluded, so fall back to the least loaded one after a few tries.
         for _ in 0..<4 {
             let one = drawn(below(total))
             let share = Int64(candidates[one].share)
             var other = one
             if total > share {
-                // Past the first one's own part.
+                // Skip the first server's range of tickets.
                 var ticket = below(total - share)
                 if ticket >= sums[one] - share { ticket += share }
                 other = drawn(ticket)
@@ -43,7 +43,7 @@ extension Balancer {
         }
     }
 
-    /// The candidate whose part a ticket is in: the first whose sum is above it.
+    /// The candidate that owns a ticket: the first whose cumulative share exceeds it.
     private func drawn(_ ticket: Int64) -> Int {
         var (low, high) = (0, sums.count - 1)
         while low < high {
@@ -53,7 +53,7 @@ extension Balancer {
         return low
     }
 
-    /// 0 ..< `bound`, by SplitMix64.
+    /// A random number in 0 ..< `bound`, from SplitMix64.
     private mutating func below(_ bound: Int64) -> Int64 {
         let drawn = StableHash.mix(generator)
         generator &+= StableHash.step
@@ -62,10 +62,10 @@ extension Balancer {
 
     // MARK: hash
 
-    /// Until it has so many from one worker the bound doesn't count: a key stays where it is under little load.
+    /// The load bound applies only from this many requests per server and worker, so keys don't move under light load.
     static let boundFloor = 16
 
-    /// The server on the ring at or behind the key that is open and has room.
+    /// The first server at or after the key on the ring that is eligible and has room.
     func ownerOf(_ key: UInt64, _ closed: Closed) -> Int? {
         guard ring.count > 0 else { return nil }
         var place = ring.place(of: key)
@@ -99,7 +99,7 @@ extension Balancer {
         return nil
     }
 
-    /// For a request that failed everywhere else.
+    /// Picks a standby server for a request that failed on all active ones.
     func reserve(_ closed: Closed) -> Int? {
         leastLoaded(closed, inUse: false)
     }

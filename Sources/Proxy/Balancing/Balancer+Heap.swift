@@ -1,27 +1,27 @@
-// Balancer+Heap: the order in which servers are next, for roundRobin, leastConnections and hash without a key.
+// Balancer+Heap: the heap that orders servers for roundRobin, leastConnections and hash without a key.
 //
-// Virtual time: a server with a weight of 1 has a turn every `round`, one with a weight of w has w of them (weighted fair
-// queuing: Demers, Keshav & Shenker, 1989; here each request is as long as any other). A heap has the next server
-// at its root. Those that can't be chosen now stay where they are: a search goes past them, no deeper than there are such.
+// In virtual time, a server of weight w has w turns per `round` (weighted fair queuing with requests of equal cost:
+// Demers, Keshav & Shenker, 1989). The next server is at the root. Ineligible servers stay in the heap, and a search
+// descends only past them.
 //
-// With many servers a choice costs what it has to fetch from memory. So an entry holds what the order goes by, and each
-// has four below it, in one cache line or two: a thousand servers are five levels in 16 KiB.
+// With many servers, cache misses dominate the cost of a choice. So each entry holds its own sort key and has four
+// children, in one or two cache lines: a thousand servers take five levels and 16 KiB.
 
 extension Balancer {
     /// A server in the heap.
     struct Turn: BitwiseCopyable {
-        /// Its next turn in virtual time.
+        /// The server's next turn in virtual time.
         var turn: Int64
-        /// Of the candidate, and the candidate's share.
+        /// The candidate's index and share.
         let index: Int32
         let share: Int32
     }
 
-    /// In virtual time, for a share of 1.
+    /// The virtual time between two turns of a server with a share of 1.
     static let round: Int64 = 1 << 40
-    /// Then time begins anew.
+    /// Virtual time is reset when it passes this value.
     private static let timeMax: Int64 = 1 << 61
-    /// Entries below each one.
+    /// Children per entry.
     private static let width = 4
 
     private var hasHeap: Bool { balance != .random && balance != .first }
@@ -35,10 +35,11 @@ extension Balancer {
         return left.turn == right.turn ? left.index < right.index : left.turn < right.turn
     }
 
-    // WHY: mutating, since the compiler otherwise copies the balancer for each look while the heap is being changed.
+    // WHY: mutating, because the compiler otherwise copies the balancer for each comparison while the heap is being
+    // changed.
     @inline(__always) private mutating func isNext(_ left: Turn, before right: Turn) -> Bool { precedes(left, right) }
 
-    /// Makes the heap of the candidates as they are.
+    /// Rebuilds the heap from the current candidates.
     mutating func rebuildHeap() {
         guard hasHeap else { return }
         heap.removeAll(keepingCapacity: true)
@@ -51,19 +52,19 @@ extension Balancer {
         for place in (0..<(heap.count + Self.width - 2) / Self.width).reversed() { siftDown(heap[place], from: place) }
     }
 
-    /// Candidates learn their turns, which only the heap knows while it is in use: before something is made of them.
+    /// Copies the turns from the heap back to the candidates. Call it before reading a candidate's `turn`.
     mutating func collectTurns() {
         for entry in heap { candidates[Int(entry.index)].turn = entry.turn }
     }
 
-    /// The next one that is open, which then has had its turn.
+    /// Returns the next eligible server and advances its turn.
     mutating func takeTurn(_ closed: Closed) -> Int? {
         guard !heap.isEmpty else { return nil }
         var best = -1
         search(0, closed, &best)
         guard best >= 0 else { return nil }
         var entry = heap[best]
-        // One that wasn't open for a while gets no turns for that time.
+        // A server gets no extra turns for the time in which it was ineligible.
         let now = max(entry.turn, virtualTime + 1)
         virtualTime = now
         entry.turn = now + Self.round / Int64(entry.share)
@@ -72,7 +73,7 @@ extension Balancer {
         return Int(entry.index)
     }
 
-    /// Looks below a place, itself included, for one that is open and before `best`, both by their place in the heap.
+    /// Searches a subtree for an eligible server that precedes `best`. Both arguments are heap positions.
     private func search(_ place: Int, _ closed: Closed, _ best: inout Int) {
         if best >= 0, !precedes(heap[place], heap[best]) { return }
         if isOpen(Int(heap[place].index), closed) {
@@ -90,7 +91,7 @@ extension Balancer {
         rebuildHeap()
     }
 
-    /// Its place follows what changed of its load.
+    /// Moves a candidate in the heap after its load has changed.
     mutating func reorder(_ index: Int) {
         let place = Int(places[index])
         if place >= 0 { move(heap[place], from: place) }
@@ -102,7 +103,7 @@ extension Balancer {
         return heap.firstIndex { $0.index == index }
     }
 
-    /// Puts a candidate as it is now where it was before.
+    /// Replaces the entry at a heap position with the candidate's current values.
     mutating func replace(at place: Int, by index: Int) {
         let candidate = candidates[index]
         move(Turn(turn: candidate.turn, index: Int32(index), share: candidate.share), from: place)
@@ -146,7 +147,7 @@ extension Balancer {
 
     @inline(__always) private mutating func put(_ entry: Turn, at place: Int) {
         heap[place] = entry
-        // Only a load that changes moves a server from where it is.
+        // Only leastConnections tracks positions, because a change of load moves the server.
         if balance == .leastConnections { places[Int(entry.index)] = Int32(place) }
     }
 }

@@ -1,23 +1,24 @@
-// CheckContent: what servers answered to an HTTP check, and which of them differs from most of its backend. Pure.
+// CheckContent: compares the bodies of HTTP health checks, to find a server that differs from most of its backend.
+// Pure.
 
-/// What a server answered last, for comparison with the others of its backend.
+/// A server's last response body, for comparison with the other servers of its backend.
 struct CheckContent: Sendable, Equatable {
-    /// FNV-1a over the body: the servers are no adversaries.
+    /// FNV-1a of the body. A weak hash is enough, because servers are trusted.
     private(set) var hash: UInt64
-    /// When it was first answered, and last.
+    /// When this body was first and last seen.
     private(set) var sinceNs: UInt64
     private(set) var seenNs: UInt64
 
-    /// - Parameter before: what the same server answered before.
+    /// - Parameter before: the same server's previous content.
     init(_ body: [UInt8], nowNs: UInt64, before: CheckContent?) {
         hash = body.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64(truncatingIfNeeded: $1)) &* 0x100_0000_01b3 }
         seenNs = nowNs
         sinceNs = before?.hash == hash ? before?.sinceNs ?? nowNs : nowNs
     }
 
-    /// Says that a majority of the backend's servers, this one included, answers something else, and how large it is.
-    /// Others count by what they were seen to answer since this one answers what it does: when the content changes
-    /// everywhere at once, whoever is looked at first isn't the one that differs.
+    /// Returns a failure reason if a majority of the backend's servers, counting this one in the total, return one
+    /// other body. Another server counts only if it was checked after this server's body changed. Otherwise, when the
+    /// content changes everywhere at once, the first server checked would seem to differ.
     func difference(from others: [CheckContent]) -> String? {
         let all = others.count + 1
         var alike: [UInt64: Int] = [:]
@@ -28,12 +29,12 @@ struct CheckContent: Sendable, Equatable {
     }
 }
 
-/// How many of a backend's servers answered what last, kept up with each answer: while most of them answer alike, or no
-/// two do, none has to be compared with all others.
+/// Counts a backend's servers by their last body, updated with each response. This avoids comparing a server with all
+/// others while it agrees with the majority or there is no majority.
 struct ContentTally {
     private var counts: [UInt64: Int] = [:]
     private var total = 0
-    /// What more than half of them answered.
+    /// The hash of the body that more than half of the servers returned.
     private(set) var majority: UInt64?
 
     mutating func replace(_ before: CheckContent?, with after: CheckContent?) {
@@ -47,7 +48,7 @@ struct ContentTally {
             if isMajority(after.hash) { majority = after.hash }
         }
         if let majority, isMajority(majority) { return }
-        // Only where there are fewer of them than before can a majority come from nothing.
+        // Only the removal of a server can give the majority to a body whose count didn't grow.
         majority = after == nil ? counts.keys.first(where: isMajority) : nil
     }
 

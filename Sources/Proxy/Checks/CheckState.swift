@@ -1,4 +1,5 @@
-// CheckState: when to probe one server, and what its results come to. Pure: no socket, no clock.
+// CheckState: schedules the health checks of one server and derives its health (the verdict). Pure: no socket, no
+// clock.
 //
 //   event                          state            effect
 //   tick, start time reached       waiting→running  start
@@ -7,18 +8,19 @@
 //   gaveUp                         running→waiting  nothing counts: the probe failed on this node, not at the server
 //   suspect                        waiting          the next start comes at once (but see `suspicionGap`)
 //
-// The first result decides. After that `rise` passes or `fall` failures in a row change the verdict. That a server asks to be
-// drained, or no longer does, is its own word: once is enough. Starts stand on a
-// fixed grid of `interval`, moved by `phase`, so that the probes of many servers, and those of several nodes, spread.
-// Off the grid: a result that contradicts the verdict is followed up after a quarter of the interval, and one under
-// suspicion (a connection failed while forwarding) after `suspicionPace`, so that a dead server is known to be so in a
-// fraction of the time that patient polling would take.
+// The first result decides. After that, `rise` consecutive passes or `fall` consecutive failures change the verdict.
+// One result is enough to start or end a drain, because the server requests it explicitly.
+//
+// Probes start on a fixed grid of `interval`, offset by `phase`, which spreads the probes of many servers and of
+// several nodes. Two cases leave the grid, so that a dead server is detected much sooner than by regular polling: a
+// result that contradicts the verdict is rechecked after a quarter of the interval, and a suspected server (a forwarded
+// connection failed) after `suspicionPace`.
 // Times are nanoseconds of CLOCK_BOOTTIME.
 
-/// What a check has decided about a server.
+/// A server's health according to its check.
 public enum CheckVerdict: String, Sendable {
     case unknown, up, down
-    /// It works, and asks for no new requests.
+    /// The server works, but asks for no new requests.
     case drain
 }
 
@@ -29,7 +31,7 @@ public struct CheckPacing: Sendable, Equatable {
     public let rise: Int
     public let fall: Int
 
-    /// Values below the smallest sensible (1 ms, 1 result) are raised to it.
+    /// Values below the minimum (1 ms, 1 result) are raised to it.
     public init(interval: Duration, timeout: Duration, rise: Int, fall: Int) {
         intervalNs = max(1_000_000, interval.wholeNanoseconds)
         timeoutNs = max(1_000_000, timeout.wholeNanoseconds)
@@ -44,7 +46,7 @@ public struct CheckState: Sendable {
         case finished(passed: Bool)
         /// The server answered that it wants no new requests.
         case drains
-        /// The probe could not be made for want of something here.
+        /// The probe could not run because of a local problem.
         case gaveUp
         case suspect
     }
@@ -52,7 +54,7 @@ public struct CheckState: Sendable {
     public enum Effect: Equatable, Sendable {
         /// Begin a probe.
         case start
-        /// The probe under way took too long: close it. It has been counted as failed.
+        /// The running probe timed out and has been counted as failed: close it.
         case abandon
         /// The verdict changed to this.
         case decided(CheckVerdict)
@@ -63,10 +65,10 @@ public struct CheckState: Sendable {
         case running(sinceNs: UInt64)
     }
 
-    /// Shortest time between the starts of two probes when the second is due to suspicion: failures that come by the
-    /// thousand must not become probes by the thousand.
+    /// The minimum time between the starts of two probes when suspicion triggers the second. Thousands of failed
+    /// requests must not cause thousands of probes.
     static let suspicionGapNs: UInt64 = 100_000_000
-    /// Between the starts of probes while a suspicion is being cleared up.
+    /// The probe interval while a server is suspected.
     static let suspicionPaceNs: UInt64 = 200_000_000
 
     public private(set) var verdict: CheckVerdict
@@ -74,16 +76,16 @@ public struct CheckState: Sendable {
     private let phaseNs: UInt64
     private var phase: Phase
     private var lastStartNs: UInt64 = 0
-    /// Results in a row that say `streakOf` and contradict the verdict.
+    /// Consecutive results that equal `streakOf` and contradict the verdict.
     private var streak = 0
     private var streakOf = CheckVerdict.unknown
     private var suspected = false
     private var effects: [Effect] = []
 
     /// - Parameters:
-    ///   - phaseNs: moves the grid of starts; its remainder by the interval counts.
+    ///   - phaseNs: the offset of the grid of start times, modulo the interval.
     ///   - firstNs: when the first probe starts, off the grid.
-    ///   - verdict: what was decided before, if this check goes on for another one.
+    ///   - verdict: the earlier verdict, if this check continues another one.
     public init(pacing: CheckPacing, phaseNs: UInt64, firstNs: UInt64, verdict: CheckVerdict = .unknown) {
         self.pacing = pacing
         self.verdict = verdict
@@ -127,7 +129,7 @@ public struct CheckState: Sendable {
             let soonest = lastStartNs == 0 ? nowNs : max(nowNs, lastStartNs + Self.suspicionGapNs)
             phase = .waiting(untilNs: min(untilNs, soonest))
         case (.suspect, .running):
-            // The probe under way answers it; if it fails, the follow-up is quick.
+            // The running probe settles the suspicion. If it fails, the next probe follows quickly.
             suspected = verdict != .down
         }
     }
@@ -164,7 +166,7 @@ public struct CheckState: Sendable {
         if streak > 0 {
             return max(nowNs, lastStartNs + pacing.intervalNs / 4)
         }
-        // The grid's first point that is at least half an interval after the last start, and not past.
+        // The first grid point that is not in the past and is at least half an interval after the last start.
         let earliest = max(nowNs, lastStartNs + pacing.intervalNs / 2)
         let offset = (earliest + pacing.intervalNs - phaseNs % pacing.intervalNs) % pacing.intervalNs
         return offset == 0 ? earliest : earliest + pacing.intervalNs - offset
@@ -172,7 +174,7 @@ public struct CheckState: Sendable {
 }
 
 extension Duration {
-    /// Nanoseconds, 0 for a negative span.
+    /// The duration in nanoseconds; 0 if it is negative.
     var wholeNanoseconds: UInt64 {
         let (seconds, attoseconds) = components
         return seconds < 0

@@ -1,22 +1,22 @@
-// Conversation: one check's talk with a service, in the service's own protocol. Pure.
+// Conversation: the exchange of one health check with a service, in the service's own protocol. Pure.
 //
-// What it comes to depends on what the server says, never on the pieces in which that comes, and costs no more than reading it once. Each
-// talk ends as a well-behaved client does, since servers log clients that don't, and MySQL locks out whole machines for it
-// (max_connect_errors).
+// The result depends only on the server's bytes, never on how they are split into reads, and each byte is read once.
+// Every exchange ends with a clean logout, because servers log clients that just disconnect, and MySQL blocks their
+// hosts (max_connect_errors).
 
 struct Conversation {
     enum Step: Equatable {
-        /// The server's turn.
+        /// Wait for data from the server.
         case listen
         case say([UInt8])
-        /// Say this, then begin TLS.
+        /// Send these bytes, then start TLS.
         case secure(saying: [UInt8])
         case passed(String)
         case failed(String)
     }
 
     let check: ServiceCheck
-    /// Where we speak from.
+    /// The local address of the connection.
     private let own: SocketAddress?
     private let isSecure: Bool
     /// The server's name, if it has one.
@@ -25,25 +25,26 @@ struct Conversation {
     private var room = ServiceCheck.answerBytesMax
     private var hasMore = false
     private var hasEnded = false
-    /// Sentences of ours so far.
+    /// The number of messages sent so far.
     private var said = 0
-    /// What is certain as soon as the server has let us go.
+    /// The success reason to report once the server closes the connection.
     private var verdict: String?
     /// For `text`.
     private var search: TextSearch?
-    /// For `redis`: what wasn't answered yet, and the lines of an answer that has several.
+    /// For `redis`: the unanswered commands, and the lines of a multi-line reply.
     private var asked: [String] = []
     private var lines: [String] = []
     /// For `grpc`.
     private var call: HTTP2Call?
 
-    /// - Parameter isSecure: over TLS, which has begun unless it begins where the protocol says (`startsTLS`).
+    /// - Parameter isSecure: the check uses TLS. It is already established, unless the protocol negotiates it
+    ///   (`startsTLS`).
     init(_ check: ServiceCheck, from own: SocketAddress? = nil, isSecure: Bool = false, host: String? = nil) {
         (self.check, self.own, self.isSecure, self.host) = (check, own, isSecure, host)
         search = check.receive.map { TextSearch($0.utf8) }
     }
 
-    /// Takes what the server said.
+    /// Appends data received from the server.
     mutating func hear(_ bytes: [UInt8]) {
         let known = bytes.prefix(room)
         heard.append(known)
@@ -54,7 +55,7 @@ struct Conversation {
     /// The server closed the connection.
     mutating func end() { hasEnded = true }
 
-    /// What comes next. After `say` and `secure` it is asked again at once.
+    /// Returns the next step. After `say` and `secure`, call it again at once.
     mutating func next() -> Step {
         let step =
             switch check.service {
@@ -69,7 +70,7 @@ struct Conversation {
         case .say: said += 1
         case .secure:
             said += 1
-            // Whatever came in clear text behind the server's word for TLS isn't the server's.
+            // Discard cleartext that follows the server's agreement to TLS: an attacker may have injected it.
             heard = IncomingBytes()
         case .listen where hasMore: return .failed("the server says too much")
         case .listen where hasEnded:
@@ -91,11 +92,11 @@ struct Conversation {
 
     // MARK: PostgreSQL (protocol 3.0)
 
-    /// A message is a letter, a length that counts itself, and the rest.
+    /// A message consists of a type letter, a length that includes itself, and a body.
     private static let postgresqlBytes = 4...8_192
     private static let noPostgreSQL = Step.failed("it doesn't speak PostgreSQL's protocol")
 
-    /// It asks for a password, which is enough, or lets the user in.
+    /// The check passes if the server requests a password or logs the user in.
     private mutating func postgresql() -> Step {
         if isSecure, said == 0 { return .say(Self.big(8, 4) + Self.big(80_877_103, 4)) }
         if isSecure, said == 1, heard.rest.first != UInt8(ascii: "E") {
@@ -115,7 +116,7 @@ struct Conversation {
         guard Self.postgresqlBytes ~= length else { return Self.noPostgreSQL }
         guard let body = heard.take(1 + length)?.dropFirst(5) else { return .listen }
         if kind == UInt8(ascii: "E") {
-            // Fields, each a letter and a text; M is the message.
+            // Each field is a letter and a string; M is the error message.
             let message = body.split(separator: 0).first { $0.first == UInt8(ascii: "M") }?.dropFirst() ?? []
             return .failed("PostgreSQL: \(message.printable)")
         }
@@ -129,16 +130,17 @@ struct Conversation {
 
     private enum MySQL {
         static let packetBytes = 1...8_192
-        /// A user that isn't known: the server works.
+        /// The error "access denied", which shows that the server works.
         static let denied = 1045
-        /// Long passwords, protocol 4.1, its authentication, and methods by name; then the longest packet and the letters (UTF-8).
+        /// Capability flags (long passwords, protocol 4.1, its authentication, auth plugins), then the maximum packet
+        /// size and the character set (UTF-8).
         static let login: [UInt8] = [0x01, 0x82, 0x08, 0x00, 0, 0, 0, 1, 33] + [UInt8](repeating: 0, count: 23)
         static let tls: [UInt8] = [0x01, 0x8a] + login.dropFirst(2)
         static let password = Array("mysql_native_password\0".utf8)
         static let none = Step.failed("it doesn't speak MySQL's protocol")
     }
 
-    /// A packet is a length, its number in the talk, and so many bytes. The server greets first.
+    /// A packet consists of a length, a sequence number and a body. The server sends its greeting first.
     private mutating func mysql() -> Step {
         if isSecure, said == 1 { return .say(login(2)) }
         guard verdict == nil else { return .listen }
@@ -149,7 +151,7 @@ struct Conversation {
         if body.first == 0xff {
             let code = body.part(1, count: 2).reversed().number(0, count: 2) ?? 0
             if said > 0, code == MySQL.denied { return .passed("MySQL answers") }
-            // The state, `#` and five characters, comes before the text.
+            // The SQL state, `#` and five characters, precedes the message.
             let text = body.dropFirst(3)
             return .failed("MySQL: \((text.first == UInt8(ascii: "#") ? text.dropFirst(6) : text).printable)")
         }
@@ -162,7 +164,8 @@ struct Conversation {
             verdict = "MySQL answers"
             return .say(Self.packet([1], 0))
         case 0xfe where said < 4:
-            // The user has another method; an empty password is a zero in the newer one.
+            // The server switches the authentication method. caching_sha2_password encodes an empty password as a zero
+            // byte.
             return .say(Self.packet(body.holds("caching_sha2_password".utf8) ? [0] : [], number))
         case 0xfe: return .failed("MySQL doesn't let the user in")
         default: return MySQL.none
@@ -184,7 +187,7 @@ struct Conversation {
 
     private mutating func redis() -> Step {
         if said == 0 {
-            // Only PING tells that data is being loaded.
+            // Only PING reveals that Redis is still loading its data.
             var words: [[String]] = check.role == .any ? [["PING"]] : [["PING"], ["ROLE"]]
             if let password = check.password {
                 words.insert(["AUTH"] + (check.user.map { [$0] } ?? []) + [password], at: 0)
@@ -193,7 +196,7 @@ struct Conversation {
             return .say(words.flatMap(Self.command))
         }
         while let line = heard.line()?.printable {
-            // A user may have no right to PING.
+            // The user may lack permission for PING.
             if line.hasPrefix("-"), asked.first != "PING" || asked.count == 1 || !line.hasPrefix("-NOPERM") {
                 return .failed("Redis: \(line.dropFirst())")
             }
@@ -209,8 +212,8 @@ struct Conversation {
         return .listen
     }
 
-    /// What the answer to ROLE says: an array, with its length before each text: `*3`, `$6`, `master`, … A replica's has its master's
-    /// address and port, and how the connection to it is.
+    /// Evaluates the reply to ROLE, an array with a length before each string: `*3`, `$6`, `master`, … A replica's
+    /// reply also has its master's address and port, and the state of the replication link.
     private func role() -> Step? {
         guard lines[0].hasPrefix("*") else { return Self.noRedis }
         guard lines.count > 2 else { return nil }
@@ -219,7 +222,7 @@ struct Conversation {
         guard isMaster == (check.role == .master) else { return .failed(text) }
         if isMaster { return .passed(text) }
         guard lines.count > 7 else { return nil }
-        // All replicas lose their master at once, and go on answering.
+        // A replica without its master still passes: all replicas lose the master at once, and keep serving.
         return .passed(lines[7] == "connected" ? text : "\(text) without its master: \(lines[7])")
     }
 
@@ -246,7 +249,8 @@ struct Conversation {
         return .listen
     }
 
-    /// Whoever has no name says this (4.1.3); servers that want a whole name take it.
+    /// The address literal that a client without a name sends (4.1.3). Servers that require a fully qualified name
+    /// accept it.
     private var address: String { own.map { $0.isIPv6 ? "[IPv6:\($0.host)]" : "[\($0.host)]" } ?? "[127.0.0.1]" }
 
     // MARK: gRPC (grpc.health.v1)
@@ -264,7 +268,7 @@ struct Conversation {
         }
     }
 
-    /// The highest byte first.
+    /// Encodes a number as `count` big-endian bytes.
     private static func big(_ number: Int, _ count: Int) -> [UInt8] {
         (0..<count).map { UInt8(truncatingIfNeeded: number >> (8 * (count - 1 - $0))) }
     }

@@ -1,7 +1,7 @@
-// DeadlineQueue: numbers in the order of their deadlines. Pure.
+// DeadlineQueue: a priority queue of numbers, ordered by deadline. Pure.
 //
-// A binary heap that knows where each number stands, so that a deadline moves in as many steps as the queue has doublings.
-// The timer wheel of the workers isn't for checks: it is coarse, and it wakes its owner early now and then.
+// A binary heap with an index of each number's position, so a deadline changes in O(log n). The workers' timer wheel is
+// unsuitable for health checks: it is coarse, and sometimes wakes its owner early.
 
 struct DeadlineQueue {
     private struct Entry {
@@ -10,7 +10,7 @@ struct DeadlineQueue {
     }
 
     private var heap: ContiguousArray<Entry> = []
-    /// By number; -1: not in the queue.
+    /// Each number's position in the heap; -1 if it is not queued.
     private var places: ContiguousArray<Int32> = []
 
     var count: Int { heap.count }
@@ -18,7 +18,7 @@ struct DeadlineQueue {
     /// The number that is due first, and when.
     var first: (deadlineNs: UInt64, number: Int)? { heap.first.map { ($0.deadlineNs, Int($0.number)) } }
 
-    /// Puts a number into the queue, or moves it.
+    /// Inserts a number, or changes its deadline.
     mutating func set(_ number: Int, deadlineNs: UInt64) {
         while places.count <= number { places.append(-1) }
         let entry = Entry(deadlineNs: deadlineNs, number: Int32(number))
@@ -28,7 +28,7 @@ struct DeadlineQueue {
         siftUp(entry, from: heap.count - 1)
     }
 
-    /// Takes a number out, if it is there.
+    /// Removes a number, if it is queued.
     mutating func remove(_ number: Int) {
         guard number < places.count, places[number] >= 0, let last = heap.popLast() else { return }
         let place = Int(places[number])
@@ -41,7 +41,7 @@ struct DeadlineQueue {
         places.removeAll(keepingCapacity: true)
     }
 
-    /// Puts an entry where it belongs, as seen from a place that is free for it.
+    /// Sifts an entry up or down from a vacant position.
     private mutating func move(_ entry: Entry, at place: Int) {
         if place > 0, entry.deadlineNs < heap[(place - 1) / 2].deadlineNs {
             siftUp(entry, from: place)

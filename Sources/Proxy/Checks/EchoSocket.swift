@@ -1,23 +1,23 @@
-// EchoSocket: a socket for ICMP echoes, of whichever kind this process may have.
+// EchoSocket: a socket for ICMP echo requests, of whichever type this process may open.
 //
-// The kernel's echo sockets (SOCK_DGRAM) need no privilege but a group in net.ipv4.ping_group_range, which is nobody's by
-// default; raw ones need CAP_NET_RAW. Both are connected, and so hear one address only.
+// Ping sockets (SOCK_DGRAM) need only a group in net.ipv4.ping_group_range, which is empty by default. Raw sockets need
+// CAP_NET_RAW. Both are connected, so they receive from one address only.
 
 import CLinux
 import Glibc
 
 public struct EchoSocket: Sendable {
-    /// What to do about a process that may have neither kind.
+    /// The advice for a process that may open neither type.
     public static let remedy =
         "give the process CAP_NET_RAW, or include its group in the sysctl net.ipv4.ping_group_range"
     private static let datagramBytesMax = 256
 
-    /// Non-blocking; readable when something came.
+    /// Non-blocking; readable when a datagram has arrived.
     public let descriptor: Int32
     public let form: EchoForm
 
-    /// - Parameter source: the address to send from, where it is of this family and this machine's; the kernel chooses otherwise.
-    /// - Throws: when this process may have no such socket (see `remedy`), or has no descriptor for it.
+    /// - Parameter source: the source address, if it is local and of this family. Otherwise the kernel chooses.
+    /// - Throws: if this process lacks permission (see `remedy`) or is out of descriptors.
     public init(isIPv6: Bool, source: SocketAddress? = nil) throws(SystemError) {
         let (domain, proto) = (isIPv6 ? AF_INET6 : AF_INET, Int32(isIPv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP))
         let any = SocketAddress(high: 0, low: 0, port: 0, isIPv6: isIPv6)
@@ -42,19 +42,19 @@ public struct EchoSocket: Sendable {
             System.close(descriptor)
             throw error
         }
-        // An echo socket's port is the identifier that the kernel puts into its echoes.
+        // The kernel uses a ping socket's port as the identifier of its requests.
         let identifier = isRaw ? UInt16.random(in: 0...(.max)) : System.localPort(descriptor)
         form = EchoForm(isIPv6: isIPv6, isRaw: isRaw, identifier: identifier)
     }
 
     public func close() { System.close(descriptor) }
 
-    /// 0, or why there is no way to this address (errno).
+    /// Returns 0, or the errno that says why the address is unreachable.
     public func connect(_ address: SocketAddress) -> Int32 { System.connect(descriptor, address) }
 
     public func send(_ echo: Echo) -> Transfer { System.write(descriptor, echo.bytes, from: 0) }
 
-    /// One datagram that came, cut to more than an answer of ours has.
+    /// Reads one datagram, truncated to a size that exceeds any reply to our requests.
     public func receive(into datagram: inout [UInt8]) -> Transfer {
         System.receive(descriptor, into: &datagram, atMost: Self.datagramBytesMax)
     }

@@ -1,6 +1,6 @@
-// HTTP2Call: one request over a connection of its own that speaks HTTP/2, without the connection: bytes in and out. For checks.
+// HTTP2Call: one HTTP/2 request on a dedicated connection, for health checks. It handles bytes only and has no socket.
 //
-// What comes of the response is read at once, so a server can't make it keep more than `ResponseReader` takes.
+// The response is consumed as it arrives, so a server can't make the call buffer more than `ResponseReader` allows.
 
 final class HTTP2Call {
     private static let bodyBytesMax = 1 << 10
@@ -13,7 +13,7 @@ final class HTTP2Call {
     private(set) var response = ResponseReader(readsBodyOf: StatusRanges([200...599]), bodyBytesMax: bodyBytesMax)
     private(set) var outcome = ResponseReader.Outcome.needMore
 
-    /// - Parameter request: in the form of HTTP/1.1, whole and of a few KB at most.
+    /// - Parameter request: a complete request in HTTP/1.1 form, of a few KB at most.
     init(_ request: [UInt8], isSecure: Bool) {
         session = HTTP2Session(shared, isServer: false, isSecure: isSecure, owner: 0)
         stream = session.open()
@@ -26,10 +26,10 @@ final class HTTP2Call {
         shared.free()
     }
 
-    /// What the server is to get now.
+    /// Returns the bytes to send to the server.
     func takeOutput() -> [UInt8] { session.takeOutput() }
 
-    /// Takes what the server said.
+    /// Processes data received from the server.
     func hear(_ bytes: some Collection<UInt8>) {
         heard.append(bytes)
         while outcome == .needMore {
@@ -48,7 +48,7 @@ final class HTTP2Call {
     }
 }
 
-/// The protocol by which gRPC's servers say how they are (grpc.health.v1.Health).
+/// The gRPC health checking protocol (grpc.health.v1.Health).
 enum GRPCHealth {
     /// - Parameter service: empty: the server as a whole.
     static func request(for service: String, host: String? = nil) -> [UInt8] {
@@ -70,7 +70,7 @@ enum GRPCHealth {
 
     static func judge(_ answer: ResponseReader, status: Int) -> Conversation.Step {
         guard status == 200 else { return .failed("HTTP \(status) instead of gRPC") }
-        // Behind the message, or in the head where there is none.
+        // grpc-status is a trailer, or a header if the response has no message.
         switch answer.trailer("grpc-status") ?? answer.field("grpc-status") {
         case "0": break
         case "5": return .failed("gRPC: it doesn't know this service")

@@ -1,6 +1,6 @@
-// HTTPCheck: what an HTTP check asks for, and what it makes of the answer. Pure.
+// HTTPCheck: builds the request of an HTTP health check and evaluates the response. Pure.
 
-/// A request field of a check. Its value may be a secret: it goes to the server and into no text for people.
+/// A request header of a check. Its value may be a secret, so it is sent to the server but never displayed.
 public struct CheckField: Sendable, Equatable, CustomStringConvertible {
     public let name: String
     /// Visible ASCII, spaces and tabs.
@@ -11,21 +11,21 @@ public struct CheckField: Sendable, Equatable, CustomStringConvertible {
     public var description: String { "\(name): …" }
 }
 
-/// An HTTP/1.1 request and the answer that passes.
+/// An HTTP/1.1 request and the response that it expects.
 public struct HTTPCheck: Sendable, Equatable {
     public var method: String
     public var path: String
     /// The Host field; nil sends the server's name or address, and its port.
     public var host: String?
     public var expect: StatusRanges
-    /// Text that the body must hold; nil: it isn't looked at.
+    /// Text that the body must contain; nil: any body passes.
     public var expectBody: String?
-    /// The body must be what a majority of the backend's servers answers.
+    /// The body must equal the one that a majority of the backend's servers return.
     public var sameContent: Bool
-    /// Sent beside our own, or in place of `User-Agent` and `Accept`.
+    /// Extra request headers. They may replace `User-Agent` and `Accept`.
     public var headers: [CheckField]
 
-    /// What a check says itself: how the request is framed and whom it is for.
+    /// Headers that can't be configured, because they determine the request's framing and host.
     public static let ownFields = [
         "host", "connection", "content-length", "transfer-encoding", "expect", "upgrade", "te", "trailer",
     ]
@@ -43,14 +43,14 @@ public struct HTTPCheck: Sendable, Equatable {
         self.headers = headers
     }
 
-    /// The statuses of which the body is read.
+    /// The statuses for which the body is read.
     var readsBodyOf: StatusRanges? { expectBody != nil || sameContent ? expect : nil }
 
     /// - Parameters:
-    ///   - address: where it is sent.
-    ///   - name: the server's, if it has one.
+    ///   - address: the destination of the request.
+    ///   - name: the server's host name, if it has one.
     func request(to address: SocketAddress, name: String? = nil, isSecure: Bool = false) -> [UInt8] {
-        // As every client leaves out the usual port.
+        // Omit the default port, as other clients do.
         let called = name.map { address.port == (isSecure ? 443 : 80) ? $0 : "\($0):\(address.port)" }
         var fields = [CheckField(name: "Host", value: host ?? called ?? address.description)]
         fields += [CheckField(name: "User-Agent", value: "triad-check"), CheckField(name: "Accept", value: "*/*")]
@@ -61,7 +61,7 @@ public struct HTTPCheck: Sendable, Equatable {
         return Array("\(method) \(path) HTTP/1.1\r\n\(lines)\r\n".utf8)
     }
 
-    /// What is wrong with a whole answer, its content compared with nobody's; nil: nothing.
+    /// Why a complete response fails the check, apart from `sameContent`; nil if it passes.
     func fault(_ response: ResponseReader, status: Int) -> String? {
         guard expect.contains(status) else { return "HTTP \(status), expected \(expect)" }
         guard let expectBody, !response.body.holds(Array(expectBody.utf8)) else { return nil }

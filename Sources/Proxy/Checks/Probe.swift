@@ -1,10 +1,10 @@
-// Probe: one check of a server on its way: its socket, what is said on it and what comes back. `Prober` says when it begins and what its
-// outcome means.
+// Probe: one running health check of a server: its socket, request and response. `Prober` starts it and interprets its
+// outcome.
 //
 //   connecting ─▶ (tcp: over) ─▶ TLS, if wanted ─▶ asking ─▶ reading the answer ─▶ over
 //
-// An echo has a socket of its own: sent ─▶ answered. One turn reads only a part of a long answer, so that no server holds up the thread's
-// other work.
+// An ICMP echo has its own socket: sent ─▶ answered. One turn of the event loop reads only part of a long response, so
+// that no server delays the thread's other work.
 
 import CLinux
 import Glibc
@@ -13,43 +13,43 @@ struct Probe {
     enum Outcome {
         case passed(String)
         case failed(String)
-        /// The server asks for it.
+        /// The server asks to be drained.
         case drains(String)
-        /// This node lacks something: it says nothing about the server.
+        /// The probe failed for a local reason, which says nothing about the server.
         case gaveUp(String)
     }
 
-    /// How far it has come.
+    /// The result of `advance`.
     enum Progress {
-        /// For the server, or for room to send.
+        /// Waiting for the server, or for room to send.
         case waits
         /// There may be more to read.
         case reads
-        /// A whole HTTP response, which is still to be judged.
+        /// A complete HTTP response, which the caller must evaluate.
         case answered(HTTPCheck, ResponseReader, status: Int)
         case over(Outcome)
     }
 
-    /// Reads of one answer in one turn, and the bytes of each.
+    /// The number of reads per turn of the event loop, and the size of each.
     private static let readsPerTurn = 4
     private static let pieceBytesMax = 16 << 10
-    /// Turns that one probe may take: only a server that sends its answer byte by byte wants more.
+    /// Turns that one probe may take. Only a server that sends its response byte by byte needs more.
     private static let turnsMax = 2_048
-    /// A handshake that took no longer is certainly not complete yet: the kernel holds its end back for 200 ms.
+    /// Within this time the server can't have seen the handshake complete: the kernel delays the final ACK by 200 ms.
     private static let unseenNs: UInt64 = 150_000_000
-    /// Datagrams looked at for an echo's answer in one go.
+    /// Datagrams examined per turn in search of the echo reply.
     private static let datagramsPerTurn = 32
 
-    // The prober's.
+    // Set by `Prober`.
     var generation: UInt32 = 0
     var target = 0
     var startedNs: UInt64 = 0
-    /// Its server was down when it began.
+    /// The server was down when the probe began.
     var isOfDown = false
 
-    /// No connection: the slot is free.
+    /// `Channel.none` means that the slot is free.
     var channel = Channel.none
-    /// As it was when the probe began: settings may change meanwhile.
+    /// A copy from when the probe began, because settings may change meanwhile.
     var kind = ProbeSettings.Kind.tcp
     var destination = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
     var names = ServerNames()
@@ -57,20 +57,20 @@ struct Probe {
     var request: [UInt8] = []
     private var sent = 0
     private var turns = 0
-    /// nil before the request.
+    /// nil until the request is sent.
     private var response: ResponseReader?
     private var conversation: Conversation?
     var echo: (socket: EchoSocket, sent: Echo)?
-    /// The TLS that is wanted, until its handshake is over, with the server's number there; and whether it is time for that.
+    /// The TLS client and the server's key in its session cache; nil without TLS or after the handshake.
     var tls: (client: TLSClient, server: Int)?
     private var isShakingHands = false
 
     init(generation: UInt32 = 0) { self.generation = generation }
 
-    /// All it wants is a connection.
+    /// Whether the probe only opens a connection and sends nothing.
     var saysNothing: Bool { kind == .tcp && request.isEmpty && tls == nil }
 
-    /// Goes on until it would block, or has read enough for one turn.
+    /// Runs until the probe would block, or has read enough for one turn.
     mutating func advance(_ readiness: Readiness, now: UInt64) -> Progress {
         if kind == .icmp { return receiveEcho(now) }
         turns += 1
@@ -88,7 +88,7 @@ struct Probe {
                     check, from: own, isSecure: tls != nil && !check.isBehindTLS, host: names.certificate ?? names.host)
             }
         }
-        // In clear text before TLS: a PROXY header, or the service's own word for it.
+        // First send any cleartext that precedes TLS: a PROXY header, or the service's request to start TLS.
         guard send() else { return .waits }
         if let progress = secure() { return progress }
         switch kind {
@@ -100,7 +100,7 @@ struct Probe {
         }
     }
 
-    /// Goes on with the handshake of TLS; nil when it is complete, or it isn't time for it.
+    /// Advances the TLS handshake; nil if it is complete or not yet due.
     private mutating func secure() -> Progress? {
         guard isShakingHands, let tls else { return nil }
         if channel.isClear {
@@ -118,20 +118,20 @@ struct Probe {
         }
     }
 
-    /// Sends what is left of what the check says; false while the socket takes no more.
+    /// Sends the rest of the request. Returns false if the socket would block.
     private mutating func send() -> Bool {
         while sent < request.count {
             switch channel.send(request, from: sent) {
             case .moved(let count): sent += count
             case .wouldBlock: return false
-            // A server may answer (and close) without reading the request: what it said still counts.
+            // A server may respond and close without reading the request. Its response still counts.
             case .ended, .failed: sent = request.count
             }
         }
         return true
     }
 
-    /// Sends an HTTP request and reads the answer.
+    /// Sends an HTTP request and reads the response.
     private mutating func ask(_ check: HTTPCheck) -> Progress {
         if response == nil {
             response = ResponseReader(readsBodyOf: check.readsBodyOf, isHead: check.method == "HEAD")
@@ -156,7 +156,7 @@ struct Probe {
         return .reads
     }
 
-    /// Goes on with a talk in the service's own protocol.
+    /// Advances the exchange in the service's own protocol.
     private mutating func converse(_ now: UInt64) -> Progress {
         var reads = 0
         while let step = conversation?.next() {
@@ -180,7 +180,7 @@ struct Probe {
             var piece: [UInt8] = []
             switch channel.receive(onto: &piece, atMost: Self.pieceBytesMax) {
             case .wouldBlock: return .waits
-            // Servers end some talks with a reset.
+            // Some servers end the exchange with a reset.
             case .ended, .failed(ECONNRESET): conversation?.end()
             case .failed(let code): return .over(.failed(Self.explain(code)))
             case .moved: conversation?.hear(piece)
@@ -189,7 +189,7 @@ struct Probe {
         return .waits
     }
 
-    /// Looks for the echo's answer among what came. The socket goes on saying that there is more, if there is.
+    /// Searches the received datagrams for the echo reply. The socket stays readable while more are queued.
     private func receiveEcho(_ now: UInt64) -> Progress {
         guard let (socket, echo) = echo else { return .waits }
         var datagram: [UInt8] = []
@@ -205,11 +205,11 @@ struct Probe {
         return .waits
     }
 
-    // MARK: words
+    // MARK: messages
 
     func milliseconds(_ now: UInt64) -> UInt64 { Self.milliseconds(now -| startedNs) }
 
-    /// Rounded to the nearest, and 1 for less.
+    /// Converts to the nearest millisecond, but at least 1.
     static func milliseconds(_ nanoseconds: UInt64) -> UInt64 { max(1, (nanoseconds +| 500_000) / 1_000_000) }
 
     static func explain(_ code: Int32) -> String {

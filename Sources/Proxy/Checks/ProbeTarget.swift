@@ -1,34 +1,34 @@
-// ProbeTarget: which servers are checked and how, and what checks say of them. Plain values.
+// ProbeTarget: the settings, targets and results of health checks. Plain values.
 
 /// How to probe one server.
 public struct ProbeSettings: Sendable, Equatable {
     public enum Kind: Sendable, Equatable {
-        /// A connection that is accepted passes.
+        /// Passes if the server accepts a connection.
         case tcp
-        /// An HTTP/1.1 request whose answer is as expected passes. Status 503 with the field `X-Triad-State: drain` says
-        /// that the server wants no new requests.
+        /// Passes if an HTTP/1.1 request gets the expected response. Status 503 with the header `X-Triad-State: drain`
+        /// means that the server wants no new requests.
         case http(HTTPCheck)
-        /// A service that answers in its own protocol passes.
+        /// Passes if the service responds in its own protocol.
         case service(ServiceCheck)
-        /// An ICMP echo that is answered passes: the machine is there. The server's port doesn't matter.
+        /// Passes if the machine replies to an ICMP echo request. The server's port is ignored.
         case icmp
     }
 
     public var kind: Kind
     public var interval: Duration
-    /// For the whole probe: connecting, sending and the answer's head.
+    /// The timeout of the whole probe: connecting, sending and reading the response.
     public var timeout: Duration
     /// Passes in a row that take a server from down to up.
     public var rise: Int
     /// Failures in a row that take a server from up to down.
     public var fall: Int
-    /// The PROXY header that the server expects first; it says that the check speaks for itself. Only the server's own port
-    /// gets it.
+    /// The PROXY protocol version that the server expects. The header carries no client address, and is sent only to
+    /// the server's own port.
     public var greeting: ProxyVersion?
-    /// Where the check goes in place of the server's own port and address (whose port doesn't count); nil: there.
+    /// Override the server's port and address for the check; nil: no override. The port in `address` is ignored.
     public var port: UInt16?
     public var address: SocketAddress?
-    /// nil: the check goes in clear text. Not for echoes.
+    /// nil: the check uses cleartext. Ignored for ICMP.
     public var tls: TLSClientSettings?
 
     public init(
@@ -50,7 +50,7 @@ public struct ProbeSettings: Sendable, Equatable {
 
 /// One server to be probed.
 public struct ProbeTarget: Sendable, Equatable {
-    /// Names it in changes: `api/api_1`.
+    /// The ID in `ProbeChange`, such as `api/api_1`.
     public let id: String
     public let address: SocketAddress
     public let settings: ProbeSettings
@@ -63,14 +63,14 @@ public struct ProbeTarget: Sendable, Equatable {
         self.names = names
     }
 
-    /// Where its checks go.
+    /// The address that the checks connect to.
     var destination: SocketAddress {
         var destination = settings.address ?? address
         destination.port = settings.port ?? address.port
         return destination
     }
 
-    /// For reasons: where that is, when it isn't the server itself.
+    /// A suffix for failure reasons that names the destination, if it differs from the server's address.
     var detour: String {
         let destination = destination
         if destination == address { return "" }
@@ -93,17 +93,17 @@ public struct ProbeChange: Sendable, Equatable {
     }
 }
 
-/// What is known of a server: for status and metrics, and for a prober that goes on where another one ended.
+/// A server's check state, for status and metrics, and for a prober that takes over from another one.
 public struct ProbeView: Sendable, Equatable {
-    /// As its target has them.
+    /// The ID and address of the `ProbeTarget`.
     public var id: String
     public var address: SocketAddress
     public var verdict = CheckVerdict.unknown
-    /// Of the last finished probe; empty before the first.
+    /// The reason from the last finished probe; empty before the first.
     public var reason = ""
     /// Duration of the last finished probe.
     public var latencyNs: UInt64 = 0
-    /// When it finished; 0 before the first.
+    /// When the last probe finished; 0 before the first.
     public var checkedNs: UInt64 = 0
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0

@@ -1,43 +1,43 @@
-// Prober: checks servers actively, by a TCP connection, a request in their protocol or an ICMP echo, on its owner's reactor.
+// Prober: runs active health checks (TCP connection, protocol request or ICMP echo) on its owner's reactor.
 //
-// It decides when with `CheckState` and judges answers with `HTTPCheck` and `Conversation`; here are only the sockets. It never
-// blocks, never keeps a connection, never looks a name up, and never reads more of an answer than `ResponseReader` allows.
-// One thread owns it, and calls `tick` at `deadline` and `handle` for events of the prober's token kind.
+// `CheckState` schedules the checks, and `HTTPCheck` and `Conversation` evaluate responses; this file handles the
+// sockets. The prober never blocks, reuses a connection, resolves a name, or reads more than `ResponseReader` allows.
+// One thread owns it, calls `tick` at `deadline`, and calls `handle` for events of the prober's token kind.
 //
-// A connection that is only to be opened ends with a reset instead of the handshake's last packet: the server's kernel has
-// said that it would accept, and its program never learns of it.
+// A plain TCP check sends a reset instead of the handshake's final ACK. The server's kernel has shown that it would
+// accept, and the server process never sees the connection.
 
 import CLinux
 import Glibc
 
 public struct Prober: ~Copyable {
-    /// Probes under way at once; the rest wait their turn. Each has a descriptor of the process that does nothing else.
+    /// The maximum number of concurrent probes; the others wait. Each uses a descriptor of the dedicated checking
+    /// process.
     static func probesMax(descriptors: Int) -> Int { min(2_048, max(32, descriptors / 16)) }
-    /// Starts of probes stand this far apart, or at the same time: of many servers some are probed together, and the thread wakes
-    /// for all of them once.
+    /// Probe starts are aligned to multiples of this time, so that one wakeup starts several probes.
     private static let phaseNs: UInt64 = 5_000_000
     fileprivate struct Target {
         var target: ProbeTarget
         var check: CheckState
         var slot: Int?
-        /// Its verdict is that of `check`.
+        /// Its verdict mirrors that of `check`.
         var view: ProbeView
-        /// With `sameContent`: what it answered, as long as the answer is as expected otherwise.
+        /// With `sameContent`: the last body, as long as the response otherwise passes.
         var content: CheckContent?
     }
 
     private let kind: UInt8
-    /// This node's share of an interval, in 1/1024, by which its grid is moved against other nodes'.
+    /// The offset of this node's probes from those of other nodes, in 1/1024 of the interval.
     private let share: UInt64
     private var targets: [Target] = []
     private var indexByID: [String: Int] = [:]
-    /// By backend, with `sameContent`.
+    /// The `sameContent` tallies, by backend.
     private var tallies: [Substring: ContentTally] = [:]
-    /// Targets by when their next probe begins, and by when the one under way has taken too long.
+    /// Targets ordered by the start of their next probe, and by the timeout of their running probe.
     private var waiting = DeadlineQueue()
     private var underWay = DeadlineQueue()
-    /// Those of `waiting` that are down. Many of them may be silent, and each probe of them takes its whole timeout: half of
-    /// the places stay free of them, so that the others' verdicts come in time.
+    /// Waiting targets that are down. Many may be unreachable, and each such probe takes its whole timeout. They get at
+    /// most half of the slots, so that other servers are checked on time.
     private var waitingDown = DeadlineQueue()
     private var runningDown = 0
     private var probesMax = 0
@@ -47,13 +47,13 @@ public struct Prober: ~Copyable {
     private var running = 0
     private var changes: [ProbeChange] = []
     private var echoes: UInt16 = 0
-    /// For checks that speak TLS; few, since a backend's servers share one.
+    /// The TLS clients of checks. There are few, because a backend's servers share one.
     private var clients: [(settings: TLSClientSettings, client: TLSClient)] = []
 
     /// - Parameters:
     ///   - kind: token kind for the reactor.
-    ///   - node: this node's place among `nodes`, so that the nodes' probes of one server spread over the interval
-    ///     where their clocks agree.
+    ///   - node: this node's index among `nodes`. It spreads the nodes' probes of one server over the interval, as far
+    ///     as their clocks agree.
     ///   - probesLimit: the most probes at once.
     public init(kind: UInt8, node: Int = 0, of nodes: Int = 1, probesLimit: Int = .max) {
         self.kind = kind
@@ -70,7 +70,7 @@ public struct Prober: ~Copyable {
         next?.deadlineNs
     }
 
-    /// The target that is due first. Those that wait have to go on waiting while as many probes are under way as may be.
+    /// The target that is due first. Waiting targets are ignored while all slots are in use.
     private var next: (deadlineNs: UInt64, number: Int)? {
         var next = underWay.first
         guard running < probesMax else { return next }
@@ -79,8 +79,8 @@ public struct Prober: ~Copyable {
         return start.deadlineNs < next?.deadlineNs ?? .max ? start : next
     }
 
-    /// Probes exactly these from now on. A target that stays (same id and address) keeps its verdict.
-    /// - Parameter known: what another prober knew of targets that are new here.
+    /// Replaces the set of targets. A target with an unchanged ID and address keeps its verdict.
+    /// - Parameter known: another prober's state for targets that are new to this one.
     public mutating func setTargets(_ wanted: [ProbeTarget], known: Views = [:], now: UInt64) {
         waiting.removeAll()
         waitingDown.removeAll()
@@ -89,7 +89,7 @@ public struct Prober: ~Copyable {
         var kept: [Target] = []
         kept.reserveCapacity(wanted.count)
         var index: [String: Int] = [:]
-        // New ones start soon, but not in one burst.
+        // New targets start soon, but not in one burst.
         let stepNs = min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count)))
         var fresh: UInt64 = 0
         for target in wanted where index[target.id] == nil {
@@ -125,7 +125,7 @@ public struct Prober: ~Copyable {
         for index in targets.indices { schedule(index) }
     }
 
-    /// Probes this server at once, because something suggests that it isn't well; unknown ids are ignored.
+    /// Probes a suspected server at once. Unknown IDs are ignored.
     public mutating func probeNow(_ id: String, now: UInt64) {
         guard let index = indexByID[id] else { return }
         step(index, .suspect, now: now)
@@ -157,7 +157,7 @@ public struct Prober: ~Copyable {
     /// Starts probes that are due and ends those that took too long.
     public mutating func tick(now: UInt64, reactor: borrowing Reactor) {
         defer { Work.end() }
-        // Each once: a probe that fails at once may be followed by the next one at once.
+        // Bound the loop, because a probe that fails at once may be due again at once.
         for _ in targets.indices {
             guard let next, next.deadlineNs <= now else { return }
             Work.check.begin(targets[next.number].target.id)
@@ -166,7 +166,7 @@ public struct Prober: ~Copyable {
         }
     }
 
-    /// An event of this prober's token kind. Stale ones are recognised and ignored.
+    /// Handles an event of this prober's token kind. Stale events are ignored.
     public mutating func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
         let slot = token.slot
         guard slot < probes.count, probes[slot].generation == token.generation, probes[slot].channel.isThere else {
@@ -183,7 +183,8 @@ public struct Prober: ~Copyable {
         }
     }
 
-    /// Has the reactor tell again what there is to read: the rest of a long answer is for the next turn.
+    /// Re-registers the socket so that the reactor reports it again, and the next turn reads the rest of a long
+    /// response.
     private mutating func readOn(_ slot: Int, now: UInt64, reactor: borrowing Reactor) {
         let descriptor = probes[slot].channel.descriptor
         reactor.unregister(descriptor)
@@ -200,7 +201,7 @@ public struct Prober: ~Copyable {
         return changes
     }
 
-    /// What is known of servers, by their ids.
+    /// The check state of servers, by ID.
     public typealias Views = [String: ProbeView]
 
     /// nil for an unknown id.
@@ -208,7 +209,7 @@ public struct Prober: ~Copyable {
 
     public var views: Views { views(since: 0) }
 
-    /// Of those servers whose last probe finished at that time or later.
+    /// The state of the servers whose last probe finished at `ns` or later.
     public func views(since ns: UInt64) -> Views {
         var views: Views = [:]
         for target in targets where target.view.checkedNs >= ns { views[target.view.id] = target.view }
@@ -243,7 +244,7 @@ public struct Prober: ~Copyable {
         probes[slot].kind = target.settings.kind
         probes[slot].request = destination == target.address ? target.settings.greeting?.ownGreeting ?? [] : []
         probes[slot].destination = destination
-        // Another machine has other names.
+        // The server's names don't apply to a check that goes to another address.
         probes[slot].names = target.settings.address == nil ? target.names : ServerNames()
         targets[index].slot = slot
         if target.settings.kind == .icmp { return startEcho(slot, to: destination, now: now, reactor: reactor) }
@@ -267,7 +268,7 @@ public struct Prober: ~Copyable {
                 finish(slot, .failed(Probe.explain(code)), now: now, reactor: reactor)
                 return
             }
-            // Edge-triggered registration reports what is already so: a connection made at once is not missed.
+            // Edge-triggered registration reports the current state, so an immediate connection is not missed.
             try reactor.register(descriptor, Token(kind: kind, slot: slot, generation: probes[slot].generation))
         } catch {
             finish(slot, .gaveUp("not checked: \(error)"), now: now, reactor: reactor)
@@ -293,7 +294,7 @@ public struct Prober: ~Copyable {
             try reactor.registerForReading(
                 socket.descriptor, Token(kind: kind, slot: slot, generation: probes[slot].generation))
             guard case .failed(let code) = socket.send(echo) else { return }
-            // A local filter refused it, or there was no memory for it.
+            // A local firewall refused the packet, or there was no memory for it.
             if [EPERM, ENOBUFS, ENOMEM].contains(code) { throw SystemError(call: "send", code: code) }
             finish(slot, .failed(Probe.explain(code)), now: now, reactor: reactor)
         } catch {
@@ -301,7 +302,7 @@ public struct Prober: ~Copyable {
         }
     }
 
-    /// The one for all connections with these settings; nil without memory.
+    /// The shared TLS client for these settings; nil if out of memory.
     private mutating func client(_ settings: TLSClientSettings) -> TLSClient? {
         if let known = clients.first(where: { $0.settings == settings }) { return known.client }
         guard let client = try? TLSClient(settings) else { return nil }
@@ -334,7 +335,7 @@ public struct Prober: ~Copyable {
         return .passed("HTTP \(status) in \(probes[slot].milliseconds(now)) ms")
     }
 
-    /// What the other servers of the same backend answered last.
+    /// The last bodies of the other servers in the same backend.
     private func contents(of backend: Substring, besides index: Int) -> [CheckContent] {
         targets.indices.compactMap { other in
             other != index && Self.backend(of: targets[other].target.id) == backend ? targets[other].content : nil
@@ -380,7 +381,7 @@ public struct Prober: ~Copyable {
         }
     }
 
-    // MARK: - Slots and words
+    // MARK: - Slots and hashing
 
     private mutating func takeSlot() -> Int {
         running += 1

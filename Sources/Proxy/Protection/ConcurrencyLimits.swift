@@ -1,15 +1,16 @@
-// ConcurrencyLimits: how many requests each limited server has on this node, how many clients each limited frontend has, and which
-// workers have somebody waiting for one of these places.
+// ConcurrencyLimits: counts the requests of each limited server and the clients of each limited frontend on this node,
+// and tracks which workers are waiting for a free slot.
 //
-// Shared by all workers, because a limit divided by their number would refuse what meets in one worker while others have
-// room. Words change by compare and exchange; nobody waits for anybody. What is limited nowhere isn't counted.
+// All workers share the counters. A limit divided among workers would refuse requests in one worker while others have
+// room. Updates use compare-and-swap and never block. Servers and frontends without a limit aren't counted.
 //
-// Who waits stands in a *line*: one for each backend (requests that found its servers full) and one for each frontend
-// (listeners that stopped accepting). A worker says in a line since when its first one waits, so that whoever frees a
-// place finds the worker whose turn it is and wakes that one. Saying so and then looking for a place, here, and freeing a
-// place and then looking who waits, there, are in one order for all (sequentially consistent): one of the two sees the
-// other. A wake that is lost all the same (who was woken has just given up) costs a tick (`queueTickMs`).
-// Beside them stand the errors that each server made in a row, for outlier detection (Worker+Outliers).
+// Waiters are in a *line* (a queue): one per backend, for requests that found all servers full, and one per frontend,
+// for listeners that stopped accepting. Each worker publishes since when its oldest waiter has waited, so that a worker
+// that frees a slot can wake the one whose turn it is. A waiter publishes and then looks for a slot; a releaser frees
+// the slot and then looks for waiters. These steps are sequentially consistent, so at least one side sees the other. A
+// wakeup can still be lost if the waiter has just given up, which costs one tick (`queueTickMs`).
+//
+// The table also holds each server's consecutive errors, for outlier detection (Worker+Outliers).
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -22,7 +23,7 @@ final class ConcurrencyTable: @unchecked Sendable {
     init(workers: Int) {
         self.workers = workers
         let count = ConcurrencyLimits.linesAt + ConcurrencyLimits.lines * (1 + workers)
-        // Zero as the kernel gives it: what is limited nowhere costs no memory.
+        // The kernel supplies zeroed pages lazily, so unused counters cost no memory.
         guard let memory = calloc(count, MemoryLayout<Atomic<Int>>.stride) else {
             preconditionFailure("no memory for places")
         }
@@ -31,22 +32,22 @@ final class ConcurrencyTable: @unchecked Sendable {
 
     deinit { free(words) }
 
-    /// What threads use; valid while the table lives.
+    /// The handle that threads use; valid while the table lives.
     var limits: ConcurrencyLimits { ConcurrencyLimits(words: words, workers: workers) }
 }
 
-/// The working end: no reference, so that counting touches no reference count. Any thread.
+/// A handle to a `ConcurrencyTable`. It is a struct, so counting causes no reference counting. Thread-safe.
 struct ConcurrencyLimits {
-    /// Something that has places.
+    /// A server or frontend with a concurrency limit.
     enum Owner {
-        /// By slots, below `ProxyLimits.serversMax` and `frontendsMax`.
+        /// The values are slot numbers, below `ProxyLimits.serversMax` and `frontendsMax`.
         case server(Int)
         case frontend(Int)
     }
 
-    /// Where those stand who wait for a place.
+    /// A queue of requests or listeners that wait for capacity.
     enum Line {
-        /// By slots, below `ProxyLimits.backendsMax` and `frontendsMax`.
+        /// The values are slot numbers, below `ProxyLimits.backendsMax` and `frontendsMax`.
         case backend(Int)
         case frontend(Int)
     }
@@ -56,7 +57,8 @@ struct ConcurrencyLimits {
     fileprivate static let linesAt = runsAt + ProxyLimits.serversMax
     fileprivate static let lines = ProxyLimits.backendsMax + ProxyLimits.frontendsMax
 
-    // By owner: its places in use, and how many it has. Then by server: its errors in a row. Then by line: how many workers wait in it, and since when each.
+    // Layout. Per owner: the current count and the limit. Then per server: its consecutive errors. Then per line: the
+    // number of waiting workers, and since when each has waited.
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
     fileprivate let workers: Int
 
@@ -84,9 +86,9 @@ struct ConcurrencyLimits {
         return Self.linesAt + number * (1 + workers)
     }
 
-    // MARK: places
+    // MARK: limits
 
-    /// - Parameter places: 0: as many as are asked for.
+    /// Sets an owner's limit; 0 means unlimited.
     func limit(_ owner: Owner, to places: Int) { words[at(owner) + 1].store(places, ordering: .relaxed) }
 
     @inline(__always) func isFull(_ owner: Owner) -> Bool {
@@ -95,7 +97,7 @@ struct ConcurrencyLimits {
         return most > 0 && words[place].load(ordering: .sequentiallyConsistent) >= most
     }
 
-    /// Takes a place; false when none is free.
+    /// Acquires a slot; false if none is free.
     func take(_ owner: Owner) -> Bool {
         let place = at(owner)
         var seen = words[place].load(ordering: .relaxed)
@@ -109,18 +111,18 @@ struct ConcurrencyLimits {
         }
     }
 
-    /// Counts who came before there was a limit.
+    /// Counts a request or client that arrived before the limit was set.
     func add(_ owner: Owner) { words[at(owner)].add(1, ordering: .sequentiallyConsistent) }
 
-    /// Gives back a place that was taken.
+    /// Releases an acquired slot.
     func release(_ owner: Owner) { words[at(owner)].subtract(1, ordering: .sequentiallyConsistent) }
 
-    // MARK: errors in a row
+    // MARK: consecutive errors
 
-    /// Counts an error of a server: how many it made in a row with this one.
+    /// Counts an error of a server, and returns its consecutive errors including this one.
     func failed(server slot: Int) -> Int { words[run(slot)].add(1, ordering: .relaxed).newValue }
 
-    /// Errors in a row.
+    /// A server's consecutive errors.
     @inline(__always) func failures(server slot: Int) -> Int { words[run(slot)].load(ordering: .relaxed) }
 
     func succeeded(server slot: Int) { words[run(slot)].store(0, ordering: .relaxed) }
@@ -130,25 +132,25 @@ struct ConcurrencyLimits {
         return Self.runsAt + slot
     }
 
-    // MARK: lines
+    // MARK: queues
 
-    /// Says since when a worker's first one waits.
+    /// Publishes since when a worker's oldest waiter has waited.
     /// - Parameter sinceUs: microseconds of the boot clock; 0: nobody waits.
     func announce(_ line: Line, worker: Int, sinceUs: UInt64) {
         let place = at(line)
         let before = words[place + 1 + worker].load(ordering: .relaxed)
-        // First the count when it grows, last when it shrinks: who looks at it must not miss anybody.
+        // Raise the count first and lower it last, so that a reader never misses a waiter.
         if before == 0, sinceUs > 0 { words[place].add(1, ordering: .sequentiallyConsistent) }
         words[place + 1 + worker].store(Int(sinceUs), ordering: .sequentiallyConsistent)
         if before > 0, sinceUs == 0 { words[place].subtract(1, ordering: .sequentiallyConsistent) }
     }
 
-    /// Whether somebody waits in any worker.
+    /// Whether any worker has a waiter in this line.
     @inline(__always) func isAwaited(_ line: Line) -> Bool {
         words[at(line)].load(ordering: .sequentiallyConsistent) > 0
     }
 
-    /// The worker whose first one has waited for longest, and since when; nil when nobody waits.
+    /// The worker with the oldest waiter, and since when it has waited; nil if there are no waiters.
     func first(_ line: Line) -> (worker: Int, sinceUs: UInt64)? {
         let place = at(line)
         var first: (worker: Int, sinceUs: UInt64)?

@@ -1,14 +1,14 @@
-// MinimumRate: how long a client that is waited for may go on being slow. Pure.
+// MinimumRate: enforces a minimum transfer rate on a client while the proxy waits for it. Pure.
 //
-// A silence limit alone lets a client hold a request for ever with a byte now and then. So waiting uses up patience, and
-// each byte gives some back: a client that moves bytes at the minimum rate or faster, averaged over the span, never runs
-// out of it. It can't be saved up beyond the span, so a fast start doesn't pay for a slow rest. Only time in
-// which the client was waited for counts: it isn't to blame for a server that is slow to take a body.
+// With only an idle timeout, a client could hold a request forever by sending a byte now and then. So waiting uses up a
+// time budget, and each byte refills some of it. A client that averages at least the minimum rate over the span never
+// runs out. The budget is capped at the span, so a fast start doesn't pay for a slow remainder. Only time spent waiting
+// for the client counts, not time in which a slow server delays the body.
 
 struct MinimumRate: BitwiseCopyable, Equatable {
-    /// What is left, in milliseconds.
+    /// The remaining budget, in milliseconds.
     private(set) var leftMs: Int32
-    /// When the present wait began, in milliseconds modulo 2^32; meaningless when it isn't one.
+    /// When the current wait began, in milliseconds modulo 2^32. Valid only while `isWaiting`.
     private var sinceMs: UInt32 = 0
     private(set) var isWaiting = false
 
@@ -16,20 +16,20 @@ struct MinimumRate: BitwiseCopyable, Equatable {
 
     init(spanMs: Int32) { leftMs = spanMs }
 
-    /// The client is waited for from now on, or still.
+    /// Starts or continues waiting for the client.
     @inline(__always) mutating func wait(nowMs: UInt64) {
         spend(nowMs)
         isWaiting = true
     }
 
-    /// Something else is waited for.
+    /// Stops waiting for the client.
     @inline(__always) mutating func rest(nowMs: UInt64) {
         spend(nowMs)
         isWaiting = false
     }
 
-    /// The client moved bytes.
-    /// - Parameter rate: bytes in a second, at least 1.
+    /// Refills the budget for bytes that the client transferred.
+    /// - Parameter rate: bytes per second, at least 1.
     @inline(__always) mutating func moved(_ bytes: Int, rate: Int, spanMs: Int32, nowMs: UInt64) {
         guard isWaiting else { return }
         spend(nowMs)

@@ -1,23 +1,23 @@
-// SourceHash: what the source table calls a client: a keyed hash of its address or network. Pure.
+// SourceHash: a client's key in the source table: a keyed hash of its address or network. Pure.
 //
-// SipHash with a key that is drawn at start: nobody outside can find two addresses that share a place in the table. IPv6
-// clients are counted by network, since each has at least a /64 to choose addresses from.
+// It uses SipHash with a random key from startup, so an attacker can't find addresses that collide in the table. IPv6
+// clients are counted by network, because each can choose addresses from at least a /64.
 
 struct SourceHash: Sendable {
     private let sip: SipHash
 
     init(key0: UInt64, key1: UInt64) { sip = SipHash(key0: key0, key1: key1) }
 
-    /// With a key of its own.
+    /// Uses a random key.
     init() {
         var generator = SystemRandomNumberGenerator()
         self.init(key0: generator.next(), key1: generator.next())
     }
 
-    /// Never 0.
+    /// Returns the source key of an address, which is never 0.
     /// - Parameters:
     ///   - prefixV6: the bits of an IPv6 address that count, 1 ... 128.
-    ///   - realm: sources of different realms (frontends) are different ones.
+    ///   - realm: separates frontends, so that the same address is a different source in each.
     @inline(__always) func source(_ address: SocketAddress, prefixV6: Int, realm: UInt64) -> UInt64 {
         var (high, low) = (address.high, address.low)
         if address.isIPv6 {
@@ -32,6 +32,6 @@ struct SourceHash: Sendable {
     /// The first `bits` bits of a word.
     private static func mask(_ bits: Int) -> UInt64 { bits >= 64 ? .max : bits <= 0 ? 0 : .max << UInt64(64 - bits) }
 
-    /// Of three words. `source` never has a third one of `.max`, which is free for other uses of this key.
+    /// Hashes three words. `source` never passes `.max` as the third, so that value is free for other uses of this key.
     func hash(_ first: UInt64, _ second: UInt64, _ third: UInt64) -> UInt64 { sip.hash(first, second, third) }
 }

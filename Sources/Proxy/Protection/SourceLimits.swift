@@ -1,16 +1,16 @@
-// SourceLimits: what one client of a frontend may do, and who may do more. Plain values.
+// SourceLimits: a frontend's per-client connection and rate limits, and their exemptions. Plain values.
 
 /// Limits per source: an IPv4 address, or an IPv6 network.
 public struct SourceLimits: Sendable, Equatable {
-    /// Connections open at one time; nil: any number. Beyond it: closed at once.
+    /// The maximum of concurrent connections; nil: unlimited. Excess connections are closed at once.
     public var connections: Int?
-    /// New connections. Beyond it: closed at once.
+    /// The rate limit for new connections. Excess connections are closed at once.
     public var connectionRate: SourceRate?
-    /// Requests. Beyond it: 429.
+    /// The rate limit for requests. Excess requests get 429.
     public var requestRate: SourceRate?
-    /// The bits of an IPv6 address that make a source, 1 ... 128.
+    /// The prefix length that identifies an IPv6 source, 1 ... 128.
     public var prefixV6 = 64
-    /// Who is under no limit.
+    /// Networks that are exempt from all limits.
     public var exempt: [Network] = []
 
     public init() {}

@@ -1,18 +1,18 @@
-// SourceRate: how often something may happen, and whether it may happen now. Pure.
+// SourceRate: a rate limit, and the decision whether it admits an event. Pure.
 //
-// The generic cell rate algorithm (ITU-T I.371), a token bucket kept in one word: the time up to which what has happened
-// is paid for. Each event moves it on by an interval; an event is refused when that would put it further ahead of the
-// present than a burst is worth. One word can be changed by compare and exchange, so that several workers share it.
+// The generic cell rate algorithm (GCRA, ITU-T I.371) is a token bucket in one word: the time until which past events
+// are paid for. Each event advances that time by one interval, and is refused if the time would be more than one burst
+// ahead of the present. Several workers can share the single word by compare-and-swap.
 
 public struct SourceRate: Sendable, Equatable {
-    /// Between two events in the long run.
+    /// The average time between two events at the sustained rate.
     let intervalNs: UInt64
-    /// A burst's worth.
+    /// The interval times the burst size.
     let toleranceNs: UInt64
 
     /// - Parameters:
-    ///   - events: how many in `seconds`, at least 1.
-    ///   - burst: how many at once after a rest, at least 1.
+    ///   - events: the events allowed per `seconds`, at least 1.
+    ///   - burst: the events allowed at once after an idle period, at least 1.
     public init(events: Int, seconds: Int, burst: Int) {
         let events = UInt64(max(1, events))
         let seconds = UInt64(max(1, min(seconds, 86_400)))
@@ -25,7 +25,7 @@ public struct SourceRate: Sendable, Equatable {
         Int(clamping: (toleranceNs +| periodMs *| 1_000_000) / intervalNs)
     }
 
-    /// What an event now makes of the time up to which is paid; nil when it has to be refused.
+    /// Returns the new paid-until time for an event at `nowNs`; nil if the event must be refused.
     @inline(__always) func admit(paidUntilNs: UInt64, nowNs: UInt64) -> UInt64? {
         let next = start(paidUntilNs, nowNs) + intervalNs
         return next - nowNs > toleranceNs ? nil : next
@@ -37,7 +37,7 @@ public struct SourceRate: Sendable, Equatable {
         return next - nowNs > toleranceNs ? next - nowNs - toleranceNs : 0
     }
 
-    /// Nobody owes more than a burst: what was noted under a former limit must not outlast it.
+    /// Caps the debt at one burst, so that debt from an earlier limit doesn't outlast a configuration change.
     @inline(__always) private func start(_ paidUntilNs: UInt64, _ nowNs: UInt64) -> UInt64 {
         min(max(paidUntilNs, nowNs), nowNs + toleranceNs)
     }

@@ -1,25 +1,24 @@
-// SourceTable: connections and rates of clients by their address, for all workers of a node, in a fixed piece of memory.
+// SourceTable: a fixed-size table of connection counts and rates by client address, shared by all workers of a node.
 //
-// Shared, because the kernel spreads a client's connections over the workers as it likes: limits divided by the number of
-// workers would cut a client off whose connections happen to meet in one. Workers change words by compare and exchange;
-// nobody waits for anybody.
+// The table is shared because the kernel may put many of a client's connections on one worker, where a limit divided
+// among workers would cut the client off. Updates use compare-and-swap and never block.
 //
-// The table consists of sets of eight places; a source's hash says which set, and is what it is known by (a hash of
-// 64 bits with a secret key). A newcomer to a full set takes the place of the source without connections that was active
-// longest ago. If all have connections, the newcomer isn't counted. So an attacker with a million addresses can at most
-// make the table forget: whatever it forgets is let in, nobody is refused for another's sake.
+// The table is eight-way set-associative. A source's keyed 64-bit hash selects the set and identifies the source. In a
+// full set, a new source evicts the least recently active source that has no connections. If all have connections, the
+// new source isn't counted. So an attacker with a million addresses can only make the table forget sources. Forgotten
+// sources are admitted, and no client is refused because of another.
 //
-// Races end the same way. A count carries a part of its source's hash, so that it can't be raised for another; a word of
-// time that two sources share for a moment is off by one event. Two workers that place one source at once may leave it two
-// places, if neither sees the other's in time: the first is found from then on, and the second is free again when the
-// connections that were counted there have ended. For that a connection's end is counted where its beginning was.
+// Races also fail open. A count carries part of its source's hash, so it can't be raised for another source. A rate
+// word that two sources briefly share is off by one event. Two workers that insert the same source at once may give it
+// two slots. Lookups then find the first, and the second is free again when its connections have ended. That is why a
+// connection is released in the slot where it was counted.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 import Synchronization
 
 final class SourceTable: @unchecked Sendable {
-    /// Sources that fit, all frontends together. 32 bytes each, of which untouched ones cost nothing.
+    /// The capacity for all frontends together. Each source takes 32 bytes, and untouched slots cost no memory.
     static let sourcesMax = 65_536
 
     private let words: UnsafeMutablePointer<Atomic<UInt64>>
@@ -31,7 +30,7 @@ final class SourceTable: @unchecked Sendable {
         precondition(sources >= SourceCounts.ways && sources & (sources - 1) == 0)
         sets = sources / SourceCounts.ways
         count = sources * SourceCounts.wordsPerSource
-        // Zero as the kernel gives it: a place costs memory from its first use on.
+        // The kernel supplies zeroed pages lazily, so a slot costs memory only after its first use.
         guard let memory = calloc(count, MemoryLayout<Atomic<UInt64>>.stride) else {
             preconditionFailure("no memory for \(sources) sources")
         }
@@ -40,10 +39,10 @@ final class SourceTable: @unchecked Sendable {
 
     deinit { free(words) }
 
-    /// What workers use; valid while the table lives.
+    /// The handle that workers use; valid while the table lives.
     var counts: SourceCounts { SourceCounts(words: words, setMask: UInt64(sets - 1)) }
 
-    /// Sources that have a place now.
+    /// The number of occupied slots.
     var used: Int {
         var used = 0
         for set in 0..<sets {
@@ -54,19 +53,19 @@ final class SourceTable: @unchecked Sendable {
     }
 }
 
-/// The working end: no reference, so that counting touches no reference count. Any thread.
+/// A handle to a `SourceTable`. It is a struct, so counting causes no reference counting. Thread-safe.
 struct SourceCounts {
     static let ways = 8
     static let wordsPerSource = 4
     static let wordsPerSet = ways * wordsPerSource
 
-    /// Which rate: its words follow those of the connections.
+    /// Selects a rate. The raw value is the position of its words in a set, after the connection counts.
     enum Rate: Int {
         case connections = 2
         case requests = 3
     }
 
-    /// A connection that was counted, and the place where.
+    /// A counted connection, and the slot that counted it.
     struct Connection: BitwiseCopyable, Equatable {
         fileprivate let source: UInt64
         fileprivate let place: Int32
@@ -76,11 +75,12 @@ struct SourceCounts {
     enum Opening: Equatable {
         case counted(Connection)
         case refused
-        /// No place for it: let in all the same.
+        /// The source has no slot, and the connection is admitted anyway.
         case uncounted
     }
 
-    // By set: eight sources, then their connections (with a part of the source), then their two times.
+    // Layout of a set: eight source hashes, their connection counts (tagged with part of the hash), then their two
+    // rates.
     fileprivate let words: UnsafeMutablePointer<Atomic<UInt64>>
     fileprivate let setMask: UInt64
 
@@ -94,7 +94,7 @@ struct SourceCounts {
         while true {
             var count = seen
             if seen >> 32 != source >> 32 {
-                // Of a source that had the place before, or that lost a race for it.
+                // The count belongs to the slot's previous source, or to one that lost a race for the slot.
                 guard seen & 0xffff_ffff == 0, words[place].load(ordering: .relaxed) == source else {
                     return .uncounted
                 }
@@ -108,11 +108,11 @@ struct SourceCounts {
         }
     }
 
-    /// Takes back what `open` counted, once.
+    /// Releases a connection that `open` counted. Call it once per connection.
     func close(_ connection: Connection) {
         let word = words + Int(connection.place) + Self.ways
         var seen = word.pointee.load(ordering: .relaxed)
-        // 0 when the source was forgotten meanwhile and has come back.
+        // The count is 0 if the source was evicted and has returned meanwhile.
         while seen >> 32 == connection.source >> 32, seen & 0xffff_ffff > 0 {
             let (exchanged, original) = word.pointee.compareExchange(
                 expected: seen, desired: seen - 1, ordering: .relaxed)
@@ -144,9 +144,9 @@ struct SourceCounts {
         }
     }
 
-    // MARK: places
+    // MARK: slots
 
-    /// Where a set begins.
+    /// The offset of the source's set.
     private func set(of source: UInt64) -> Int { Int(source & setMask) * Self.wordsPerSet }
 
     private func find(_ source: UInt64) -> Int? {
@@ -155,10 +155,10 @@ struct SourceCounts {
         return nil
     }
 
-    /// A source's place, a new one if need be; nil when there is none for it.
+    /// Finds or allocates a source's slot; nil if none is available.
     private func place(of source: UInt64, nowNs: UInt64) -> Int? {
         if let place = find(source) { return place }
-        // A few times: another worker may take the same place first.
+        // Retry a few times, because another worker may claim the same slot first.
         for _ in 0..<4 {
             guard let victim = victim(in: set(of: source)) else { return nil }
             if let claim = claim(victim, for: source) { return settle(claim) }
@@ -167,14 +167,14 @@ struct SourceCounts {
         return nil
     }
 
-    /// A place with a new name on it, and what was counted there before.
+    /// A slot that holds a new source's hash, and its previous connection count.
     struct Claim {
         fileprivate let source: UInt64
         fileprivate let place: Int
         fileprivate let count: UInt64
     }
 
-    /// Takes a place; nil when another worker was faster.
+    /// Claims a slot; nil if another worker was faster.
     func claim(_ place: Int, for source: UInt64) -> Claim? {
         let former = words[place].load(ordering: .relaxed)
         let count = words[place + Self.ways].load(ordering: .relaxed)
@@ -184,14 +184,14 @@ struct SourceCounts {
         return exchanged ? Claim(source: source, place: place, count: count) : nil
     }
 
-    /// Makes a claimed place the source's own. Until then others may take it for theirs, and count there.
+    /// Resets a claimed slot's counters for its new source. Other workers may already find the slot and count in it.
     func settle(_ claim: Claim) -> Int {
         let (source, place) = (claim.source, claim.place)
         _ = words[place + Self.ways].compareExchange(
             expected: claim.count, desired: (source >> 32) << 32, ordering: .relaxed)
         words[place + Rate.connections.rawValue * Self.ways].store(0, ordering: .relaxed)
         words[place + Rate.requests.rawValue * Self.ways].store(0, ordering: .relaxed)
-        // The first of two is the one that everybody finds: a later one is given back.
+        // If the source has two slots, lookups find the first, so release the later one.
         for first in set(of: source)..<place where words[first].load(ordering: .sequentiallyConsistent) == source {
             _ = words[place].compareExchange(expected: source, desired: 0, ordering: .sequentiallyConsistent)
             return first
@@ -199,8 +199,8 @@ struct SourceCounts {
         return place
     }
 
-    /// A free place of a set, or that of the source without connections whose times are the oldest; nil when all have
-    /// connections.
+    /// Returns a free slot of the set, or else that of the least recently active source without connections; nil if all
+    /// have connections.
     private func victim(in set: Int) -> Int? {
         var oldest: Int?
         var oldestNs = UInt64.max

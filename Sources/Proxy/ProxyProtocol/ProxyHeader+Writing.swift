@@ -1,11 +1,12 @@
-// ProxyHeader+Writing: the header by which we tell a server whose connection we forward. Pure but for the buffer.
+// ProxyHeader+Writing: writes the PROXY protocol header that gives a server the client's address. Pure except for the
+// buffer.
 // Version 1 is a line of text, version 2 is binary (Willy Tarreau, "The PROXY protocol", 2020, 2.1 and 2.2).
 
 /// Which PROXY header a backend's servers get on every connection.
 public enum ProxyVersion: String, Sendable, CaseIterable, BitwiseCopyable {
     case v1, v2
 
-    /// What a connection of our own, such as a check, begins with: it speaks for nobody.
+    /// The header for Triad's own connections, such as health checks. It carries no client address.
     var ownGreeting: [UInt8] {
         switch self {
         case .v1: Array("PROXY UNKNOWN\r\n".utf8)
@@ -15,7 +16,7 @@ public enum ProxyVersion: String, Sendable, CaseIterable, BitwiseCopyable {
 }
 
 extension ProxyHeader {
-    /// No header that is written is longer.
+    /// The maximum length of a written header.
     static let writtenBytesMax = textBytesMax
 
     static func append(
@@ -23,7 +24,7 @@ extension ProxyHeader {
     ) {
         var source = addresses.source
         var destination = addresses.destination
-        // The header has one family for both.
+        // Both addresses must have the same family.
         if source.isIPv6 != destination.isIPv6 {
             source = source.asIPv6
             destination = destination.asIPv6

@@ -1,25 +1,27 @@
-// ProxyHeader: reads the header by which a balancer or proxy before us tells whose connection it forwards. Pure.
+// ProxyHeader: parses the PROXY protocol header in which a proxy in front of Triad passes on the client's address.
+// Pure.
 //
-// The PROXY protocol, versions 1 and 2 (Willy Tarreau, "The PROXY protocol", 2020), is read once, from a connection's
-// first byte on, and only from sources that are configured to send it: whoever sends it chooses an address. So it is
-// read strictly: the fields of version 1 are single-spaced and in their one decimal form; version 2 has a known version,
-// command and family; a length has room for its addresses; the extensions (TLVs) behind them are well-formed. One of them is
-// heeded: PP2_TYPE_SSL says whether the client came over TLS.
+// Versions 1 and 2 are supported (Willy Tarreau, "The PROXY protocol", 2020). The header is read once, at the start of
+// a connection, and only from configured sources, because its sender can claim any address. Parsing is strict. Version
+// 1 needs single spaces and canonical decimal numbers. Version 2 needs a known version, command and family, a length
+// that covers the addresses, and well-formed extensions (TLVs). The only extension used is PP2_TYPE_SSL, which says
+// whether the client used TLS.
 //
-// What says nothing of a client (LOCAL, UNKNOWN, Unix sockets, datagrams) leaves the connection's own addresses.
+// A header without client addresses (LOCAL, UNKNOWN, Unix sockets, datagrams) leaves the connection's own addresses in
+// effect.
 
 /// A complete header.
 struct ProxyHeader: BitwiseCopyable, Equatable {
     struct Addresses: BitwiseCopyable, Equatable {
         /// The client.
         let source: SocketAddress
-        /// What the client connected to.
+        /// The address that the client connected to.
         let destination: SocketAddress
     }
 
-    /// Bytes it takes; the stream's own follow.
+    /// The length of the header. The payload follows it.
     let count: Int
-    /// nil: whoever sent it speaks for itself, such as to check us.
+    /// nil if the connection is the sender's own, such as a health check.
     let addresses: Addresses?
     /// The client came over TLS.
     var isSecure = false
@@ -30,9 +32,9 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
         case malformed
     }
 
-    /// Longest line of version 1, its end included.
+    /// The longest version 1 line, including CR LF.
     static let textBytesMax = 107
-    /// Longest header of version 2 that is read: more than the known extensions fill, less than the smallest buffer.
+    /// The longest version 2 header accepted: more than the known extensions need, and less than the smallest buffer.
     static let binaryBytesMax = 2_048
 
     /// `\r\n\r\n\0\r\nQUIT\n`: no request of a protocol in use begins so.
@@ -43,7 +45,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
     static func parse(_ bytes: Span<UInt8>) -> Outcome {
         if bytes.isEmpty { return .needMore }
         let start = bytes[0] == signature[0] ? signature : textStart
-        // Refused at the first wrong byte: what isn't a header isn't waited for.
+        // Reject at the first wrong byte, rather than wait for more of something that isn't a header.
         for index in 0..<min(start.count, bytes.count) where bytes[index] != start[index] { return .malformed }
         guard bytes.count >= start.count else { return .needMore }
         return start.count == signature.count ? binary(bytes) : text(bytes)
@@ -75,7 +77,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
         return .complete(ProxyHeader(count: end + 2, addresses: Addresses(source: from, destination: to)))
     }
 
-    /// A decimal number in its one form.
+    /// Parses a decimal port without leading zeros.
     private static func port(_ bytes: Span<UInt8>, _ range: Range<Int>) -> UInt16? {
         guard 1...5 ~= range.count, range.count == 1 || bytes[range.lowerBound] != UInt8(ascii: "0") else { return nil }
         var value = 0
@@ -97,7 +99,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
     // MARK: version 2
 
     private static func binary(_ bytes: Span<UInt8>) -> Outcome {
-        // Version and command; then the family; then the length. Each is refused as soon as it is there.
+        // Validate the version and command, the family and the length, each as soon as it arrives.
         let at = signature.count
         guard bytes.count > at else { return .needMore }
         let command = bytes[at]
@@ -109,7 +111,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
         let count = at + 4 +| number(bytes, at + 2, 2)
         guard count <= binaryBytesMax else { return .malformed }
         guard bytes.count >= count else { return .needMore }
-        // LOCAL's addresses are to be skipped, whatever they are.
+        // The addresses of a LOCAL header must be ignored.
         if command == 0x20 { return .complete(ProxyHeader(count: count, addresses: nil)) }
 
         let first = at + 4
@@ -134,7 +136,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
         return SocketAddress(high: number(bytes, at, 4) << 32, low: 0, port: port, isIPv6: false)
     }
 
-    /// So many bytes, the highest first.
+    /// Reads a big-endian number of `width` bytes.
     private static func number<Number: FixedWidthInteger>(_ bytes: Span<UInt8>, _ at: Int, _ width: Int) -> Number {
         (0..<width).reduce(0) { $0 << 8 | Number(truncatingIfNeeded: bytes[at +| $1]) }
     }
@@ -142,7 +144,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
     private static let typeOfTLS: UInt8 = 0x20
     private static let clientUsesTLS: UInt8 = 1
 
-    /// Type, length and value, one after the other, to the very end; false when they aren't.
+    /// Parses the TLVs. Returns false unless they fill the range exactly.
     private static func readExtensions(_ bytes: Span<UInt8>, _ range: Range<Int>, _ isSecure: inout Bool) -> Bool {
         var at = range.lowerBound
         while at < range.upperBound {
@@ -156,7 +158,7 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
         return true
     }
 
-    /// An IPv4 address written as IPv6 (::ffff:a.b.c.d) is the IPv4 address, as for accepted connections.
+    /// Converts an IPv4-mapped address (::ffff:a.b.c.d) to IPv4, as for accepted connections.
     private static func plain(_ high: UInt64, _ low: UInt64, _ port: UInt16) -> SocketAddress {
         let isMapped = high == 0 && low >> 32 == 0xffff
         return isMapped
@@ -165,11 +167,11 @@ struct ProxyHeader: BitwiseCopyable, Equatable {
     }
 }
 
-/// The words of a line, each behind exactly one space.
+/// Splits a line into words that are separated by exactly one space.
 private struct ProxyLine {
     var at: Int
     let end: Int
-    /// Every word was taken, and nothing follows the last.
+    /// Whether all words have been read and nothing follows the last.
     var isDone: Bool { at == end + 1 }
 
     /// The next word; empty when there is none, or more than one space before it.

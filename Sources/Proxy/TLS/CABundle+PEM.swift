@@ -1,7 +1,7 @@
-// CABundle+PEM: authorities as text, for another process.
+// CABundle+PEM: converts a bundle of CA certificates to and from PEM text, for passing it to another process.
 
 extension CABundle {
-    /// - Parameter origin: where they came from, in place of a file's name.
+    /// - Parameter origin: the source of the certificates, used in place of a file name.
     public init(_ origin: String, pem: [UInt8]) throws(TLSError) {
         try TLSLibrary.require()
         file = origin
@@ -9,6 +9,6 @@ extension CABundle {
         fingerprints = certificates.map(\.fingerprint)
     }
 
-    /// As `init(_:pem:)` reads it.
+    /// The bundle in the PEM form that `init(_:pem:)` reads.
     public var pem: String { certificates.map { PEMText.write($0.bytes, "CERTIFICATE") }.joined() }
 }

@@ -1,12 +1,14 @@
-// CertificateNames: which certificates a client gets for the name that it asks for (RFC 6066, 3; RFC 9525, 6.3). Pure.
+// CertificateNames: selects certificates by the server name (SNI) that a client sends (RFC 6066, 3; RFC 9525, 6.3).
+// Pure.
 
 struct CertificateNames: Sendable {
-    /// Places in the list of certificates, at most one for each kind of key. The first are the default ones; maybe none.
+    /// Groups of indexes into the certificate list, with at most one certificate per key type in each group. The first
+    /// group holds the default certificates and may be empty.
     private(set) var choices: [[Int]]
     private var byName: [String: Int] = [:]
 
-    /// - Parameter certificates: names in lower case, and the kind of key. Of two with the same name and kind the first counts.
-    /// - Parameter defaults: for other names.
+    /// - Parameter certificates: lower-case names and the key type. If two share a name and key type, the first wins.
+    /// - Parameter defaults: indexes of the certificates for all other names.
     init(_ certificates: [(names: [String], kind: TLSCertificate.KeyKind)], defaults: [Int]) {
         choices = [defaults]
         for (place, certificate) in certificates.enumerated() {
@@ -21,12 +23,12 @@ struct CertificateNames: Sendable {
                 }
             }
         }
-        // None of them has a name. Clients that name no host get one all the same.
+        // No certificate has a name. Clients without SNI still get the first one.
         if choices.count == 1, !certificates.isEmpty { choices.append([0]) }
     }
 
-    /// A place in `choices`; nil when the client is to be refused.
-    /// - Parameter name: as the client wrote it, or the address that it connected to when it named none.
+    /// Returns an index into `choices`, or nil if the client must be refused.
+    /// - Parameter name: the server name as the client sent it or, without SNI, the address that it connected to.
     func choice(for name: String?) -> Int? {
         if let name = name.map(Self.plain) {
             if let choice = byName[name] { return choice }
@@ -40,10 +42,11 @@ struct CertificateNames: Sendable {
         return choices[0].isEmpty ? nil : 0
     }
 
-    /// For clients that name no host: the default certificates, or else the first one with those of other keys for its name.
+    /// The group for clients without SNI: the default certificates, or else the group of the first name.
     var unnamed: Int? { choices[0].isEmpty ? choices.indices.dropFirst().first : 0 }
 
-    /// In lower case. Some clients add the port or the final dot, as in a Host field; an IPv6 address has more colons.
+    /// Lower-cases a server name and strips the port or trailing dot that some clients add, as in a Host header. An
+    /// IPv6 address has several colons and is not split.
     static func plain(_ name: String) -> String {
         let parts = name.lowercased().split(separator: ":", omittingEmptySubsequences: false)
         return (parts.count == 2 ? String(parts[0]) : name.lowercased()).withoutFinalDot
@@ -78,6 +81,7 @@ struct CertificateChoice: Sendable {
 }
 
 extension String {
-    /// A host's name as certificates and /etc/hosts have it: a dot at its end only says that it is whole (RFC 1034, 3.1).
+    /// The host name as certificates and /etc/hosts write it. A trailing dot only marks a name as fully qualified (RFC
+    /// 1034, 3.1).
     public var withoutFinalDot: String { hasSuffix(".") ? String(dropLast()) : self }
 }

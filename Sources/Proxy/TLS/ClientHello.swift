@@ -1,20 +1,20 @@
-// ClientHello: which host a client wants to reach, read from its first bytes without answering them (RFC 8446, 4.1.2 and 5.1;
-// RFC 6066, 3). Pure. It may come in many records, and a few bytes at a time.
+// ClientHello: reads the server name (SNI) from a client's first bytes without answering them (RFC 8446, 4.1.2 and 5.1;
+// RFC 6066, 3). Pure. The message may span many records and arrive a few bytes at a time.
 
 enum ClientHello: Equatable {
-    /// Look again when there are so many bytes.
+    /// Parse again when this many bytes have arrived in total.
     case needMore(Int)
-    /// In lower case. Empty: the client names none, or it doesn't speak TLS.
+    /// The server name in lower case. Empty if the client sent none or doesn't speak TLS.
     case name([UInt8])
 
-    /// With what compression was once allowed to add.
+    /// Includes the expansion that old TLS versions allow for compression.
     private static let recordBytesMax = 18 << 10
 
     static func parse(_ bytes: Span<UInt8>) -> ClientHello {
         var message: [UInt8] = []
         var at = 0
         while true {
-            // A handshake's record, of any version; others may follow the message.
+            // Expect a handshake record of any version. Records of other types may follow the message.
             let isHandshake = at >= bytes.count || bytes[at] == 22 && (at + 1 == bytes.count || bytes[at + 1] == 3)
             let length = Int(clamping: bytes[at + 3]) << 8 | Int(clamping: bytes[at + 4])
             let isWhole = at + 5 <= bytes.count
@@ -31,7 +31,7 @@ enum ClientHello: Equatable {
         }
     }
 
-    /// nil while the message isn't complete; empty when it names no host, or isn't one.
+    /// Returns nil while the message is incomplete, and an empty name if it has no SNI or is not a ClientHello.
     private static func serverName(_ message: [UInt8]) -> [UInt8]? {
         var reader = Reader(bytes: message[...])
         guard let kind = reader.number(1) else { return nil }
@@ -42,9 +42,9 @@ enum ClientHello: Equatable {
         return name(&reader) ?? (isWhole ? [] : nil)
     }
 
-    /// nil when the bytes end before it is known.
+    /// Returns nil if the bytes end before the name is found.
     private static func name(_ reader: inout Reader) -> [UInt8]? {
-        // Version and random number, then the session's name, ciphers and compression.
+        // Skip the version, random, session ID, cipher suites and compression methods.
         guard reader.skip(34), reader.skip(reader.number(1)), reader.skip(reader.number(2)),
             reader.skip(reader.number(1)), reader.number(2) != nil
         else { return nil }
@@ -53,7 +53,7 @@ enum ClientHello: Equatable {
                 guard reader.skip(count) else { return nil }
                 continue
             }
-            // One name, of a host.
+            // The server_name extension holds one entry, of type host_name.
             guard reader.number(2) != nil, reader.number(1) == 0, let length = reader.number(2),
                 length <= reader.bytes.count
             else { return nil }
@@ -66,7 +66,7 @@ enum ClientHello: Equatable {
     private struct Reader {
         var bytes: ArraySlice<UInt8>
 
-        /// Of so many bytes; nil when there are fewer.
+        /// Reads a big-endian number of `count` bytes; nil if fewer remain.
         mutating func number(_ count: Int) -> Int? {
             guard bytes.count >= count else { return nil }
             defer { bytes = bytes.dropFirst(count) }

@@ -1,4 +1,4 @@
-// DER: writes ASN.1 (X.690), as much of it as requests for certificates need. Pure.
+// DER: writes the subset of ASN.1 (X.690) that certificate signing requests need. Pure.
 
 enum DER {
     static func element(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] {
@@ -20,10 +20,10 @@ enum DER {
     static func integer(_ value: UInt8) -> [UInt8] { element(0x02, [value]) }
     static let yes: [UInt8] = [0x01, 0x01, 0xff]
 
-    /// `1.2.840`
+    /// Encodes an object identifier such as `1.2.840`.
     static func identifier(_ text: String) -> [UInt8] {
         var numbers = text.split(separator: ".").compactMap { UInt($0) ?? 0 }
-        // The first two, both small, are written as one.
+        // The first two components, both small, are encoded as one number.
         if numbers.count > 1 { numbers.replaceSubrange(0...1, with: [numbers[0] *| 40 +| numbers[1]]) }
         return element(
             0x06,
@@ -38,10 +38,11 @@ enum DER {
             })
     }
 
-    /// The two numbers of an ECDSA signature, each `size` bytes long, as JOSE has them (RFC 7518, 3.4); nil for anything else.
+    /// Converts a DER ECDSA signature to the JOSE form: r and s, `size` bytes each (RFC 7518, 3.4). Returns nil for
+    /// invalid input.
     static func numbers(ofSignature signature: [UInt8], size: Int) -> [UInt8]? {
         var numbers: [UInt8] = []
-        // SEQUENCE and its length, below 128 for 256 bits.
+        // Skip the SEQUENCE tag and its length, which is one byte for a 256-bit key.
         var at = 2
         for _ in 0..<2 {
             guard signature.byte(at) == 0x02, let length = signature.byte(at + 1).map({ Int(clamping: $0) }) else {

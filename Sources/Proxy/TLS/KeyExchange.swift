@@ -1,11 +1,11 @@
-// KeyExchange: short secrets from one node to another. Each process has a key of its own (X25519), made when it starts and kept in
-// memory, so what was recorded on the way stays unreadable for whoever gets hold of a node's disk or the gossip key later.
-// Who is on the other side is the caller's to know: the keys travel in authenticated datagrams.
+// KeyExchange: encrypts short secrets from one node to another. Each process generates an X25519 key at startup and
+// keeps it only in memory, so an attacker who later obtains a node's disk or the gossip key can't decrypt recorded
+// traffic. The caller must authenticate the peer: public keys travel in authenticated datagrams.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 
-// WHY: @unchecked: nothing in it changes.
+// WHY: @unchecked: the object is immutable.
 public final class KeyExchange: @unchecked Sendable {
     public static let keyBytes = 32
 
@@ -27,17 +27,17 @@ public final class KeyExchange: @unchecked Sendable {
 
     deinit { EVP_PKEY_free(key) }
 
-    /// What only the holder of `peer` can open; nil when that is no key.
+    /// Encrypts `bytes` for the owner of the public key `peer`; nil if that key is invalid.
     public func seal(_ bytes: [UInt8], for peer: [UInt8]) -> [UInt8]? {
         secret(with: peer).flatMap { SealedBytes.seal(bytes, key: $0) }
     }
 
-    /// What the holder of `peer` has sealed for this one; nil for anything else.
+    /// Decrypts what the owner of `peer` encrypted for this process; nil for any other input.
     public func open(_ sealed: [UInt8], from peer: [UInt8]) -> [UInt8]? {
         secret(with: peer).flatMap { SealedBytes.open(sealed, key: $0) }
     }
 
-    /// 32 bytes that both ends know, and nobody else.
+    /// Derives the 32-byte shared secret.
     private func secret(with peer: [UInt8]) -> [UInt8]? {
         defer { ERR_clear_error() }
         guard peer.count == Self.keyBytes,
@@ -51,7 +51,7 @@ public final class KeyExchange: @unchecked Sendable {
         guard EVP_PKEY_derive_init(state) == 1, EVP_PKEY_derive_set_peer(state, other) == 1,
             EVP_PKEY_derive(state, &shared, &count) == 1
         else { return nil }
-        // Both public keys, in an order that both ends have: the secret belongs to this pair (RFC 7748, 6.1).
+        // Hash in both public keys, sorted so that both ends agree, to bind the secret to this pair (RFC 7748, 6.1).
         let pair = publicKey.lexicographicallyPrecedes(peer) ? publicKey + peer : peer + publicKey
         let seed = shared + pair + "triad tickets".utf8
         var digest = [UInt8](repeating: 0, count: Self.keyBytes)

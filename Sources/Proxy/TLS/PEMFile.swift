@@ -8,10 +8,10 @@ struct PEMFile {
     let path: String
     private let bytes: [UInt8]
 
-    /// What came from elsewhere. `path` says from where, for messages.
+    /// Wraps PEM data that is already in memory. `path` names its source in messages.
     init(_ path: String, bytes: [UInt8]) { (self.path, self.bytes) = (path, bytes) }
 
-    /// Reads it whole, so that what is taken from it belongs together, even if somebody replaces it meanwhile.
+    /// Reads the whole file at once, so that certificates and key match even if the file is replaced meanwhile.
     init(_ path: String) throws(TLSError) {
         self.path = path
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
@@ -55,7 +55,7 @@ struct PEMFile {
         }
     }
 
-    /// All of its certificates in their order, at least one.
+    /// Returns all certificates in file order; throws if there is none.
     func certificates() throws(TLSError) -> [X509Certificate] {
         var found: [X509Certificate] = []
         let damage: UInt? = reading { bio in
@@ -82,13 +82,13 @@ struct PEMFile {
         return found
     }
 
-    /// Its first private key; nil when there is none.
+    /// Returns the file's first private key, or nil if there is none.
     func privateKey() throws(TLSError) -> PrivateKey? {
         guard String(decoding: bytes, as: UTF8.self).contains("PRIVATE KEY-----") else { return nil }
         var isLocked = false
         let key = withUnsafeMutablePointer(to: &isLocked) { isLocked in
             reading { bio in
-                // Called for a passphrase.
+                // OpenSSL calls this if the key needs a passphrase.
                 let refuse: PasswordCallback = { _, _, _, isLocked in
                     isLocked?.storeBytes(of: true, as: Bool.self)
                     return -1

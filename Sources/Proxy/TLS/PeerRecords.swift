@@ -1,5 +1,5 @@
-// PeerRecords: what a client may say after its handshake, record by record: data, alerts and key updates (RFC 8446, 4.6.3 and 6).
-// Everything else breaks the protocol. Pure.
+// PeerRecords: validates the records that a client may send after the handshake: data, alerts and key updates (RFC
+// 8446, 4.6.3 and 6). Anything else is a protocol violation. Pure.
 
 /// Alerts that are sent or understood here (RFC 8446, 6).
 enum TLSAlert {
@@ -17,20 +17,20 @@ struct PeerRecords: BitwiseCopyable {
         case data
         /// A part of a key update, or an alert without consequences.
         case nothing
-        /// From the next record on its next key counts; where it asks for that, ours is to be renewed, too.
+        /// A key update: the peer's next record uses its next key. With `isAsked`, we must update our key too.
         case renewed(isAsked: Bool)
-        /// Nothing more comes.
+        /// The peer sent close_notify.
         case closed
-        /// It gave up, and says why.
+        /// The peer aborted with this alert.
         case refused(alert: UInt8)
-        /// It is to be told so, and the connection is over.
+        /// The peer violated the protocol: send this alert and end the connection.
         case violation(alert: UInt8)
     }
 
-    /// The kind of a key update, its length in three bytes, and whether it wants an answer.
+    /// The KeyUpdate header: message type and three-byte length. The request_update byte follows.
     private static let update: InlineArray<4, UInt8> = [24, 0, 0, 1]
 
-    /// Bytes of a key update that have come.
+    /// Bytes of a key update received so far.
     private var count = 0
 
     mutating func take(_ kind: UInt8, _ content: Span<UInt8>) -> Outcome {

@@ -1,18 +1,19 @@
-// RecordFraming: where records begin and end in what a peer sends (RFC 8446, 5.1), and how long its first message is. Pure.
+// RecordFraming: tracks record boundaries in a peer's byte stream (RFC 8446, 5.1), and the length of its first message.
+// Pure.
 
 struct RecordFraming: BitwiseCopyable {
-    /// Bytes of the header that have come.
+    /// Header bytes received so far.
     private var header = 0
-    /// As far as it is known; then what is left of the record.
+    /// The length as far as it has been read. After the header: the bytes that remain of the record.
     private var length = 0
 
-    /// What comes next is a record's content.
+    /// Whether the next byte is record content.
     var isInside: Bool { header == TrafficKeys.headerBytes }
 
-    /// How many bytes there are at least until a record ends.
+    /// The bytes that remain of the current header or record.
     var left: Int { header < TrafficKeys.headerBytes ? TrafficKeys.headerBytes &- header : length }
 
-    /// Moves over bytes, `left` of them at most.
+    /// Advances over at most `left` bytes.
     mutating func advance(over bytes: Span<UInt8>) {
         if header < TrafficKeys.headerBytes {
             for place in bytes.indices { length = (length << 8 | Int(truncatingIfNeeded: bytes[place])) & 0xffff }
@@ -32,7 +33,7 @@ struct RecordFraming: BitwiseCopyable {
 
 /// The length that the first message of a handshake announces. It may be divided among records anywhere.
 struct AnnouncedLength: BitwiseCopyable {
-    /// Bytes of the message's kind and length that have come.
+    /// Bytes of the message's type and length received so far.
     private var count = 0
     private(set) var value = 0
     private var framing = RecordFraming()
@@ -40,7 +41,7 @@ struct AnnouncedLength: BitwiseCopyable {
     mutating func read(_ bytes: Span<UInt8>) {
         var rest = bytes
         while count < 4, !rest.isEmpty {
-            // A byte of content at a time, of which there are four.
+            // Read the four content bytes one at a time.
             let piece = rest.extracting(first: framing.isInside ? 1 : framing.left)
             if framing.isInside {
                 if count > 0 { value = value << 8 | Int(truncatingIfNeeded: piece[0]) }

@@ -1,4 +1,4 @@
-// SealedBytes: encrypts and authenticates (AES-256-GCM). What comes out is a random nonce, the bytes, and a tag.
+// SealedBytes: authenticated encryption (AES-256-GCM). The output is a random nonce, the ciphertext and a tag.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
@@ -8,10 +8,10 @@ public enum SealedBytes {
     private static let nonceBytes = 12
     private static let tagBytes = 16
 
-    /// nil without OpenSSL or memory.
+    /// Encrypts `bytes`. Returns nil if OpenSSL is missing or out of memory.
     /// - Parameters:
     ///   - key: `keyBytes` long.
-    ///   - context: what the bytes are. `open` has to be told the same.
+    ///   - context: associated data that states the purpose of the bytes. `open` must get the same context.
     public static func seal(_ bytes: [UInt8], key: [UInt8], context: [UInt8] = []) -> [UInt8]? {
         var nonce = [UInt8](repeating: 0, count: nonceBytes)
         var tag = [UInt8](repeating: 0, count: tagBytes)
@@ -21,7 +21,7 @@ public enum SealedBytes {
         return Array([nonce, sealed, tag].joined())
     }
 
-    /// nil for anything that wasn't sealed with this key and context.
+    /// Decrypts; nil for anything that wasn't encrypted with this key and context.
     public static func open(_ sealed: [UInt8], key: [UInt8], context: [UInt8] = []) -> [UInt8]? {
         let nonce = Array(sealed.prefix(nonceBytes))
         let rest = sealed.dropFirst(nonceBytes)
@@ -30,7 +30,8 @@ public enum SealedBytes {
         return pass(Array(rest.dropLast(tagBytes)), key: key, context: context, nonce: nonce, tag: &tag, seals: false)
     }
 
-    /// Encrypts and writes the tag, or decrypts what has this tag. nil also for a key of another length.
+    /// Encrypts and writes the tag, or decrypts and verifies it. Returns nil on failure or for a key of the wrong
+    /// length.
     private static func pass(
         _ bytes: [UInt8], key: [UInt8], context: [UInt8], nonce: [UInt8], tag: inout [UInt8], seals: Bool
     ) -> [UInt8]? {

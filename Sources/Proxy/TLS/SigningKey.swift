@@ -1,4 +1,4 @@
-// SigningKey: a private key (ECDSA, P-256) that is made here: it signs, and asks for a certificate.
+// SigningKey: a locally generated private key (ECDSA, P-256) for signatures and certificate signing requests.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
@@ -6,7 +6,7 @@ import COpenSSL
 public final class SigningKey: Sendable {
     private let key: PrivateKey
 
-    /// A new one.
+    /// Generates a new key.
     public init() throws(TLSError) {
         try TLSLibrary.require()
         let state = EVP_PKEY_CTX_new_id(Int32(EVP_PKEY_EC), nil)
@@ -18,7 +18,7 @@ public final class SigningKey: Sendable {
         key = PrivateKey(owning: made)
     }
 
-    /// One that `bytes` gave; nil for anything else.
+    /// Loads a key that `bytes` exported; nil for any other input.
     public init?(_ bytes: [UInt8]) {
         guard TLSLibrary.problem == nil else { return nil }
         defer { ERR_clear_error() }
@@ -31,19 +31,19 @@ public final class SigningKey: Sendable {
         guard key.kind == .ecdsa, publicInfo.count == Self.infoBytes else { return nil }
     }
 
-    /// To be kept secret.
+    /// The private key in DER. Keep it secret.
     public var bytes: [UInt8] { key.bytes }
 
-    /// In PEM form.
+    /// The private key in PEM form.
     public var pem: String { PEMText.write(bytes, "PRIVATE KEY") }
 
-    /// The two halves of the public key, 32 bytes each.
+    /// The coordinates of the public key, 32 bytes each.
     public var coordinates: (x: [UInt8], y: [UInt8]) {
         let point = publicInfo.suffix(64)
         return (Array(point.prefix(32)), Array(point.suffix(32)))
     }
 
-    /// Of ECDSA with SHA-256: its two numbers, 32 bytes each, as JOSE has them (RFC 7518, 3.4).
+    /// Signs with ECDSA and SHA-256. Returns r and s, 32 bytes each, in the JOSE form (RFC 7518, 3.4).
     public func signature(of bytes: [UInt8]) throws(TLSError) -> [UInt8] {
         guard let numbers = DER.numbers(ofSignature: try sign(bytes), size: 32) else {
             throw TLSPolicy.failed("a signature")
@@ -51,22 +51,22 @@ public final class SigningKey: Sendable {
         return numbers
     }
 
-    /// A request for a certificate for these names (PKCS #10, RFC 2986), in DER.
+    /// Builds a certificate signing request for these names (PKCS #10, RFC 2986), in DER.
     public func request(for names: [String]) throws(TLSError) -> [UInt8] {
         let extensions = DER.sequence(Self.names(names))
         let attribute = DER.sequence(DER.identifier("1.2.840.113549.1.9.14"), DER.set(extensions))
         return try signed(DER.sequence(DER.integer(0), DER.sequence(), publicInfo, DER.element(0xa0, attribute)))
     }
 
-    /// The certificate by which an authority sees that it speaks with whoever asked it for one (RFC 8737).
-    /// - Parameter digest: of what only that one knows, 32 bytes.
+    /// Builds the self-signed certificate that answers a CA's tls-alpn-01 challenge (RFC 8737).
+    /// - Parameter digest: the SHA-256 of the key authorization, 32 bytes.
     public func challenge(for name: String, digest: [UInt8]) throws(TLSError) -> TLSCertificate {
         let isCritical = DER.yes
         let proof = DER.sequence(
             DER.identifier("1.3.6.1.5.5.7.1.31"), isCritical, DER.octets(DER.octets(digest)))
         let commonName = DER.sequence(DER.identifier("2.5.4.3"), DER.element(0x0c, Array("challenge".utf8)))
         let subject = DER.sequence(DER.set(commonName))
-        // Nobody looks at the time, so no clock is asked for it.
+        // The CA ignores the validity period, so fixed dates avoid reading a clock.
         let life = DER.sequence(
             DER.element(0x17, Array("000101000000Z".utf8)), DER.element(0x17, Array("491231235959Z".utf8)))
         let content = DER.sequence(
@@ -84,7 +84,7 @@ public final class SigningKey: Sendable {
 
     private var publicInfo: [UInt8] { DER.encoded { i2d_PUBKEY(key.pointer, $0) } }
 
-    /// The extension with the names (subjectAltName).
+    /// Builds the subjectAltName extension.
     private static func names(_ names: [String]) -> [UInt8] {
         let list = names.flatMap { name in
             SocketAddress(address: name, port: 0).map { DER.element(0x87, $0.hostBytes) }
@@ -97,7 +97,7 @@ public final class SigningKey: Sendable {
         DER.sequence(content, Self.algorithm, DER.bits(try sign(content)))
     }
 
-    /// In DER.
+    /// Returns the signature in DER.
     private func sign(_ bytes: [UInt8]) throws(TLSError) -> [UInt8] {
         let state = EVP_MD_CTX_new()
         defer { EVP_MD_CTX_free(state) }

@@ -1,10 +1,10 @@
-// TLSAskedNames: the hosts that clients asked for lately, so that no renewed certificate leaves one out unnoticed. All workers note them, with
-// each handshake: that takes a thousand times as long as the lock here.
+// TLSAskedNames: the server names that clients requested recently, used to notice a renewed certificate that drops one
+// of them. All workers record names on each handshake, which takes a thousand times as long as the lock here.
 
 import Synchronization
 
 public final class TLSAskedNames: Sendable, Equatable {
-    /// Whoever makes up names below a wildcard fills no memory: then it begins anew.
+    /// The table is cleared at this size, so that invented names under a wildcard can't exhaust memory.
     private static let namesMax = 4_096
     private static let keptMs: UInt64 = 24 * 3_600_000
 
@@ -22,7 +22,7 @@ public final class TLSAskedNames: Sendable, Equatable {
         }
     }
 
-    /// Those of the last day.
+    /// The names requested in the last 24 hours.
     public var lately: [String] {
         lastMs.withLock { names in
             names.compactMap { $0.value +| Self.keptMs > Self.nowMs ? $0.key : nil }

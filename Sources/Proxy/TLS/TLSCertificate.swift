@@ -1,4 +1,4 @@
-// TLSCertificate: a certificate with its chain and private key, read from files and checked before anybody meets it.
+// TLSCertificate: a certificate with its chain and private key, read from files and validated before use.
 
 import Glibc
 
@@ -10,7 +10,7 @@ public struct TLSCertificate: Sendable, Equatable {
         case other
     }
 
-    /// Where it came from.
+    /// The file name, or another description of the source.
     public let file: String
     /// Host names in lower case, `*.example.com` included, and addresses.
     public let names: [String]
@@ -18,27 +18,27 @@ public struct TLSCertificate: Sendable, Equatable {
     public let validFrom: Int
     public let validUntil: Int
     public let keyKind: KeyKind
-    /// The SHA-256 of the certificate, in hexadecimal. Nodes that serve the same have the same.
+    /// The SHA-256 of the certificate, in hexadecimal. Equal on all nodes that serve the same certificate.
     public let fingerprint: String
-    /// Why OpenSSL won't show it to anybody: `ee key too small`; nil: it will.
+    /// Why OpenSSL refuses to serve the certificate, such as `ee key too small`; nil if it is accepted.
     private var refusal: String?
 
     let own: X509Certificate
-    /// Its issuer's certificate, that one's issuer's, and so on; without the root, as a rule.
+    /// The intermediate certificates in chain order, usually without the root.
     let issuers: [X509Certificate]
     private let issuerFingerprints: [String]
     let key: PrivateKey
 
     /// Reads a certificate with its chain, and its key.
-    /// - Parameter keyFile: where the key is; nil: in the same file.
+    /// - Parameter keyFile: the file with the private key; nil if the key is in `file`.
     public init(file: String, keyFile: String? = nil) throws(TLSError) {
         try TLSLibrary.require()
         let pem = try PEMFile(file)
         try self.init(file: file, pem, keyPEM: keyFile.map { (path) throws(TLSError) in try PEMFile(path) } ?? pem)
     }
 
-    /// The same from memory: certificate, issuers' certificates and key.
-    /// - Parameter origin: where it came from, in place of a file's name.
+    /// Reads a certificate, its chain and its key from PEM data in memory.
+    /// - Parameter origin: the source of the data, used in place of a file name.
     public init(_ origin: String, pem: [UInt8]) throws(TLSError) {
         try TLSLibrary.require()
         let pem = PEMFile(origin, bytes: pem)
@@ -72,22 +72,22 @@ public struct TLSCertificate: Sendable, Equatable {
         refusal = TLSPolicy.refusal(of: self)
     }
 
-    /// Who issued it: `Let's Encrypt`, or the name that its certificate has.
+    /// The issuer's organization, such as `Let's Encrypt`, or else its name.
     public var issuer: String { own.issuer }
 
-    /// What an authority knows it by that says when to renew (RFC 9773, 4.1); nil when it names no authority's key.
+    /// The certificate's ID for ACME Renewal Information (RFC 9773, 4.1); nil without an authority key identifier.
     public var renewalID: String? { own.renewalID }
 
-    /// Certificate, issuers' and key in PEM form, as `init(_:pem:)` reads it. To be kept secret.
+    /// The certificate, chain and key in the PEM form that `init(_:pem:)` reads. Keep it secret.
     public var pem: String {
         ([own] + issuers).map { PEMText.write($0.bytes, "CERTIFICATE") }.joined()
             + PEMText.write(key.bytes, "PRIVATE KEY")
     }
 
-    /// Why peers will refuse it although it can be shown, with the remedy; nil when nothing is known against it.
+    /// Why peers will reject this certificate although it loaded, with the remedy; nil if no problem is known.
     /// - Parameters:
     ///   - now: seconds since 1970.
-    ///   - isServer: clients look for their server's name in it. A server may know its clients by something else.
+    ///   - isServer: a server certificate needs names. A client certificate may identify its owner otherwise.
     public func objection(now: Int, isServer: Bool = true) -> String? {
         if now >= validUntil { return "\(file): the certificate expired on \(Self.day(validUntil)); renew it" }
         if now < validFrom {
@@ -110,33 +110,34 @@ public struct TLSCertificate: Sendable, Equatable {
             + "use the file with the whole chain (certbot: fullchain.pem)"
     }
 
-    /// Why peers would be worse off with it than with the one that they meet now; nil: they wouldn't be.
+    /// Why this certificate would be worse for peers than `former`, which is in use; nil if it wouldn't be.
     public func objection(insteadOf former: TLSCertificate, now: Int, isServer: Bool = true) -> String? {
         if former.objection(now: now, isServer: isServer) != nil { return nil }
-        // The same issuer's certificate was there before.
+        // The former chain included the certificate of the same issuer.
         let lacksChain = issuers.isEmpty && former.issuers.contains { $0.subject == own.issuerName }
         return objection(now: now, isServer: isServer) ?? (lacksChain ? chainIsMissing : nil)
     }
 
-    /// The same, or that it has to be renewed soon: 21 days before its end, or in the last quarter of a shorter life.
+    /// Returns `objection`, or else a renewal warning in the last 21 days or the last quarter of the validity period,
+    /// whichever is shorter.
     public func concern(now: Int, isServer: Bool = true) -> String? {
         if let objection = objection(now: now, isServer: isServer) { return objection }
         return isDue(now: now) ? "\(file): the certificate expires on \(Self.day(validUntil)); renew it" : nil
     }
 
-    /// Whether it should be renewed by now.
+    /// Whether the certificate is due for renewal.
     /// - Parameter now: seconds since 1970.
     public func isDue(now: Int) -> Bool { validUntil - now < min(21 * 86_400, (validUntil - validFrom) / 4) }
 
-    /// `2027-03-01`, UTC.
+    /// The expiry date in UTC, such as `2027-03-01`.
     public var lastDay: String { Self.day(validUntil) }
 
-    /// The same certificate with the same issuers', from wherever.
+    /// Compares certificates and chains, and ignores their source.
     public static func == (left: TLSCertificate, right: TLSCertificate) -> Bool {
         left.fingerprint == right.fingerprint && left.issuerFingerprints == right.issuerFingerprints
     }
 
-    /// `2026-03-01`, UTC.
+    /// Formats a date in UTC, such as `2026-03-01`.
     private static func day(_ seconds: Int) -> String {
         var (time, parts) = (time_t(seconds), tm())
         gmtime_r(&time, &parts)
@@ -145,12 +146,12 @@ public struct TLSCertificate: Sendable, Equatable {
     }
 }
 
-/// Who may have issued the certificates of the other side.
+/// The CAs that are trusted to issue a peer's certificate.
 public struct CABundle: Sendable, Equatable {
     public let file: String
     let certificates: [X509Certificate]
 
-    /// Of their certificates; see `TLSCertificate.fingerprint`. Made once: each server's settings are compared by them.
+    /// See `TLSCertificate.fingerprint`. Computed once, because every server's settings are compared by them.
     public let fingerprints: [String]
 
     public init(file: String) throws(TLSError) {

@@ -1,7 +1,8 @@
-// TLSChallenges: how a node proves to an authority that a name leads here (tls-alpn-01, RFC 8737). The authority connects, offers the
-// protocol `acme-tls/1`, and gets a certificate that only whoever ordered can know. Nothing is said after that handshake.
+// TLSChallenges: certificates that prove control of a name to an ACME CA (tls-alpn-01, RFC 8737). The CA connects,
+// offers the protocol `acme-tls/1`, and gets a certificate that only the account that ordered can build. No data
+// follows that handshake.
 //
-// One table for all frontends. Any thread may replace it.
+// All frontends share one table. Any thread may replace its contents.
 
 import Synchronization
 
@@ -14,13 +15,13 @@ public final class TLSChallenges: Sendable, Equatable {
 
     public static func == (left: TLSChallenges, right: TLSChallenges) -> Bool { left === right }
 
-    /// From now on these are shown, by host name or address.
+    /// Replaces the challenge certificates, which are keyed by host name or IP address.
     public func replace(_ fresh: [String: TLSCertificate]) {
         let asked = Dictionary(fresh.map { (Self.serverName(of: $0.key), $0.value) }) { first, _ in first }
         certificates.withLock { $0 = asked }
     }
 
-    /// An address can't be asked for (RFC 6066, 3): the name of its reverse lookup is (RFC 8738, 6).
+    /// SNI can't hold an IP address (RFC 6066, 3), so the CA sends the reverse DNS name instead (RFC 8738, 6).
     static func serverName(of host: String) -> String {
         guard let address = SocketAddress(address: host, port: 0) else { return host }
         let digits = address.hostBytes.flatMap { address.isIPv6 ? [$0 >> 4, $0 & 15] : [$0] }
@@ -30,9 +31,9 @@ public final class TLSChallenges: Sendable, Equatable {
 
     func certificate(for name: String) -> TLSCertificate? { certificates.withLock { $0[name.lowercased()] } }
 
-    /// Whether a list of protocols, as a handshake has it, is that of an authority.
+    /// Whether a ClientHello's ALPN list offers only `acme-tls/1`.
     static func isAsked(_ list: UnsafeBufferPointer<UInt8>) -> Bool {
-        // Its own length, that of the only name in it, and the name.
+        // Two bytes of list length, one byte of name length, then the name.
         list.count == name.count + 3 && list.dropFirst(3).elementsEqual(name)
     }
 }

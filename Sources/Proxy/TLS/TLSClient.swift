@@ -1,19 +1,19 @@
-// TLSClient: the side of TLS that servers meet: whom it trusts, what it shows, and the sessions that it resumes.
+// TLSClient: TLS to backend servers: trusted CAs, the client certificate and session resumption.
 //
-// Every thread has one of its own for each backend. It keeps the last session of each server, so that the next connection
-// costs neither side a signature.
+// Each thread has one instance per backend. It keeps each server's last session, so that the next connection costs
+// neither side a signature.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 
-// WHY: @unchecked: it may be made by one thread and used by another, but not by two at a time.
+// WHY: @unchecked: one thread may create the object and another may use it, but never two at a time.
 public final class TLSClient: @unchecked Sendable {
     private let template: OpaquePointer
     /// `TLSClientSettings.name`
     private let name: String?
     private let isVerifying: Bool
     private var sessions: [Int: OpaquePointer] = [:]
-    /// Whom they are with.
+    /// The server name that each cached session belongs to.
     private var names: [Int: String] = [:]
 
     public init(_ settings: TLSClientSettings) throws(TLSError) {
@@ -58,11 +58,11 @@ public final class TLSClient: @unchecked Sendable {
         SSL_CTX_set_verify(template, Int32(SSL_VERIFY_PEER), nil)
     }
 
-    /// Has a connection ask for a server by its name, and refuse any other.
-    /// - Returns: false when that can't be had.
+    /// Sets a connection's SNI and the name that the server's certificate must have.
+    /// - Returns: false if OpenSSL rejects the name.
     private func expect(_ name: String, _ ssl: OpaquePointer?) -> Bool {
         let isAddress = SocketAddress(address: name, port: 0) != nil
-        // Addresses aren't sent (RFC 6066, 3).
+        // SNI must not hold an IP address (RFC 6066, 3).
         if !isAddress, SSL_set_tlsext_host_name(ssl, name) != 1 { return false }
         guard isVerifying else { return true }
         let rules = SSL_get0_param(ssl)
@@ -72,11 +72,11 @@ public final class TLSClient: @unchecked Sendable {
             : X509_VERIFY_PARAM_set1_host(rules, name, name.utf8.count) == 1
     }
 
-    /// A session for a connection to a server; nil without memory.
+    /// Opens a session on a connection to a server; nil if out of memory.
     /// - Parameters:
-    ///   - server: a number by which the next connection to the same server is known.
-    ///   - address: where it is; needed where neither it nor the settings have a name.
-    ///   - names: its own.
+    ///   - server: the server's key in the session cache.
+    ///   - address: the server's address; needed if neither `names` nor the settings have a name.
+    ///   - names: the server's own names.
     public func open(
         _ descriptor: Int32, server: Int = 0, address: SocketAddress? = nil, names: ServerNames = ServerNames()
     ) -> TLSSession? {
@@ -88,7 +88,7 @@ public final class TLSClient: @unchecked Sendable {
             return nil
         }
         if self.names[server] != name {
-            // The last session under this number was with somebody else.
+            // The cached session under this key belongs to another server.
             forget(server: server)
             if self.names.count >= TLSLimits.keptSessionsMax { self.names = [:] }
             self.names[server] = name
@@ -97,7 +97,7 @@ public final class TLSClient: @unchecked Sendable {
         return session
     }
 
-    /// Takes over a session that a server offers to go on with.
+    /// Caches a resumable session and takes ownership of it.
     private func keep(_ session: OpaquePointer, server: Int) {
         if sessions[server] == nil, sessions.count >= TLSLimits.keptSessionsMax, let other = sessions.first {
             forget(server: other.key)
@@ -105,14 +105,14 @@ public final class TLSClient: @unchecked Sendable {
         if let former = sessions.updateValue(session, forKey: server) { SSL_SESSION_free(former) }
     }
 
-    /// Takes over the ticket that a server has renewed in a handshake of TLS 1.2: OpenSSL doesn't call back for it, and the former
-    /// session isn't good any more.
+    /// Caches the ticket that a server renewed in a resumed TLS 1.2 handshake. OpenSSL makes no callback for it, and
+    /// the former session is no longer valid.
     func keepRenewed(_ session: TLSSession) {
         guard session.version == .v12, session.isResumed, let renewed = SSL_get1_session(session.ssl) else { return }
         keep(renewed, server: session.state.pointee.choice)
     }
 
-    /// The number is another server's from now on.
+    /// Drops the cached session, because its key is being reused for another server.
     public func forget(server: Int) {
         if let session = sessions.removeValue(forKey: server) { SSL_SESSION_free(session) }
     }

@@ -1,4 +1,4 @@
-// TLSFailure: why a handshake or a connection failed, in the words of the log and the metrics.
+// TLSFailure: why a handshake or a connection failed, with the texts and labels for logs and metrics.
 
 import COpenSSL
 import Glibc
@@ -12,26 +12,26 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
     case noCommonProtocol
     /// The first bytes were of another protocol.
     case notTLS
-    /// The peer had to show a certificate and didn't.
+    /// The peer sent no certificate although one is required.
     case noCertificate
-    /// The peer's certificate isn't good; the code is one of OpenSSL's (X509_V_ERR_…).
+    /// The peer's certificate failed verification with this OpenSSL code (X509_V_ERR_…).
     case certificateRefused(Int)
-    /// The peer gave up and said why: an alert (RFC 8446, 6.2).
+    /// The peer aborted with this alert (RFC 8446, 6.2).
     case refusedByPeer(alert: Int)
-    /// The peer broke the protocol, and was told so by this alert.
+    /// The peer violated the protocol and was sent this alert.
     case violated(alert: Int)
     /// The peer sent more than `TLSLimits` allows.
     case excessive
     /// The peer closed the connection in the middle of the handshake.
     case closed
-    /// The connection ended without close_notify: what came may not be all that was sent.
+    /// The connection ended without close_notify, so the data may be incomplete.
     case truncated
     /// The socket failed with this errno.
     case broken(Int32)
-    /// OpenSSL's code for what else may go wrong, as with bytes that were changed on their way.
+    /// Any other OpenSSL error code, for example for data that was corrupted in transit.
     case other(UInt)
 
-    /// For a metric's label.
+    /// The value of a metric label.
     public var label: String {
         switch self {
         case .unknownName: "unknown-name"
@@ -49,7 +49,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
         }
     }
 
-    /// What a client's handshake is counted as that failed so.
+    /// The metric that counts client handshakes with this failure.
     var figure: FrontendMetric {
         switch self {
         case .unknownName: .failedTLSName
@@ -62,7 +62,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
         }
     }
 
-    /// Not only the connection below it failed.
+    /// Whether TLS itself failed, rather than the TCP connection.
     var isOfTLS: Bool {
         switch self {
         case .closed, .truncated, .broken: false
@@ -70,7 +70,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
         }
     }
 
-    /// What a socket that broke would have said.
+    /// The equivalent socket error.
     var errno: Int32 {
         switch self {
         case .closed, .truncated: ECONNRESET
@@ -111,8 +111,8 @@ extension TLSFailure: CustomStringConvertible {
 }
 
 extension TLSFailure {
-    /// What the first error that OpenSSL noted in this thread means.
-    /// - Parameter verified: SSL_get_verify_result.
+    /// Classifies the first error in this thread's OpenSSL error queue.
+    /// - Parameter verified: the result of SSL_get_verify_result.
     init(error: UInt, verified: Int) {
         let reason = Int(error) & ERR_REASON_MASK
         guard Int(error) >> ERR_LIB_OFFSET & ERR_LIB_MASK == ERR_LIB_SSL else {

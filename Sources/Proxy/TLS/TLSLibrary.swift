@@ -1,8 +1,8 @@
-// TLSLibrary: the system's OpenSSL, looked for when TLS is first asked for. Without it everything else works.
+// TLSLibrary: loads the system's OpenSSL when TLS is first needed. Everything except TLS works without it.
 
 import COpenSSL
 
-/// What makes TLS impossible, or a certificate unusable: the file, the cause and the remedy, in one line.
+/// Why TLS or a certificate is unusable: the file, the cause and the remedy, in one line.
 public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
 
@@ -10,7 +10,7 @@ public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 public enum TLSLibrary {
-    /// Why TLS is impossible on this machine; nil when it is possible. Looks once.
+    /// Why TLS is unavailable on this machine; nil if it is available. Evaluated once.
     public static let problem = find("libssl.so.3", "libcrypto.so.3")
 
     /// `OpenSSL 3.0.19 27 Jan 2026`; nil without the library.
@@ -25,7 +25,7 @@ public enum TLSLibrary {
         )
     }
 
-    /// Everything that calls OpenSSL begins with something that has called this.
+    /// Must succeed before any OpenSSL function is called.
     static func require() throws(TLSError) {
         if let problem { throw problem }
     }

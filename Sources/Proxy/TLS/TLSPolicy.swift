@@ -1,10 +1,10 @@
-// TLSPolicy: what holds for every TLS connection, of clients and to servers: versions, ciphers, curves, and what is switched off.
+// TLSPolicy: the versions, ciphers, curves and options of every TLS connection, from clients and to servers.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 import Synchronization
 
-/// The ciphers of `TLSPolicy`, by their numbers.
+/// The names of the cipher suites of `TLSPolicy`, by IANA number.
 enum TLSCipher {
     static func name(_ number: UInt16) -> StaticString {
         switch number {
@@ -23,16 +23,16 @@ enum TLSCipher {
 }
 
 enum TLSPolicy {
-    /// TLS 1.2 with a new key for each session and authenticated encryption only; without elliptic curves there is none.
+    /// TLS 1.2 ciphers: only ECDHE, for forward secrecy, with authenticated encryption.
     private static let ciphers =
         "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"
         + "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305"
     private static let suites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     private static let curves = "X25519:P-256:P-384"
-    /// Keeps what is recorded today from who has a quantum computer one day. OpenSSL knows it from 3.5 on.
+    /// Post-quantum key exchange, which protects recorded traffic. Available from OpenSSL 3.5.
     private static let hybrid = "X25519MLKEM768"
 
-    /// What OpenSSL makes connections from (SSL_CTX); the caller frees it.
+    /// Creates the SSL_CTX from which OpenSSL makes connections. The caller frees it.
     /// - Parameter method: TLS_server_method or TLS_client_method.
     static func template(
         _ method: OpaquePointer?, versionMin: TLSVersion
@@ -43,8 +43,8 @@ enum TLSPolicy {
             UInt64(
                 SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE
                     | SSL_OP_PRIORITIZE_CHACHA))
-        // An idle connection has no buffers; those of a busy one come from the thread (copenssl_keep_blocks).
-        // The chain is the file's: OpenSSL would look for a missing one among the authorities, again for each connection.
+        // An idle connection has no buffers; a busy one borrows them from the thread (copenssl_keep_blocks).
+        // Send only the file's chain: OpenSSL would otherwise search the CAs for a missing one on every connection.
         SSL_CTX_set_mode(
             template, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_NO_AUTO_CHAIN)
         SSL_CTX_set_read_ahead(template, 1)
@@ -59,25 +59,25 @@ enum TLSPolicy {
             SSL_CTX_free(template)
             throw failed("its policy (openssl.cnf) allows none of today's ciphers")
         }
-        // Older libraries don't know the first curve.
+        // Older OpenSSL versions leave an error for the hybrid group.
         ERR_clear_error()
         return template
     }
 
-    /// Has connections trust what these authorities issued.
+    /// Makes connections trust the certificates that these CAs issued.
     static func trust(_ authorities: CABundle, _ template: OpaquePointer) {
         for certificate in authorities.certificates {
             X509_STORE_add_cert(SSL_CTX_get_cert_store(template), certificate.pointer)
         }
     }
 
-    /// Protocols as the handshake lists them: each with its length before it (RFC 7301, 3.1).
+    /// Encodes an ALPN list: each protocol is preceded by its length (RFC 7301, 3.1).
     static func list(_ protocols: [String]) -> [UInt8] {
         protocols.flatMap { [UInt8(truncatingIfNeeded: $0.utf8.count)] + Array($0.utf8) }
     }
 
-    /// Why connections can't show this certificate, in OpenSSL's words: its security level (openssl.cnf) may want longer keys or better
-    /// signatures. nil: they can.
+    /// OpenSSL's reason for refusing to serve this certificate, or nil. Its security level (openssl.cnf) may require
+    /// longer keys or stronger signatures.
     static func refusal(of certificate: TLSCertificate) -> String? {
         trial.withLock { trial in
             guard let template = trial.template, let identity = TLSIdentity(certificate) else { return nil }
@@ -88,8 +88,8 @@ enum TLSPolicy {
         }
     }
 
-    /// No connection is made from it. A site may have thousands of certificates to try, and a template of its own for each would cost it a
-    /// second.
+    /// A shared SSL_CTX that only validates certificates. A site may have thousands of them, and one context for each
+    /// would take a second.
     private struct Trial {
         let template = try? TLSPolicy.template(TLS_server_method(), versionMin: .v12)
     }
@@ -101,15 +101,15 @@ enum TLSPolicy {
     }
 }
 
-/// A certificate as connections show it. Each thread has its own copy of the key, since the threads that share an RSA key
-/// wait for each other.
+/// A certificate, chain and key, ready for use in connections. Each thread has its own copy of the key, because threads
+/// that share an RSA key contend for its lock.
 final class TLSIdentity {
     private let certificate: TLSCertificate
     private let key: OpaquePointer
-    /// The issuers', which `certificate` keeps alive.
+    /// The intermediate certificates, which `certificate` keeps alive.
     private let chain: OpaquePointer
 
-    /// nil without memory.
+    /// Returns nil if out of memory.
     init?(_ certificate: TLSCertificate) {
         guard let key = EVP_PKEY_dup(certificate.key.pointer) else { return nil }
         guard let chain = OPENSSL_sk_new_null() else {
@@ -127,12 +127,12 @@ final class TLSIdentity {
         EVP_PKEY_free(key)
     }
 
-    /// Adds it to those that one connection can show.
+    /// Adds the certificate to those that one connection can present.
     func add(toConnection ssl: OpaquePointer?) -> Bool {
         SSL_use_cert_and_key(ssl, certificate.own.pointer, key, chain, 1) == 1
     }
 
-    /// The same for all connections.
+    /// Adds the certificate for all connections of an SSL_CTX.
     func add(toTemplate template: OpaquePointer) -> Bool {
         SSL_CTX_use_cert_and_key(template, certificate.own.pointer, key, chain, 1) == 1
     }

@@ -1,12 +1,12 @@
-// TLSServer: the side of TLS that clients meet: which certificate each one gets, and who is refused.
+// TLSServer: TLS termination for clients: selects each client's certificate, or refuses the client.
 //
-// Every worker has one of its own for each frontend, so that no thread waits for another's. A new one replaces it when
-// settings or certificates change; connections keep the one that they began with.
+// Each worker has one instance per frontend, so threads don't contend. A new instance replaces it when settings or
+// certificates change; open connections keep the one that they began with.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 
-// WHY: @unchecked: nothing in it changes once it is made, and OpenSSL has locks for the rest.
+// WHY: @unchecked: the object is immutable, and OpenSSL locks its own state.
 public final class TLSServer: @unchecked Sendable {
     private let template: OpaquePointer
     private let certificates: CertificateChoice
@@ -43,7 +43,7 @@ public final class TLSServer: @unchecked Sendable {
 
     deinit { SSL_CTX_free(template) }
 
-    /// A session for a client's connection; nil without memory.
+    /// Opens a session on a client connection; nil if out of memory.
     public func open(_ descriptor: Int32) -> TLSSession? {
         guard let session = TLSSession(template, descriptor, server: self) else { return nil }
         SSL_set_accept_state(session.ssl)
@@ -54,7 +54,7 @@ public final class TLSServer: @unchecked Sendable {
         return session
     }
 
-    /// The server of a connection that OpenSSL calls back for.
+    /// Finds the server and session state of a connection in an OpenSSL callback.
     private static func own(_ ssl: OpaquePointer?) -> (
         server: TLSServer, state: UnsafeMutablePointer<TLSSession.State>
     )? {
@@ -62,9 +62,10 @@ public final class TLSServer: @unchecked Sendable {
         return (server.takeUnretainedValue(), state)
     }
 
-    // MARK: authorities
+    // MARK: ACME challenges
 
-    /// Called before everything else that a client asks for is looked at.
+    /// Installs the callback that detects tls-alpn-01 challenges. It runs before the rest of a ClientHello is
+    /// processed.
     private func recognizeAuthorities() {
         guard challenges != nil else { return }
         SSL_CTX_set_client_hello_cb(
@@ -82,7 +83,7 @@ public final class TLSServer: @unchecked Sendable {
             }, nil)
     }
 
-    /// What the authority expects for the name that it asks for; nil when nobody ordered a certificate for that.
+    /// The challenge certificate for the name that the CA requests; nil if no order is pending for that name.
     private func challenge(_ ssl: OpaquePointer?) -> TLSIdentity? {
         SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name))
             .flatMap { challenges?.certificate(for: String(cString: $0)) }.flatMap(TLSIdentity.init)
@@ -91,12 +92,12 @@ public final class TLSServer: @unchecked Sendable {
     // MARK: certificates by name
 
     private func chooseCertificates() {
-        // Called for each client, whether it names a host or not.
+        // Called for each client, with or without SNI.
         SSL_CTX_set_tlsext_servername_callback(template) { ssl, alert, _ in
             guard let (server, state) = TLSServer.own(ssl) else { return Int32(SSL_TLSEXT_ERR_ALERT_FATAL) }
             if state.pointee.isChallenge { return Int32(SSL_TLSEXT_ERR_OK) }
             let name = SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name)).map { String(cString: $0) }
-            // Addresses aren't sent (RFC 6066, 3).
+            // SNI never holds an IP address (RFC 6066, 3), so use the local address.
             let address = name == nil ? System.localAddress(state.pointee.descriptor)?.host : nil
             guard let (choice, isByName) = server.certificates.choose(name: name, address: address) else {
                 state.pointee.failure = .unknownName
@@ -107,7 +108,7 @@ public final class TLSServer: @unchecked Sendable {
             state.pointee.choice = choice
             return Int32(choice == 0 ? SSL_TLSEXT_ERR_NOACK : SSL_TLSEXT_ERR_OK)
         }
-        // Called later, and not for a session that is resumed: that needs no certificate.
+        // Called after the SNI callback, but not for a resumed session, which needs no certificate.
         SSL_CTX_set_cert_cb(
             template,
             { ssl, _ in
@@ -145,7 +146,7 @@ public final class TLSServer: @unchecked Sendable {
             }, nil)
     }
 
-    /// Where the first of our protocols stands among those that are offered; both are lists as in `TLSPolicy.list`.
+    /// Finds our most preferred protocol in the client's list. Both lists have the format of `TLSPolicy.list`.
     private static func firstCommon(_ ours: [UInt8], _ offered: UnsafeBufferPointer<UInt8>) -> Range<Int>? {
         var own = 0
         while own < ours.count {
@@ -161,7 +162,7 @@ public final class TLSServer: @unchecked Sendable {
         return nil
     }
 
-    // MARK: sessions that go on
+    // MARK: session resumption
 
     private func issueTickets() {
         SSL_CTX_set_session_cache_mode(template, SSL_SESS_CACHE_OFF)
@@ -179,10 +180,11 @@ public final class TLSServer: @unchecked Sendable {
         }
     }
 
-    // MARK: clients' certificates
+    // MARK: client certificates
 
     private func askForCertificates(_ asked: TLSServerSettings.ClientCertificates) {
-        // A ticket is good only where the same was asked of its client: the name of what is asked stands in it.
+        // A ticket is valid only under the same client certificate rule, so a hash of the rule is its session ID
+        // context.
         var rule = "triad"
         switch asked {
         case .ignored: break

@@ -1,10 +1,10 @@
-// TLSSession+Facts: what can be read of a session after its handshake, for the access log, metrics and servers.
+// TLSSession+Facts: properties of a session after its handshake, for the access log, metrics and backend servers.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 import Glibc
 
-/// The certificate that the other side showed, and that was found good.
+/// The peer's verified certificate.
 public struct TLSPeer: Equatable, Sendable {
     /// `CN=alice,O=Example` (RFC 4514), in ASCII.
     public let subject: String
@@ -12,24 +12,24 @@ public struct TLSPeer: Equatable, Sendable {
     public let fingerprint: String
 }
 
-// Texts are made anew with each call: read them once for a connection.
+// Each call allocates its strings, so read them once per connection.
 extension TLSSession {
     public var version: TLSVersion { hasOwnRecords ? .v13 : SSL_version(ssl) == TLSVersion.v12.rawValue ? .v12 : .v13 }
 
-    /// Whether it went on with a former session, without certificates and signatures.
+    /// Whether an earlier session was resumed, without certificates and signatures.
     public var isResumed: Bool {
         if hasOwnRecords { return state.pointee.records?.pointee.isResumed == true }
         return SSL_session_reused(ssl) == 1
     }
 
-    /// `TLS_AES_128_GCM_SHA256`
+    /// The cipher suite's name, such as `TLS_AES_128_GCM_SHA256`.
     public var cipher: String {
         hasOwnRecords
             ? TLSCipher.name(cipherNumber).description
             : SSL_get_current_cipher(ssl).flatMap { SSL_CIPHER_get_name($0) }.map { String(cString: $0) } ?? ""
     }
 
-    /// The same as its number (RFC 8446, B.4).
+    /// The cipher suite's number (RFC 8446, B.4).
     var cipherNumber: UInt16 {
         hasOwnRecords ? 0x1301 : SSL_get_current_cipher(ssl).map { SSL_CIPHER_get_protocol_id($0) } ?? 0
     }
@@ -40,7 +40,7 @@ extension TLSSession {
             : SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name))
     }
 
-    /// Writes the host that the client asked for into `buffer`; returns how many bytes.
+    /// Copies the server name (SNI) into `buffer` and returns its length.
     func copyServerName(into buffer: UnsafeMutableRawBufferPointer) -> Int {
         guard let name = serverNameBytes else { return 0 }
         let count = min(strlen(name), buffer.count)
@@ -55,10 +55,10 @@ extension TLSSession {
         return body(UnsafeBufferPointer(start: start, count: name.map { strlen($0) } ?? 0).span)
     }
 
-    /// The host that the client asked for (SNI), as it wrote it. Known to a server's side also after a failed handshake.
+    /// The server name (SNI) as the client sent it. On the server side it is also available after a failed handshake.
     public var serverName: String? { serverNameBytes.map { String(cString: $0) } }
 
-    /// `h2` or `http/1.1`; nil when nothing was agreed on.
+    /// `h2` or `http/1.1`; nil if ALPN negotiated no protocol.
     public var applicationProtocol: String? {
         if hasOwnRecords { return nil }
         var name: UnsafePointer<UInt8>?
@@ -67,7 +67,7 @@ extension TLSSession {
         return name.map { String(decoding: UnsafeBufferPointer(start: $0, count: Int(length)), as: UTF8.self) }
     }
 
-    /// Whether HTTP/2 was agreed on. Ask before `takeRecords`.
+    /// Whether ALPN negotiated HTTP/2. Read it before `takeRecords`.
     var isHTTP2: Bool {
         guard !hasOwnRecords else { return state.pointee.records?.pointee.isHTTP2 == true }
         var name: UnsafePointer<UInt8>?
@@ -76,10 +76,10 @@ extension TLSSession {
         return length == 2 && name?[0] == UInt8(ascii: "h") && name?[1] == UInt8(ascii: "2")
     }
 
-    /// An authority has asked whether a name leads here. It has its answer: nothing is said after the handshake (RFC 8737, 3).
+    /// Whether the peer is a CA that validates a tls-alpn-01 challenge. No data follows that handshake (RFC 8737, 3).
     var isChallenge: Bool { state.pointee.isChallenge }
 
-    /// nil when the other side showed no certificate, or nobody asked for one.
+    /// The peer's certificate; nil if it sent none or none was requested.
     public var peer: TLSPeer? {
         guard !hasOwnRecords, let pointer = SSL_get1_peer_certificate(ssl) else { return nil }
         let certificate = X509Certificate(owning: pointer)

@@ -1,43 +1,43 @@
-// TLSSession+Records: connections whose records are sealed and opened here once OpenSSL has shaken hands, as the kernel does with
-// kTLS. Its object for a connection, eleven kilobytes, then goes. Connections that agreed on anything but TLS 1.3 and AES-128 stay
-// with OpenSSL. Only a server's side.
+// TLSSession+Records: Triad's own record layer, which encrypts and decrypts after OpenSSL's handshake, as kTLS does in
+// the kernel. OpenSSL's 11 KB connection object is then freed. Server side only, and only for TLS 1.3 with AES-128;
+// other connections stay with OpenSSL.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 import Glibc
 
-/// What a session has in place of OpenSSL's object.
+/// The session state that replaces OpenSSL's connection object.
 struct TLSRecords {
-    /// What OpenSSL tells while it shakes hands (SSL_CTX_set_keylog_callback(3)).
+    /// The traffic secrets that OpenSSL reports during the handshake (SSL_CTX_set_keylog_callback(3)).
     var clientSecret: TrafficKeys.Secret?
     var serverSecret: TrafficKeys.Secret?
-    /// Tickets, which OpenSSL sealed with the first keys.
+    /// The number of records (tickets) that OpenSSL encrypted with the first traffic keys.
     var sealed = 0
-    /// Both directions; nil as long as OpenSSL has the connection.
+    /// The keys of both directions; nil while OpenSSL handles the connection.
     var keys: (opening: TrafficKeys, sealing: TrafficKeys)?
 
     var isResumed = false
     var isHTTP2 = false
-    /// Allocated; nil when the client named none.
+    /// A heap copy of the server name; nil if the client sent none.
     var serverName: UnsafeMutablePointer<CChar>?
-    /// The peer has said that nothing more comes.
+    /// The peer has sent close_notify.
     var isClosed = false
     var peer = PeerRecords()
 }
 
 extension TLSSession {
-    /// A record's content and what AES-GCM may add (RFC 8446, 5.2).
+    /// The largest record: header, content and the expansion allowed for AES-GCM (RFC 8446, 5.2).
     private static let recordBytesMax = (16 << 10) + 256 + TrafficKeys.headerBytes
 
     var hasOwnRecords: Bool { state.pointee.records?.pointee.keys != nil }
 
     // MARK: taking over
 
-    /// Reads a line of OpenSSL's: `CLIENT_TRAFFIC_SECRET_0 RANDOM SECRET`.
+    /// Parses a line of OpenSSL's key log: `CLIENT_TRAFFIC_SECRET_0 RANDOM SECRET`.
     func note(secret line: UnsafePointer<CChar>) {
         let names = ["CLIENT_TRAFFIC_SECRET_0 ", "SERVER_TRAFFIC_SECRET_0 "] as [StaticString]
         let isNamed = names.map { memcmp(line, $0.utf8Start, min(strlen(line), $0.utf8CodeUnitCount)) == 0 }
-        // Each byte is two digits; the client's random number has 32, and so has a secret of SHA-256.
+        // The client random and a SHA-256 secret are both 32 bytes, or 64 hexadecimal digits.
         let length = names[0].utf8CodeUnitCount + 64 + 1 + 64
         guard let records = state.pointee.records, isNamed.contains(true), strlen(line) == length else { return }
         var secret = TrafficKeys.Secret(repeating: 0)
@@ -49,7 +49,7 @@ extension TLSSession {
         if isNamed[0] { records.pointee.clientSecret = secret } else { records.pointee.serverSecret = secret }
     }
 
-    /// Counts what OpenSSL has just sealed behind its handshake.
+    /// Counts the records that OpenSSL has just encrypted after the handshake.
     func countTickets() {
         guard let records = state.pointee.records, let output = copenssl_thread_output() else { return }
         var rest = UnsafeRawBufferPointer(
@@ -60,8 +60,8 @@ extension TLSSession {
         }
     }
 
-    /// From now on records are sealed and opened here, where the server is told to and the connection allows it. Read
-    /// `applicationProtocol` and `peer` before: they go with OpenSSL's object.
+    /// Takes over the record layer from OpenSSL, if that is configured and the connection qualifies. Read
+    /// `applicationProtocol` and `peer` first: they are freed with OpenSSL's object.
     func takeRecords() {
         guard let records = state.pointee.records, records.pointee.keys == nil else { return }
         guard state.pointee.isEstablished, failure == nil, cipherNumber == 0x1301,
@@ -84,10 +84,10 @@ extension TLSSession {
         state.pointee.records = nil
     }
 
-    // MARK: sealing
+    // MARK: encrypting
 
-    /// Seals data into the thread's memory.
-    /// - Returns: how much; 0 when that failed.
+    /// Encrypts data into the thread's output buffer.
+    /// - Returns: the number of bytes consumed; 0 on failure.
     func seal(_ bytes: UnsafeRawBufferPointer) -> Int32 {
         var rest = bytes
         while !rest.isEmpty {
@@ -116,12 +116,12 @@ extension TLSSession {
         state.pointee.records?.pointee.keys?.sealing.renew()
     }
 
-    /// close_notify.
+    /// Writes a close_notify alert.
     func sealEnd() { [1, TLSAlert.closeNotify].withUnsafeBytes { _ = seal(.alert, $0) } }
 
-    // MARK: opening
+    // MARK: decrypting
 
-    /// `receive` of a connection that has left OpenSSL.
+    /// Implements `receive` for a connection that no longer uses OpenSSL.
     func receiveRecords(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         if let failure = state.pointee.failure { return .failed(failure.errno) }
         guard let records = state.pointee.records, !buffer.isEmpty else { return .wouldBlock }
@@ -129,7 +129,7 @@ extension TLSSession {
         guard !records.pointee.isClosed else { return .ended }
         guard let input = copenssl_thread_input() else { return .failed(ENOMEM) }
         let window = UnsafeMutableRawBufferPointer(start: input, count: Int(COPENSSL_INPUT_BYTES))
-        // What is left from before comes first.
+        // Start with the ciphertext left over from the last call.
         var rest = 0..<state.pointee.early.bytes.count
         window.copyMemory(from: state.pointee.early.bytes)
         state.pointee.early.drop(rest.count)
@@ -138,7 +138,7 @@ extension TLSSession {
         while true {
             open(window, &rest, into: buffer, &count)
             guard count == 0, state.pointee.failure == nil, !records.pointee.isClosed else { break }
-            // Room for what is still to come of a record.
+            // Move the partial record to the front, to make room for its remainder.
             window.copyMemory(from: UnsafeRawBufferPointer(rebasing: window[rest]))
             rest = 0..<rest.count
             let room = UnsafeMutableRawBufferPointer(
@@ -154,7 +154,7 @@ extension TLSSession {
         }
         sendSealed()
         if count > 0 {
-            // A short read from the socket was all of it, and half a record waits for the other half.
+            // A short read drained the socket, and a partial record can't be decrypted yet.
             state.pointee.hasMore =
                 !state.pointee.isDrained || !state.pointee.opened.isEmpty || records.pointee.isClosed
                 || state.pointee.failure != nil
@@ -182,7 +182,7 @@ extension TLSSession {
         return .moved(count)
     }
 
-    /// Opens the records that have come whole, as long as there is room for what they hold.
+    /// Decrypts complete records while `buffer` has room for their content.
     private func open(
         _ window: UnsafeMutableRawBufferPointer, _ rest: inout Range<Int>, into buffer: UnsafeMutableRawBufferPointer,
         _ count: inout Int
@@ -231,7 +231,7 @@ extension TLSSession {
         }
     }
 
-    /// Counts what isn't data, as OpenSSL's steps are counted (`TLSLimits.stepsMax`).
+    /// Charges a record without data to the budget that also limits OpenSSL's steps (`TLSLimits.stepsMax`).
     private func spend(_ steps: Int) {
         state.pointee.steps &+= steps
         if state.pointee.steps > TLSLimits.stepsMax &+ state.pointee.received >> 20 {

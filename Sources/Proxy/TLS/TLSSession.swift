@@ -1,68 +1,69 @@
-// TLSSession: one TLS connection over a non-blocking socket, used like the socket itself: `receive` and `send` have the outcomes
-// of `System.read` and `System.write`, and mean the same to whoever waits for the reactor.
+// TLSSession: one TLS connection over a non-blocking socket, used like the socket itself. The results of `receive` and
+// `send` are those of `System.read` and `System.write`, and mean the same to a caller that waits on the reactor.
 //
 //     opening ─▶ handshake() … .complete ─▶ receive, send ─▶ endWriting() ─▶ free()
 //                          └── .failed ───────────────────────────────────▶ free()
 //
-// A session is a pointer to a small block, without reference counts; whoever opens it frees it, and closes the socket. One
-// thread only. OpenSSL never meets the socket: it reads and writes through `TLSTransport`, so that a call makes one recv and one send.
+// A session is a pointer to a small block, without reference counting. Its opener frees it and closes the socket. It
+// belongs to one thread. OpenSSL never touches the socket: it reads and writes through `TLSTransport`, so that a call
+// makes one recv and one send.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 
-/// What a handshake came to.
+/// The result of a handshake step.
 public enum TLSHandshake: Equatable, Sendable {
-    /// Done: `receive` next, since data may have come with its last message.
+    /// Call `receive` next, because data may have arrived with the last handshake message.
     case complete
-    /// For the reactor.
+    /// Wait for the reactor.
     case pending
-    /// The peer was told why, as far as it listens. Read on for a while before the socket is closed, or it may not learn it.
+    /// An alert was sent if possible. Keep reading for a while before closing the socket, or the peer may miss it.
     case failed(TLSFailure)
 }
 
 public struct TLSSession: BitwiseCopyable {
     struct State {
-        /// OpenSSL's object for the connection; nil once its records are our own.
+        /// OpenSSL's connection object; nil once Triad's own record layer has taken over.
         var ssl: OpaquePointer?
         let descriptor: Int32
-        /// Whose connection it is; each session keeps the one it has.
+        /// The TLSServer or TLSClient that opened the session, which retains it.
         let server: Unmanaged<TLSServer>?
         let client: Unmanaged<TLSClient>?
-        /// Which of the server's certificates (`CertificateNames.choices`), or which server of the client.
+        /// Server side: an index into `CertificateNames.choices`. Client side: the key in the session cache.
         var choice: Int
-        /// An authority asks whether a name leads here: it gets the certificate of `TLSChallenges`, and nothing else.
+        /// The peer is a CA that validates a challenge. It gets the certificate from `TLSChallenges` and nothing else.
         var isChallenge = false
 
         var isEstablished = false
-        /// The socket has nothing more to read, for all this call needs to know.
+        /// The socket is known to be drained for the rest of the current call.
         var isDrained = false
-        /// The socket's end was read.
+        /// The socket has returned end of file.
         var isEnded = false
-        /// Another `receive` would bring something without the reactor.
+        /// Another `receive` would return something without waiting for the reactor.
         var hasMore = false
-        /// All that `send` was given is sealed, but its last byte was not yet reported as sent.
+        /// All input of `send` is encrypted, but its last byte has not yet been reported as sent.
         var holdsLastByte = false
-        /// The socket took less than it was offered the last time.
+        /// The last write to the socket was short.
         var isSlow = false
-        /// Once there is one, nothing else is tried.
+        /// The first failure, after which all operations fail.
         var failure: TLSFailure?
-        /// The errno by which the socket refused to take more. What the peer sent before can still be read: an early answer, maybe.
+        /// The errno of a failed write. Data that the peer sent earlier, such as an early response, can still be read.
         var writeError: Int32 = 0
-        /// Ciphertext bytes.
+        /// Ciphertext bytes received.
         var received = 0
-        /// The first byte was that of a handshake's record.
+        /// The first byte received began a handshake record.
         var isHandshake = false
-        /// Of the first message.
+        /// The announced length of the first handshake message.
         var announced = AnnouncedLength()
         /// See `TLSLimits.stepsMax`.
         var steps = 0
         var unsent = UnsentBytes()
-        /// What was read from the socket before it was its turn; comes before what that has now.
+        /// Ciphertext that was read from the socket ahead of time. It is consumed before the socket is read again.
         var early = UnsentBytes()
-        /// See TLSSession+Records. nil: the connection is OpenSSL's for good.
+        /// See TLSSession+Records. nil if the connection stays with OpenSSL.
         var records: UnsafeMutablePointer<TLSRecords>?
         var framing = RecordFraming()
-        /// Of a record that held more than there was room for.
+        /// Plaintext of a record that didn't fit into the caller's buffer.
         var opened = UnsentBytes()
     }
 
@@ -72,10 +73,10 @@ public struct TLSSession: BitwiseCopyable {
 
     var ssl: OpaquePointer? { state.pointee.ssl }
 
-    /// The session that one of OpenSSL's callbacks is for.
+    /// Wraps the state that an OpenSSL callback received.
     init(_ state: UnsafeMutablePointer<State>) { self.state = state }
 
-    /// nil without memory.
+    /// Returns nil if out of memory.
     init?(
         _ template: OpaquePointer, _ descriptor: Int32, server: TLSServer? = nil, client: TLSClient? = nil,
         choice: Int = 0
@@ -92,7 +93,7 @@ public struct TLSSession: BitwiseCopyable {
         }
     }
 
-    /// Forgets the connection, and what waits to be sent. The socket stays open.
+    /// Frees the session and discards unsent data. The socket stays open.
     public func free() {
         freeOpenSSL()
         forgetRecords()
@@ -106,8 +107,8 @@ public struct TLSSession: BitwiseCopyable {
 
     func freeOpenSSL() {
         guard let ssl else { return }
-        // OpenSSL resumes no session of a connection that was cut. But machines crash and peers go as they like; what forbids it is
-        // only a failure of TLS itself (RFC 5246, 7.2.1).
+        // OpenSSL won't resume the session of a connection that ended without a shutdown. But crashes and abrupt closes
+        // are normal, and only a failure of TLS itself forbids resumption (RFC 5246, 7.2.1).
         if state.pointee.failure?.isOfTLS != true {
             SSL_set_shutdown(ssl, Int32(SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN))
         }
@@ -123,27 +124,28 @@ public struct TLSSession: BitwiseCopyable {
         return state.pointee.writeError == 0 ? nil : .broken(state.pointee.writeError)
     }
 
-    /// Another `receive` may bring something at once, whatever the reactor says: take a socket as drained only when this is false,
-    /// not because a read was short.
+    /// Whether another `receive` may return data at once, regardless of the reactor. Treat the connection as drained
+    /// only when this is false; a short read doesn't prove it.
     public var hasMore: Bool { state.pointee.hasMore }
 
-    /// Ciphertext waits for room in the socket: call `flush` when there is some, and close only then.
+    /// Ciphertext is waiting for room in the socket. Call `flush` when it is writable, and close only afterwards.
     public var hasUnsent: Bool { !state.pointee.unsent.isEmpty }
 
-    /// Whether the peer has said nothing, but for what is TLS's own: a ticket may come at any time.
+    /// Whether the peer has sent no application data. TLS messages, such as a ticket, may arrive at any time.
     var isQuiet: Bool {
         withUnsafeTemporaryAllocation(byteCount: 1, alignment: 1) { receive(into: $0) == .wouldBlock }
     }
 
-    /// Whether anything that the peer sent was looked at.
+    /// Whether any bytes from the peer have been processed.
     var hasBegun: Bool { state.pointee.received > 0 }
 
     // MARK: moving bytes
 
-    /// Takes the peer's first bytes from whoever has read them. Before the handshake; false without room.
+    /// Supplies the peer's first bytes if the caller has already read them. Call it before the handshake. Returns false
+    /// if they don't fit.
     func begin(with bytes: Span<UInt8>) -> Bool { bytes.withUnsafeBytes { state.pointee.early.append($0) } }
 
-    /// Goes on with the handshake as far as it gets. A full one takes up to a millisecond of CPU.
+    /// Advances the handshake as far as possible. A full handshake takes up to a millisecond of CPU time.
     public func handshake() -> TLSHandshake {
         _ = flush()
         if let failure { return .failed(failure) }
@@ -151,7 +153,7 @@ public struct TLSSession: BitwiseCopyable {
         let result = SSL_do_handshake(ssl)
         guard result == 1 else {
             let hasFailed = note(result)
-            // Our part of the handshake, or the alert that says why there is none.
+            // Send our handshake messages, or the alert that reports the failure.
             sendSealed()
             if let failure { return .failed(failure) }
             return hasFailed ? .failed(.closed) : .pending
@@ -159,16 +161,17 @@ public struct TLSSession: BitwiseCopyable {
         state.pointee.isEstablished = true
         state.pointee.hasMore = true
         state.pointee.client?.takeUnretainedValue().keepRenewed(self)
-        // What is left then is a ticket, which travels with the first answer where the request is here already. Otherwise it goes at
-        // once, since it acknowledges what came: a client that collects small pieces (Nagle) holds its request back until then.
+        // Only a ticket remains to be sent. If the request has already arrived, it goes out with the first response.
+        // Otherwise it goes at once, because it carries the TCP ACK that a client using Nagle's algorithm waits for
+        // before sending its request.
         countTickets()
         sendSealed(more: SSL_has_pending(ssl) == 1 || !state.pointee.early.isEmpty)
         return .complete
     }
 
-    /// Reads what has come, as much as fits.
-    /// - Returns: `ended` after the peer's close_notify only. A stream that was cut fails with ECONNRESET (see `failure`), since
-    ///   anybody in between can cut one.
+    /// Reads as much available data as fits.
+    /// - Returns: `ended` only after the peer's close_notify. A truncated stream fails with ECONNRESET (see `failure`),
+    ///   because anyone on the path can truncate it.
     public func receive(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         if hasOwnRecords { return receiveRecords(into: buffer) }
         if let failure = state.pointee.failure { return .failed(failure.errno) }
@@ -181,24 +184,25 @@ public struct TLSSession: BitwiseCopyable {
             if result > 0 {
                 count += Int(result)
                 records += 1
-                // Looking again would only show the same.
+                // Stop if the socket is drained and OpenSSL has nothing buffered.
                 guard state.pointee.isDrained, SSL_has_pending(ssl) == 0 else { continue }
                 state.pointee.hasMore = state.pointee.isEnded
                 break
             }
             isEnded = state.pointee.failure == nil && SSL_get_error(ssl, result) == SSL_ERROR_ZERO_RETURN
-            // An end or a failure behind some bytes is for the next call.
+            // If data was read, the next call reports the end or the failure.
             state.pointee.hasMore = (isEnded || note(result)) && count > 0
             break
         }
-        // Answers to key updates, and alerts.
+        // Send replies to key updates, and alerts.
         sendSealed()
         if count > 0 { return .moved(count) }
         if isEnded { return .ended }
         return state.pointee.failure.map { Transfer.failed($0.errno) } ?? .wouldBlock
     }
 
-    /// Sends bytes. What is reported as moved has left for the kernel; the others have to be offered again, and first.
+    /// Sends bytes. Those reported as moved have reached the kernel. The caller must offer the rest again before any
+    /// other data.
     /// - Parameter more: another send or the end of the connection follows at once.
     public func send(_ bytes: UnsafeRawBufferPointer, more: Bool = false) -> Transfer {
         switch flush() {
@@ -218,8 +222,8 @@ public struct TLSSession: BitwiseCopyable {
             if result <= 0 || failure != nil { return .failed((failure ?? .closed).errno) }
             state.pointee.isSlow = hasUnsent
             if hasUnsent {
-                // Sealed bytes can't be taken back, and the socket didn't take all of them. Less than was given has moved, by
-                // which the caller knows that it has to wait.
+                // The socket didn't accept all the ciphertext, and encryption can't be undone. Reporting one byte less
+                // tells the caller to wait.
                 state.pointee.holdsLastByte = true
                 count -= 1
                 break
@@ -228,7 +232,7 @@ public struct TLSSession: BitwiseCopyable {
         return count > 0 ? .moved(count) : .wouldBlock
     }
 
-    /// Sends ciphertext that waits. `moved` when none is left.
+    /// Sends pending ciphertext. Returns `moved` when none is left.
     public func flush() -> Transfer {
         if let failure { return .failed(failure.errno) }
         while hasUnsent {
@@ -243,16 +247,16 @@ public struct TLSSession: BitwiseCopyable {
         return .moved(0)
     }
 
-    /// Tells the peer that nothing more comes (close_notify); what it sends can still be read. The socket's own end has to follow,
-    /// as soon as `hasUnsent` is false.
+    /// Sends close_notify; the peer's data can still be read. The caller must shut the socket down as soon as
+    /// `hasUnsent` is false.
     public func endWriting() {
         guard state.pointee.isEstablished, failure == nil else { return }
         if hasOwnRecords { sealEnd() } else if SSL_shutdown(ssl) < 0 { ERR_clear_error() }
         sendSealed(more: true)
     }
 
-    /// Offers what OpenSSL has just sealed to the socket, in one send, and keeps what it doesn't take. Follows each call that may have
-    /// sealed something, since the memory is the thread's.
+    /// Writes the ciphertext just produced to the socket in one send, and keeps the unsent rest. Must follow every call
+    /// that may produce ciphertext, because the output buffer is shared by the thread.
     func sendSealed(more: Bool = false) {
         guard let output = copenssl_thread_output(), output.pointee.count > 0 else { return }
         defer { output.pointee.count = 0 }
@@ -272,7 +276,7 @@ public struct TLSSession: BitwiseCopyable {
         }
     }
 
-    /// Whether what OpenSSL returned is a failure, which is noted then; otherwise it waits for bytes.
+    /// Returns true and records the failure if OpenSSL's result is one; false if OpenSSL is only waiting for I/O.
     private func note(_ result: Int32) -> Bool {
         if state.pointee.failure == nil {
             let kind = Int(SSL_get_error(ssl, result))

@@ -1,45 +1,46 @@
-// TLSSettings: what a side of TLS is told, and the size of everything that a peer could make grow. Plain values.
+// TLSSettings: the settings of TLS servers and clients, and limits on everything that a peer could make grow. Plain
+// values.
 
-/// The versions that are spoken: older ones are broken (RFC 8996).
+/// The supported versions. Older ones are insecure (RFC 8996).
 public enum TLSVersion: Int32, BitwiseCopyable, Comparable, Sendable, CustomStringConvertible {
     case v12 = 0x303
     case v13 = 0x304
 
     public static func < (left: TLSVersion, right: TLSVersion) -> Bool { left.rawValue < right.rawValue }
 
-    /// As other proxies log it.
+    /// The spelling that other proxies use in logs.
     public var description: String { self == .v12 ? "TLSv1.2" : "TLSv1.3" }
 }
 
-/// What clients meet: certificates, and what is asked of them.
+/// A frontend's TLS settings: its certificates and what it requires of clients.
 public struct TLSServerSettings: Sendable, Equatable {
-    /// Each client gets one for the name that it asks for: of a kind of key that it can use, the first in this order.
+    /// A client gets the first certificate that matches its server name and has a key type that it supports.
     public var certificates: [TLSCertificate]
-    /// For clients that name a host that no certificate has; one for each kind of key. Empty: they are refused.
+    /// For server names that no certificate matches, one per key type. If empty, such clients are refused.
     public var defaultCertificates: [TLSCertificate] = []
-    /// Clients that name no host are refused, too; otherwise they get the default certificate, or else that of `firstHost`.
+    /// Refuse clients without SNI. Otherwise they get the default certificate, or else that of `firstHost`.
     public var refusesUnnamed = false
-    /// nil: the first certificate's.
+    /// The host whose certificate clients without SNI get; nil: the first certificate.
     public var firstHost: String?
-    /// Is told for which hosts clients ask.
+    /// Records the server names that clients request.
     public var askedNames: TLSAskedNames?
     public var versionMin = TLSVersion.v12
-    /// Protocols to choose from (ALPN, RFC 7301), the best first: `h2`, `http/1.1`, `http/1.0`. A client that offers others only
-    /// is refused. Empty: what clients offer is ignored.
+    /// ALPN protocols (RFC 7301) in order of preference: `h2`, `http/1.1`, `http/1.0`. A client that offers only others
+    /// is refused. If empty, the client's offer is ignored.
     public var protocols: [String] = []
     public var clientCertificates = ClientCertificates.ignored
-    /// What clients resume their sessions by; nil: every connection pays for a whole handshake.
+    /// The session ticket keys; nil: every connection needs a full handshake.
     public var tickets: TLSTicketRing?
-    /// What authorities are shown that ask whether a name leads here.
+    /// The certificates for tls-alpn-01 challenges.
     public var challenges: TLSChallenges?
-    /// After the handshake records are sealed and opened here where that is possible: an idle client costs less memory, and a
-    /// request less time (TLSSession+Records).
+    /// Use Triad's own record layer after the handshake where possible. It saves memory per idle client and time per
+    /// request (TLSSession+Records).
     public var hasOwnRecords = false
 
-    /// Whether clients show certificates, and who must have issued them.
+    /// Whether clients must present certificates, and which CAs must have issued them.
     public enum ClientCertificates: Sendable, Equatable {
         case ignored
-        /// A client may have none, but not a bad one.
+        /// A client may present no certificate, but not an invalid one.
         case optional(CABundle)
         case required(CABundle)
     }
@@ -47,59 +48,59 @@ public struct TLSServerSettings: Sendable, Equatable {
     public init(certificates: [TLSCertificate]) { self.certificates = certificates }
 }
 
-/// How servers are connected to.
+/// The TLS settings for connections to backend servers.
 public struct TLSClientSettings: Sendable, Equatable {
-    /// Whose certificates are good.
+    /// Which server certificates are accepted.
     public enum Trust: Sendable, Equatable {
-        /// The authorities that this machine trusts.
+        /// Certificates from the CAs in the system's trust store.
         case system
         case authorities(CABundle)
-        /// Anyone's: the connection is encrypted, and whoever stands between may read it.
+        /// Any certificate: the connection is encrypted, but open to a man in the middle.
         case anyone
     }
 
     public var trust = Trust.system
-    /// The host name or address that a server's certificate must have; nil: the server's own name, or the address that is connected to.
-    /// A host name is sent to it, too (SNI).
+    /// The host name or address that a server's certificate must have; nil: the server's own name, or else its address.
+    /// A host name is also sent as SNI.
     public var name: String?
-    /// For servers that ask for one.
+    /// The client certificate, for servers that request one.
     public var certificate: TLSCertificate?
     public var versionMin = TLSVersion.v12
-    /// What to offer (ALPN), the best first. Empty: nothing.
+    /// The ALPN protocols to offer, in order of preference. If empty, ALPN isn't used.
     public var protocols: [String] = []
 
     public init(name: String? = nil) { self.name = name }
 }
 
-/// What a server is called, where that isn't its address.
+/// The names of a backend server, if it has any besides its address.
 public struct ServerNames: Sendable, Equatable {
     public var host: String?
-    /// What its certificate has to name in place of that, and of `TLSClientSettings.name`.
+    /// The name that its certificate must have. Overrides `host` and `TLSClientSettings.name`.
     public var certificate: String?
 
     public init(host: String? = nil, certificate: String? = nil) { (self.host, self.certificate) = (host, certificate) }
 }
 
-/// What a peer can use at most. The time that it may take is the caller's to limit.
+/// Limits on the resources that a peer can use. The caller enforces timeouts.
 enum TLSLimits {
     /// Received before a handshake is complete: hello, certificates, signatures.
     static let handshakeBytesMax = 64 << 10
-    /// Of them, the first message. With today's keys and a ticket it has 2 KB.
+    /// The size of the first handshake message. A typical ClientHello with a ticket has 2 KB.
     static let helloBytesMax = 16 << 10
-    /// Steps that OpenSSL takes after the handshake for what isn't data (a ticket is one, a key update with its answer five), and
-    /// one more for each MiB that came. Honest peers renew their keys after many GB.
+    /// OpenSSL state transitions allowed after the handshake for messages other than data, plus one for each MiB
+    /// received. A ticket takes one, a key update with its reply five. Normal peers update keys only after many GB.
     static let stepsMax = 64
-    /// Records that one `receive` opens. A peer may put a single byte into each.
+    /// Records that one `receive` decrypts. A peer may put a single byte into each.
     static let recordsPerReceiveMax = 256
-    /// What is sealed before it is offered to the socket. One that takes less gets a record at a time from then on: what it
-    /// doesn't take has to be kept.
+    /// Bytes encrypted before each write to the socket. After a short write the session encrypts one record at a time,
+    /// because unsent ciphertext must be buffered.
     static let sendBytesMax = 64 << 10
     static let recordBytesMax = 16 << 10
     /// Ciphertext that waits for a peer that reads nothing.
     static let unsentBytesMax = 256 << 10
-    /// A file with certificates or a key.
+    /// The size of a certificate or key file.
     static let fileBytesMax = 4 << 20
-    /// How long a ticket is good for, in seconds. Its key may be gone earlier.
+    /// A ticket's lifetime in seconds. Its key may be rotated out earlier.
     static let ticketSeconds = 7_200
     /// Servers whose sessions one `TLSClient` keeps.
     static let keptSessionsMax = 4_096

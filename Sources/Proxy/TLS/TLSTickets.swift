@@ -1,18 +1,19 @@
-// TLSTickets: the keys that session tickets are sealed with (RFC 5077, 4; RFC 8446, 4.6.1). Nodes with the same keys resume each
-// other's sessions, so a failover costs no handshake.
+// TLSTickets: the keys that encrypt session tickets (RFC 5077, 4; RFC 8446, 4.6.1). Nodes with the same keys resume
+// each other's sessions, so a failover needs no full handshakes.
 //
-// Three keys are known at a time. Tickets are sealed with the current one. Those of the former key are honoured and renewed.
-// Those of the next one come from nodes that have moved on already. Any thread may replace the keys while others use them.
+// Three keys are known at a time. New tickets use the current key. Tickets under the previous key are accepted and
+// renewed. Tickets under the next key come from nodes that have already rotated. Any thread may replace the keys while
+// others use them.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 import Synchronization
 
-/// One key: 80 bytes at random, which whoever has them can open recorded TLS 1.2 sessions with.
+/// A ticket key: 80 random bytes. Anyone who has them can decrypt recorded TLS 1.2 sessions.
 public struct TLSTicketKey: Equatable, Sendable {
     public static let byteCount = 80
 
-    /// What tickets name it by, then what encrypts them (AES-256), then what authenticates them (HMAC-SHA256).
+    /// The key name, then the AES-256 key, then the HMAC-SHA256 key.
     public let bytes: [UInt8]
 
     /// nil unless there are `byteCount` bytes.
@@ -26,7 +27,7 @@ public struct TLSTicketKey: Equatable, Sendable {
         bytes = (0..<Self.byteCount).map { _ in UInt8.random(in: 0...255, using: &generator) }
     }
 
-    /// A new one, from the kernel's generator.
+    /// Generates a key from the kernel's random number generator.
     public static func random() -> TLSTicketKey { TLSTicketKey() }
 
     fileprivate static let name = 0..<16
@@ -46,17 +47,17 @@ public final class TLSTicketRing: Sendable, Equatable {
 
     public static func == (left: TLSTicketRing, right: TLSTicketRing) -> Bool { left === right }
 
-    /// Begins with a key that nobody else has, unless one is given.
+    /// Starts with a random key, unless one is given.
     public init(current: TLSTicketKey = .random()) { keys = Mutex(Keys(current: current)) }
 
-    /// From now on these count. Any thread.
+    /// Replaces all three keys. Thread-safe.
     public func replace(previous: TLSTicketKey?, current: TLSTicketKey, next: TLSTicketKey?) {
         keys.withLock { $0 = Keys(previous: previous, current: current, next: next) }
     }
 
     public var current: TLSTicketKey { keys.withLock { $0.current } }
 
-    /// The key of that name, and whether it has been replaced.
+    /// Finds a key by name, and reports whether it is the previous key.
     fileprivate func find(_ name: UnsafePointer<UInt8>) -> (key: TLSTicketKey, isFormer: Bool)? {
         let wanted = UnsafeBufferPointer(start: name, count: TLSTicketKey.name.count)
         let keys = keys.withLock { $0 }
@@ -69,16 +70,17 @@ public final class TLSTicketRing: Sendable, Equatable {
 }
 
 extension TLSTicketRing {
-    /// What OpenSSL wants to be told (SSL_CTX_set_tlsext_ticket_key_evp_cb(3)).
+    /// The return values of OpenSSL's callback (SSL_CTX_set_tlsext_ticket_key_evp_cb(3)).
     private enum Answer {
         static let failed: Int32 = -1
-        /// Without a ticket, or with a whole handshake.
+        /// Issue no ticket, or fall back to a full handshake.
         static let none: Int32 = 0
         static let use: Int32 = 1
         static let useAndRenew: Int32 = 2
     }
 
-    /// EVP_MAC's parameters for an HMAC with SHA-256. They are never changed, nor freed, and name texts that have to stay, too.
+    /// The EVP_MAC parameters for HMAC-SHA256. They are never changed or freed, and they point to strings that must
+    /// stay valid too.
     nonisolated(unsafe) private static let digest: OpaquePointer? = {
         func text(_ constant: StaticString) -> UnsafePointer<CChar> {
             UnsafeRawPointer(constant.utf8Start).assumingMemoryBound(to: CChar.self)
@@ -89,7 +91,8 @@ extension TLSTicketRing {
         return OSSL_PARAM_BLD_to_param(builder)
     }()
 
-    /// Prepares OpenSSL to seal a ticket, whose key's name and initial vector it writes, or to open one.
+    /// Sets up OpenSSL to decrypt a ticket or, with `seals`, to encrypt one. Encryption also writes the key name and
+    /// IV.
     func prepare(
         _ ssl: OpaquePointer?, name: UnsafeMutablePointer<UInt8>, vector: UnsafeMutablePointer<UInt8>,
         cipher: OpaquePointer?, authenticator: OpaquePointer?, seals: Bool
@@ -103,7 +106,7 @@ extension TLSTicketRing {
         } else {
             guard let found = find(name) else { return Answer.none }
             key = found.key
-            // A client of TLS 1.3 uses a ticket only once (RFC 8446, C.4), so it needs another in any case.
+            // A TLS 1.3 client uses a ticket only once (RFC 8446, C.4), so it always needs a new one.
             if found.isFormer || SSL_version(ssl) == TLSVersion.v13.rawValue { answer = Answer.useAndRenew }
         }
         let isReady = key.bytes.withUnsafeBufferPointer { bytes in

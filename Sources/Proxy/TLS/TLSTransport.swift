@@ -1,5 +1,5 @@
-// TLSTransport: between OpenSSL and a session's socket (a BIO). Reading takes all that the socket has at once. Writing only
-// collects records in the thread's memory; the session sends them together.
+// TLSTransport: the BIO between OpenSSL and a session's socket. A read fetches all that the socket has. A write only
+// collects records in the thread's buffer, and the session sends them together.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
@@ -25,7 +25,7 @@ enum TLSTransport {
         return method
     }()
 
-    /// Connects a new session's OpenSSL object with its socket. False without memory.
+    /// Connects a new session's OpenSSL object to its socket. Returns false if out of memory.
     static func attach(_ state: UnsafeMutablePointer<TLSSession.State>) -> Bool {
         guard let bio = BIO_new(method) else { return false }
         BIO_set_data(bio, state)
@@ -76,7 +76,7 @@ enum TLSTransport {
     private static func receive(
         into buffer: UnsafeMutableRawBufferPointer, _ state: UnsafeMutablePointer<TLSSession.State>
     ) -> Transfer {
-        // What comes behind the handshake may not be for OpenSSL, so it gets no more than a record at a time.
+        // Records after the handshake may be for Triad's own record layer, so give OpenSSL one record at a time.
         let isFramed = state.pointee.records != nil && !state.pointee.isEstablished
         if isFramed, state.pointee.early.isEmpty {
             let transfer = System.read(state.pointee.descriptor, into: buffer)
@@ -100,8 +100,8 @@ enum TLSTransport {
         return transfer
     }
 
-    /// Whether these bytes of a handshake go beyond what one may have. That is known early of a hello, by the length at its start:
-    /// OpenSSL makes room for all that is announced.
+    /// Whether these handshake bytes exceed a size limit. A ClientHello is checked early, by its announced length,
+    /// because OpenSSL allocates that much.
     private static func isOversized(
         _ bytes: Slice<UnsafeMutableRawBufferPointer>, _ state: UnsafeMutablePointer<TLSSession.State>
     ) -> Bool {
@@ -113,7 +113,7 @@ enum TLSTransport {
             || received + bytes.count > TLSLimits.handshakeBytesMax
     }
 
-    /// Counts what isn't data (SSL_CTX_set_info_callback(3)), and stops a peer that sends too much of it.
+    /// Counts protocol steps that carry no data (SSL_CTX_set_info_callback(3)), and stops a peer that causes too many.
     static func count(_ ssl: OpaquePointer?, _ place: Int32) {
         guard let state = TLSTransport.state(ofConnection: ssl), state.pointee.isEstablished,
             Int(place) & (SSL_CB_LOOP | SSL_CB_ALERT) != 0
@@ -121,13 +121,13 @@ enum TLSTransport {
         state.pointee.steps += 1
         guard state.pointee.steps > TLSLimits.stepsMax + state.pointee.received >> 20 else { return }
         state.pointee.failure = .excessive
-        // One SSL_read goes through all that it has before it returns, hundreds of key updates maybe, unless it takes the
-        // connection for ended.
+        // SSL_read processes all buffered input before it returns, possibly hundreds of key updates, unless the
+        // connection is marked as shut down.
         SSL_set_shutdown(ssl, Int32(SSL_RECEIVED_SHUTDOWN))
     }
 }
 
-/// Ciphertext that waits for the socket or for OpenSSL, in memory of its own: few connections have any.
+/// A heap buffer for bytes that wait for the socket or for OpenSSL. Few connections need one.
 struct UnsentBytes {
     private var memory: UnsafeMutableRawPointer?
     private var start = 0
@@ -136,7 +136,7 @@ struct UnsentBytes {
     var isEmpty: Bool { start == end }
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: memory.map { $0 + start }, count: end - start) }
 
-    /// False when more would wait than may.
+    /// Returns false if the buffer would exceed `TLSLimits.unsentBytesMax`.
     mutating func append(_ added: UnsafeRawBufferPointer) -> Bool {
         let count = end - start + added.count
         guard count <= TLSLimits.unsentBytesMax else { return false }
@@ -148,7 +148,7 @@ struct UnsentBytes {
         return true
     }
 
-    /// Forgets the first bytes, which have left.
+    /// Discards the first `count` bytes.
     mutating func drop(_ count: Int) {
         start += count
         if isEmpty { free() }

@@ -1,10 +1,10 @@
-// TrafficKeys: one direction of a TLS 1.3 connection whose records are sealed and opened here (RFC 8446, 5.2 and 7.3), with the
-// cipher that both sides prefer where they can: TLS_AES_128_GCM_SHA256.
+// TrafficKeys: encrypts or decrypts one direction of a TLS 1.3 connection in Triad's own record layer (RFC 8446, 5.2
+// and 7.3). Supports only the preferred cipher suite, TLS_AES_128_GCM_SHA256.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 
-/// What a record holds (RFC 8446, 5.1).
+/// A record's content type (RFC 8446, 5.1).
 enum RecordKind: UInt8 {
     case alert = 21
     case handshake = 22
@@ -16,9 +16,9 @@ struct TrafficKeys: BitwiseCopyable {
 
     static let headerBytes = 5
     private static let tagBytes = 16
-    /// What a record has besides its content: header, kind and tag.
+    /// The bytes that a record adds to its content: header, content type and tag.
     static let overhead = headerBytes + 1 + tagBytes
-    /// After so many records a key has to be renewed (RFC 8446, 5.5).
+    /// A key must be updated after this many records (RFC 8446, 5.5).
     private static let recordsMax: UInt64 = 1 << 24
 
     private var secret: Secret
@@ -26,7 +26,7 @@ struct TrafficKeys: BitwiseCopyable {
     private var vector = InlineArray<12, UInt8>(repeating: 0)
     private var records: UInt64
 
-    /// - Parameter records: how many were sealed with it before.
+    /// - Parameter records: the number of records already encrypted with this secret.
     init(_ secret: Secret, records: Int = 0) {
         self.secret = secret
         self.records = UInt64(records)
@@ -35,7 +35,7 @@ struct TrafficKeys: BitwiseCopyable {
 
     var isWorn: Bool { records >= Self.recordsMax }
 
-    /// Goes on with the next key, as after a key update (RFC 8446, 7.2).
+    /// Derives the next key for a key update (RFC 8446, 7.2).
     mutating func renew() {
         secret = expand("traffic upd", 32)
         records = 0
@@ -48,7 +48,7 @@ struct TrafficKeys: BitwiseCopyable {
         for place in self.vector.indices { self.vector[place] = vector[place] }
     }
 
-    /// HKDF-Expand-Label without a context (RFC 8446, 7.1): the first `count` bytes are those asked for.
+    /// HKDF-Expand-Label with an empty context (RFC 8446, 7.1). Only the first `count` bytes of the result are used.
     private func expand(_ label: StaticString, _ count: UInt8) -> Secret {
         let name = Array("tls13 ".utf8) + UnsafeBufferPointer(start: label.utf8Start, count: label.utf8CodeUnitCount)
         let text = [0, count, UInt8(name.count)] + name + [0, 1]
@@ -102,8 +102,8 @@ struct TrafficKeys: BitwiseCopyable {
         return isSealed ? Self.headerBytes + length : 0
     }
 
-    /// Opens a whole record where it stands.
-    /// - Returns: what it holds; nil when the peer hasn't sealed it. The kind is 0 where it has none.
+    /// Decrypts a complete record in place.
+    /// - Returns: its content type (0 if missing) and content; nil if authentication fails.
     mutating func open(
         _ record: UnsafeMutableBufferPointer<UInt8>
     ) -> (kind: UInt8, content: UnsafeRawBufferPointer)? {
@@ -121,7 +121,7 @@ struct TrafficKeys: BitwiseCopyable {
             ERR_clear_error()
             return nil
         }
-        // Zeros may follow the kind, so that the length tells less.
+        // Strip the zero padding that may follow the content type to hide the length.
         var end = count
         while end > 0, content[end - 1] == 0 { end -= 1 }
         return (end > 0 ? content[end - 1] : 0, UnsafeRawBufferPointer(start: content, count: max(0, end - 1)))

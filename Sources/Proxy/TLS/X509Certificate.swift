@@ -1,10 +1,10 @@
-// X509Certificate: a certificate as OpenSSL holds it, freed with its last reference, and what can be read from it.
+// X509Certificate: a reference-counted wrapper of OpenSSL's certificate object, with accessors for its fields.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
 import Glibc
 
-// WHY: @unchecked: nothing here changes a certificate, and OpenSSL locks what it remembers of one.
+// WHY: @unchecked: certificates are never modified here, and OpenSSL locks the values that it caches.
 final class X509Certificate: @unchecked Sendable {
     let pointer: OpaquePointer
 
@@ -13,7 +13,7 @@ final class X509Certificate: @unchecked Sendable {
 
     deinit { X509_free(pointer) }
 
-    /// Host names in lower case, and addresses (subjectAltName). Clients look at nothing else (RFC 9525, 2).
+    /// The lower-case host names and the addresses in subjectAltName. Clients ignore all other names (RFC 9525, 2).
     var names: [String] {
         guard let list = X509_get_ext_d2i(pointer, Int32(clamping: NID_subject_alt_name), nil, nil) else { return [] }
         let names = OpaquePointer(list)
@@ -33,7 +33,7 @@ final class X509Certificate: @unchecked Sendable {
 
     private static func address(_ bytes: UnsafeBufferPointer<UInt8>) -> String? {
         guard bytes.count == 4 || bytes.count == 16 else { return nil }
-        // What an IPv4 address is short of reads as 0.
+        // An IPv4 address is padded with zeros.
         func half(_ start: Int) -> UInt64 {
             (start..<start + 8).reduce(0) { $0 << 8 | UInt64(truncatingIfNeeded: bytes.byte($1) ?? 0) }
         }
@@ -43,10 +43,10 @@ final class X509Certificate: @unchecked Sendable {
     /// `CN=alice,O=Example` (RFC 4514), in ASCII.
     var subject: String { Self.text(X509_get_subject_name(pointer)) }
 
-    /// Likewise.
+    /// The issuer's name, in the format of `subject`.
     var issuerName: String { Self.text(X509_get_issuer_name(pointer)) }
 
-    /// Its issuer's organization; the whole name where it has none.
+    /// The issuer's organization, or its whole name if it has none.
     var issuer: String {
         let name = issuerName
         let organization = name.split(separator: ",").first { $0.hasPrefix("O=") }?.dropFirst(2)
@@ -59,7 +59,7 @@ final class X509Certificate: @unchecked Sendable {
             return nil
         }
         var number = Self.bytes(serial)
-        // As a whole number in DER has it, which would be negative otherwise.
+        // A DER integer needs a leading zero here, or it would be negative.
         if number.first.map({ $0 >= 0x80 }) ?? true { number.insert(0, at: 0) }
         return "\(Base64.urlText(Self.bytes(authority))).\(Base64.urlText(number))"
     }
@@ -69,7 +69,7 @@ final class X509Certificate: @unchecked Sendable {
             UnsafeBufferPointer(start: ASN1_STRING_get0_data(string), count: Int(clamping: ASN1_STRING_length(string))))
     }
 
-    /// In DER.
+    /// The certificate in DER.
     var bytes: [UInt8] { DER.encoded { i2d_X509(pointer, $0) } }
 
     private static func text(_ name: OpaquePointer?) -> String {
@@ -102,11 +102,11 @@ final class X509Certificate: @unchecked Sendable {
 
     var isSelfSigned: Bool { X509_self_signed(pointer, 0) == 1 }
 
-    /// It says where its issuer's certificate can be fetched, as those of public authorities do.
+    /// Whether the certificate has an Authority Information Access extension, as those from public CAs do.
     var namesIssuersPlace: Bool { X509_get_ext_by_NID(pointer, Int32(clamping: NID_info_access), -1) >= 0 }
 }
 
-/// A private key as OpenSSL holds it.
+/// A wrapper of OpenSSL's private key object.
 final class PrivateKey: @unchecked Sendable {
     let pointer: OpaquePointer
 
@@ -114,7 +114,7 @@ final class PrivateKey: @unchecked Sendable {
 
     deinit { EVP_PKEY_free(pointer) }
 
-    /// In DER (PKCS #8). To be kept secret.
+    /// The key in DER (PKCS #8). Keep it secret.
     var bytes: [UInt8] {
         let info = EVP_PKEY2PKCS8(pointer)
         defer { PKCS8_PRIV_KEY_INFO_free(info) }
@@ -132,7 +132,7 @@ final class PrivateKey: @unchecked Sendable {
 }
 
 extension X509Certificate {
-    /// Whether it certifies this key.
+    /// Whether the private key matches this certificate.
     func fits(_ key: PrivateKey) -> Bool {
         defer { ERR_clear_error() }
         return X509_check_private_key(pointer, key.pointer) == 1
@@ -140,7 +140,7 @@ extension X509Certificate {
 }
 
 extension DER {
-    /// What one of OpenSSL's i2d functions writes.
+    /// Returns the output of one of OpenSSL's i2d functions.
     static func encoded(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: Int(clamping: max(0, write(nil))))
         bytes.withUnsafeMutableBufferPointer { buffer in

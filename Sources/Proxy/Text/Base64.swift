@@ -7,7 +7,7 @@ public enum Base64 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// With the alphabet for addresses and without padding (section 5).
+    /// Encodes with the URL-safe alphabet and without padding (section 5).
     public static func urlText(_ bytes: [UInt8]) -> String {
         String(decoding: digits(of: bytes, isURL: true), as: UTF8.self)
     }
@@ -28,7 +28,7 @@ public enum Base64 {
         return text
     }
 
-    /// Reads what `urlText` writes, and the same with padding or the other alphabet: people copy keys from web pages.
+    /// Decodes base64url. Also accepts padding and the standard alphabet, because users copy keys from web pages.
     public static func decodeURL(_ text: some StringProtocol) -> [UInt8]? {
         var digits = text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }
         while digits.last == "=" { digits.removeLast() }
@@ -36,13 +36,13 @@ public enum Base64 {
         return decode(String(digits))
     }
 
-    /// nil unless `text` is exactly what `encode` makes of some bytes.
+    /// Decodes strictly: nil unless `encode` could have produced `text`.
     public static func decode(_ text: some StringProtocol) -> [UInt8]? {
         let digits = Array(text.utf8)
         let padding = digits.reversed().prefix { $0 == UInt8(ascii: "=") }.count
         guard digits.count % 4 == 0, padding <= 2 else { return nil }
         var bytes: [UInt8] = []
-        // The last `count` bits are of the next byte.
+        // The last `count` bits belong to the next byte.
         var (bits, count): (UInt64, Int) = (0, 0)
         for digit in digits.dropLast(padding) {
             guard let six = value(of: digit, isURL: false) else { return nil }

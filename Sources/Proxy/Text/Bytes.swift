@@ -23,19 +23,19 @@ enum Bytes {
     /// field-vchar, SP and HTAB, bytes above 127 included (obs-text).
     @inline(__always) static func isValue(_ byte: UInt8) -> Bool { byte >= 0x20 && byte != 0x7f || byte == tab }
 
-    /// Whatever stays within a line: control characters, too, as servers write them (RFC 9110, 5.5).
+    /// Any byte but NUL, CR and LF. Other control characters are allowed, because servers send them (RFC 9110, 5.5).
     @inline(__always) static func isText(_ byte: UInt8) -> Bool { byte != 0 && byte != cr && byte != lf }
 
     @inline(__always) static func isSpace(_ byte: UInt8) -> Bool { byte == space || byte == tab }
 
-    /// What a request-target may consist of: visible ASCII, and letters beyond it, which people's programs don't always encode.
+    /// The bytes of a request-target: visible ASCII, and bytes above 127, which some clients don't percent-encode.
     /// Fragments aren't sent (RFC 9110, 4.2.5).
     @inline(__always) static func isTarget(_ byte: UInt8) -> Bool {
         byte > 0x20 && byte != 0x7f && byte != UInt8(ascii: "#")
     }
 
-    /// Letters, digits and -._~!$&'()*+;=:[]% : what an authority without user information consists of. RFC 3986 also
-    /// allows a comma, which would make one name of two joined Host lines.
+    /// The bytes of an authority without userinfo: letters, digits and -._~!$&'()*+;=:[]%. RFC 3986 also allows a
+    /// comma, but then two joined Host headers would pass as one name.
     @inline(__always) static func isAuthority(_ byte: UInt8) -> Bool {
         isIn(byte, 0x2fff_6ff2_0000_0000, 0x47ff_fffe_afff_fffe)
     }
@@ -73,7 +73,7 @@ enum Bytes {
         return at == end || bytes[at] == colon && isPort(bytes, at + 1..<end)
     }
 
-    /// Nothing, or a number up to 65535.
+    /// Whether the range is empty or a number up to 65535.
     private static func isPort(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Bool {
         guard range.count <= 5 else { return false }
         var port = 0
@@ -90,7 +90,7 @@ enum Bytes {
 
     @inline(__always) static func isDigit(_ byte: UInt8) -> Bool { byte >= 0x30 && byte <= 0x39 }
 
-    /// A decimal number; nil for anything else, and for more digits than are allowed.
+    /// Parses a decimal number; nil for invalid input or more than `digitsMax` digits.
     /// - Parameter digitsMax: at most 18.
     static func number(_ bytes: Span<UInt8>, _ range: Range<Int>, digitsMax: Int) -> Int? {
         guard 1...digitsMax ~= range.count else { return nil }
@@ -112,7 +112,7 @@ enum Bytes {
         }
     }
 
-    /// Whether two ranges of `bytes` are equal in any case.
+    /// Whether two ranges of `bytes` are equal, ignoring case.
     static func equal(_ bytes: Span<UInt8>, _ left: Range<Int>, _ right: Range<Int>) -> Bool {
         guard left.count == right.count else { return false }
         for offset in 0..<left.count {
@@ -147,7 +147,7 @@ enum Bytes {
         return nil
     }
 
-    /// Whether a comma-separated list has this element, which is in lower case, in any case.
+    /// Whether a comma-separated list contains `literal`, ignoring case. `literal` must be in lower case.
     static func hasElement(_ bytes: Span<UInt8>, _ list: Range<Int>, _ literal: StaticString) -> Bool {
         var cursor = list.lowerBound
         while let element = nextElement(bytes, &cursor, list.upperBound) {

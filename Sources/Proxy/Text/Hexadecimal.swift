@@ -1,4 +1,4 @@
-// Hexadecimal: bytes for people and for other programs, two digits each.
+// Hexadecimal: formats bytes as two hexadecimal digits each.
 
 extension Sequence<UInt8> {
     public func hexadecimal(separator: String = "") -> String {

@@ -1,18 +1,18 @@
-// IncomingBytes: what the other side of a connection says, read once from front to back, in however many pieces it comes. Checks and the
-// answers of HTTP are read by it.
+// IncomingBytes: a receive buffer that is parsed once from front to back, however the data is split into reads. Used by
+// health checks and for HTTP responses.
 //
-// What isn't there yet is nil, and asking again looks at new bytes only: reading costs what came, not what came times the pieces.
+// Reading incomplete data returns nil, and the next attempt scans only new bytes, so the cost is linear in the input.
 
 public struct IncomingBytes: Sendable {
     private var bytes: [UInt8] = []
-    /// Read up to here.
+    /// The offset of the first unread byte.
     private var start = 0
-    /// No line ends between there and here.
+    /// There is no line end between `start` and this offset.
     private var searched = 0
 
     public init() {}
 
-    /// What came and wasn't read.
+    /// The unread bytes.
     public var rest: ArraySlice<UInt8> { bytes.dropFirst(start) }
 
     public mutating func append(_ more: some Collection<UInt8>) {
@@ -23,7 +23,7 @@ public struct IncomingBytes: Sendable {
         bytes.append(contentsOf: more)
     }
 
-    /// So many bytes; nil until they are all there.
+    /// Consumes `count` bytes; nil until all have arrived.
     public mutating func take(_ count: Int) -> ArraySlice<UInt8>? {
         let part = rest.prefix(max(0, count))
         guard part.count == count else { return nil }
@@ -34,10 +34,10 @@ public struct IncomingBytes: Sendable {
         return part
     }
 
-    /// All that is there.
+    /// Consumes all unread bytes.
     public mutating func takeAll() -> ArraySlice<UInt8> { take(rest.count) ?? [] }
 
-    /// The next line without its end, which is LF or CR LF; nil until that is there.
+    /// Consumes the next line and returns it without its LF or CR LF; nil until the line is complete.
     public mutating func line() -> ArraySlice<UInt8>? {
         guard let end = Bytes.find(Bytes.lf, bytes.span, searched..<bytes.count) else {
             searched = bytes.count
@@ -50,13 +50,13 @@ public struct IncomingBytes: Sendable {
 }
 
 extension RandomAccessCollection where Element == UInt8, Index == Int {
-    /// The number that so many bytes are, the highest first; nil where there are fewer.
+    /// Reads a big-endian number of `count` bytes at `offset`; nil if there are too few.
     /// - Parameter count: at most 7.
     public func number(_ offset: Int, count: Int) -> Int? {
         let bytes = part(offset, count: count)
         return bytes.count == count ? bytes.reduce(0) { $0 << 8 | Int(truncatingIfNeeded: $1) } : nil
     }
 
-    /// What a stranger said, fit for a log: one short line.
+    /// Untrusted bytes as one short line that is safe to log.
     public var printable: String { Printable.text(String(decoding: prefix(200), as: UTF8.self)) }
 }

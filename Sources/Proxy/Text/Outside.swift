@@ -1,24 +1,23 @@
-// Outside: bytes and numbers that came from outside, read and reckoned with so that no value of theirs can trap.
+// Outside: bounds-safe access and saturating arithmetic for untrusted input, so that no value can trap.
 //
-// Clients, servers, peers, name servers, authorities, disks and files say what they like, and the same bytes reach all nodes. So
-// what isn't there reads as nothing, and a sum that doesn't fit stays at the limit. Gossip's messages have `ByteReader`, which is
-// of the same kind.
+// Clients, servers, peers, DNS servers, CAs and files can supply any bytes, and the same bytes reach all nodes. So an
+// out-of-range read yields 0 or nil, and arithmetic saturates. `ByteReader` does the same for gossip messages.
 
 extension Span where Element == UInt8 {
-    /// The byte at a place; 0, which stands in no text of a protocol, where there is none. In this module it takes the place of Swift's
-    /// own subscript, which ends the process there.
+    /// The byte at an index, or 0 (invalid in any protocol text) if the index is out of range. In this module it
+    /// shadows Swift's own subscript, which would trap.
     @inline(__always) subscript(place: Int) -> UInt8 {
         UInt(bitPattern: place) < UInt(bitPattern: count) ? self[unchecked: place] : 0
     }
 }
 
 extension RandomAccessCollection where Element == UInt8, Index == Int {
-    /// The byte so many places behind the first one; nil where there is none.
+    /// The byte at an offset from the start; nil if out of range.
     public func byte(_ offset: Int) -> UInt8? {
         offset >= 0 && offset < count ? self[startIndex + offset] : nil
     }
 
-    /// What there is of a part that begins so many places behind the first byte.
+    /// Up to `count` bytes at an offset from the start.
     public func part(_ offset: Int, count: Int) -> SubSequence {
         dropFirst(Swift.max(0, offset)).prefix(Swift.max(0, count))
     }
@@ -29,19 +28,19 @@ infix operator -| : AdditionPrecedence
 infix operator *| : MultiplicationPrecedence
 
 extension FixedWidthInteger {
-    /// The sum, or the limit that it would pass.
+    /// Saturating addition.
     @inlinable public static func +| (left: Self, right: Self) -> Self {
         let (sum, isPast) = left.addingReportingOverflow(right)
         return isPast ? (right < 0 ? .min : .max) : sum
     }
 
-    /// The difference, or the limit that it would pass.
+    /// Saturating subtraction.
     @inlinable public static func -| (left: Self, right: Self) -> Self {
         let (rest, isPast) = left.subtractingReportingOverflow(right)
         return isPast ? (right < 0 ? .max : .min) : rest
     }
 
-    /// The product, or the limit that it would pass.
+    /// Saturating multiplication.
     @inlinable public static func *| (left: Self, right: Self) -> Self {
         let (product, isPast) = left.multipliedReportingOverflow(by: right)
         return isPast ? ((left < 0) == (right < 0) ? .max : .min) : product

@@ -1,13 +1,13 @@
-// Printable: texts of others, made fit for a terminal, a log and a page. Whatever is shown to people goes through this.
+// Printable: sanitizes untrusted text for terminals, logs and web pages. All displayed text goes through it.
 
 public enum Printable {
-    /// With `?` for what would do things to a terminal, break a line or turn the direction of writing; and without passwords of URLs.
+    /// Replaces control characters, line breaks and bidirectional controls with `?`, and hides passwords in URLs.
     public static func text(_ text: some StringProtocol) -> String {
         if text.utf8.allSatisfy({ $0 >= 32 && $0 < 127 }) { return withoutPasswords(String(text)) }
         return withoutPasswords(String(String.UnicodeScalarView(text.unicodeScalars.map { isSteering($0) ? "?" : $0 })))
     }
 
-    /// The same line by line.
+    /// Sanitizes each line, and keeps the line breaks.
     public static func lines(_ text: String) -> String {
         text.split(separator: "\n", omittingEmptySubsequences: false).map { Self.text($0) }.joined(separator: "\n")
     }
@@ -28,7 +28,7 @@ public enum Printable {
         return text.isEmpty ? whole : text + rest
     }
 
-    /// A control character (C0, DEL, C1), a separator of lines, or one that turns the direction of what follows.
+    /// Whether this is a control character (C0, DEL, C1), a line separator or a bidirectional control.
     public static func isSteering(_ character: Unicode.Scalar) -> Bool {
         switch character.value {
         case 0..<0x20, 0x7f..<0xa0, 0x2028...0x202e, 0x2066...0x2069: true

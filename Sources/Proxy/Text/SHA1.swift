@@ -1,7 +1,7 @@
-// SHA1: the hash by which a server shows that it understood a WebSocket's opening (RFC 6455, 4.2.2; RFC 3174). It keeps no secret. Pure.
+// SHA1: the hash of the WebSocket opening handshake (RFC 6455, 4.2.2; RFC 3174). Not used for security. Pure.
 
 public enum SHA1 {
-    /// What a server answers to a client's key.
+    /// The Sec-WebSocket-Accept value for a client's Sec-WebSocket-Key.
     public static func webSocketAccept(_ key: [UInt8]) -> String {
         Base64.encode(hash(key + Array("258EAFA5-E914-47DA-95CA-C5AB0DC85B11".utf8)))
     }

@@ -1,10 +1,12 @@
-// TextSearch: finds a text in bytes that come in pieces, and looks at none of them a third time (Knuth, Morris and Pratt, 1977). Pure.
+// TextSearch: finds a string in a byte stream that arrives in pieces, in linear time (Knuth, Morris and Pratt, 1977).
+// Pure.
 
 struct TextSearch: Sendable {
     private let text: [UInt8]
-    /// How much of the text's beginning also stands at the end of its first 1, 2, … bytes.
+    /// The KMP failure table: for each prefix of the text, the length of its longest proper prefix that is also a
+    /// suffix.
     private let overlaps: [Int]
-    /// How much of the text the last bytes are.
+    /// The length of the text's prefix that the latest bytes match.
     private var matched = 0
 
     var isFound: Bool { matched == text.count }
@@ -20,7 +22,7 @@ struct TextSearch: Sendable {
         self.overlaps = overlaps
     }
 
-    /// Reads on, up to the text's end.
+    /// Scans more bytes, and stops at the first match.
     mutating func read(_ bytes: some Sequence<UInt8>) {
         for byte in bytes {
             if isFound { return }
@@ -31,7 +33,7 @@ struct TextSearch: Sendable {
 }
 
 extension Collection<UInt8> {
-    /// Whether these bytes stand in it somewhere.
+    /// Whether the collection contains `text` as a contiguous sequence.
     func holds(_ text: some Collection<UInt8>) -> Bool {
         var search = TextSearch(text)
         search.read(self)

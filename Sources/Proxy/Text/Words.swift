@@ -1,6 +1,6 @@
-// Words: looks at sixteen bytes of a head at a time, where most need no decision. Pure.
-// Unsafe code is allowed in this file (see TidyTests): each load follows a look whether it is within its bytes. For the same reason no
-// sum is checked: what is below a length can't overflow.
+// Words: scans, hashes and compares HTTP header bytes up to sixteen at a time (SIMD). Pure.
+// Unsafe code is allowed in this file (see TidyTests): each load follows a bounds check. For the same reason additions
+// are unchecked: an offset below a length can't overflow.
 
 extension Bytes {
     private typealias Block = SIMD16<UInt8>
@@ -8,32 +8,33 @@ extension Bytes {
 
     // MARK: searching
 
-    /// The first place in a range whose byte is none of a field value (`isValue`); the range's end when there is none, as for all here.
+    /// Returns the index of the first byte that is not allowed in a field value (`isValue`). Like all `skip` functions,
+    /// it returns the end of the range if there is none.
     @inline(__always) static func skipValue(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         skip(bytes, range, while: { isValue($0) }) { ($0 .< all(0x20)) .& ($0 .!= all(tab)) .| ($0 .== all(0x7f)) }
     }
 
-    /// The same for a visible ASCII byte.
+    /// Skips visible ASCII bytes.
     @inline(__always) static func skipVisible(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         skip(bytes, range, while: { 0x21...0x7e ~= $0 }) { ($0 .< all(0x21)) .| ($0 .> all(0x7e)) }
     }
 
-    /// The same for a token (`isToken`).
+    /// Skips token bytes (`isToken`).
     @inline(__always) static func skipToken(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         skip(bytes, range, while: { isToken($0) }) { .!(letters($0 | all(0x20)) .| marks($0)) }
     }
 
-    /// The same for a token without letters in upper case.
+    /// Skips token bytes other than upper-case letters.
     @inline(__always) static func skipSmallToken(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         skip(bytes, range, while: { isToken($0) && !(0x41...0x5a ~= $0) }) { .!(letters($0) .| marks($0)) }
     }
 
-    /// The same for letters, digits, `-` and `.`.
+    /// Skips letters, digits, `-` and `.`.
     @inline(__always) static func skipPlain(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         skip(bytes, range, while: { isPlain($0) }) { .!(letters($0 | all(0x20)) .| marks($0)) }
     }
 
-    /// Where a byte stands first in a range.
+    /// The index of the first occurrence of a byte in a range.
     @inline(__always) static func find(_ byte: UInt8, _ bytes: Span<UInt8>, _ range: Range<Int>) -> Int? {
         let place = skip(bytes, range, while: { $0 != byte }) { $0 .== all(byte) }
         return place < range.upperBound ? place : nil
@@ -54,16 +55,16 @@ extension Bytes {
     @inline(__always) private static func all(_ byte: UInt8) -> Block { Block(repeating: byte) }
 
     /// - Parameters:
-    ///   - belongs: has the last word.
-    ///   - isOdd: marks those that have to be asked for.
+    ///   - belongs: the exact test for one byte.
+    ///   - isOdd: a fast test that marks the bytes of a block that need the exact test.
     @inline(__always) private static func skip(
         _ bytes: Span<UInt8>, _ range: Range<Int>, while belongs: (UInt8) -> Bool, isOdd: (Block) -> Marks
     ) -> Int {
         let end = range.upperBound
         var at = range.lowerBound
-        // Of what isn't there nothing fits.
+        // Nothing matches in a range that is out of bounds.
         guard at >= 0, end <= bytes.count else { return at }
-        // Bytes behind the range may be looked at, but don't count.
+        // A block may include bytes after the range; they are ignored.
         while at < end, at &+ 16 <= bytes.count {
             let block = bytes.bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: at, as: Block.self)
             let odd = unsafeBitCast(isOdd(block), to: SIMD2<UInt64>.self)
@@ -109,7 +110,7 @@ extension Bytes {
 
     // MARK: comparing
 
-    /// Whether `bytes[range]` is `literal`, which is in lower case, in any case.
+    /// Whether `bytes[range]` equals `literal`, ignoring case. `literal` must be in lower case.
     @inline(__always) static func equal(_ bytes: Span<UInt8>, _ range: Range<Int>, _ literal: StaticString) -> Bool {
         equal(bytes, range, UnsafeBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
     }
@@ -128,7 +129,8 @@ extension Bytes {
         return matches(bytes, range, text, by: ==)
     }
 
-    /// Compares words from both ends, which overlap where the length is no multiple of theirs.
+    /// Compares a word at a time. The last word overlaps the previous one if the length is not a multiple of the word
+    /// size.
     @inline(__always) private static func matches(
         _ bytes: Span<UInt8>, _ range: Range<Int>, _ text: UnsafeBufferPointer<UInt8>,
         by isSame: (UInt64, UInt64) -> Bool
@@ -160,9 +162,10 @@ extension Bytes {
         }
     }
 
-    /// The bit in which upper and lower case differ, of each byte that is a small letter.
+    /// Returns a mask with the case bit (0x20) set in each byte that is a lower-case letter.
     @inline(__always) private static func caseBits(_ word: UInt64) -> UInt64 {
-        // A byte's top bit becomes its answer; no sum of two bytes without theirs reaches into the next one.
+        // Each byte's result lands in its top bit. The top bits are cleared first, so no sum carries into the next
+        // byte.
         let (ones, tops): (UInt64, UInt64) = (0x0101_0101_0101_0101, 0x8080_8080_8080_8080)
         let low = word & ~tops
         let isFromA = low &+ (0x80 - 0x61) &* ones
