@@ -21,6 +21,7 @@ struct DocumentWriting {
     /// All live nodes are to come to this index before it goes on; it doesn't wait for longer.
     var awaited: (index: UInt64, until: Instant)?
     var isEverywhere = true
+    var isRetry = false
 
     init(_ change: DocumentChange) {
         self.change = change
@@ -76,6 +77,14 @@ extension Runtime {
         case .refused(let reason), .unacknowledged(let reason):
             proposals.document = nil
             let isOvertaken = (core.table.documents[writing.change.name]?.revision ?? 0) != writing.change.replaced
+            // A new leader discards all unfinished writes, also one that is in progress. Nobody else wrote, so begin again.
+            if case .refused = outcome, !isOvertaken, !writing.isRetry,
+                !core.table.documents.unfinished.contains(writing.change.name)
+            {
+                proposals.document = DocumentWriting(writing.change)
+                proposals.document?.isRetry = true
+                return
+            }
             finish(writing.change, .failure(DocumentProblem(description: reason, isOvertaken: isOvertaken)))
         }
     }
