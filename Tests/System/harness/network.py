@@ -72,9 +72,9 @@ class Process:
     def __init__(self, command: tuple[Word, ...], log: Path, environment: dict[str, str]) -> None:
         self.log = log
         with log.open("ab") as file:
-            # The kernel ends the process if pytest is killed.
+            # The kernel ends the process if pytest is killed. A signal that pytest's parent ignores (nohup) must still work.
             self.popen = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", *command],
+                ["env", "--default-signal", "setpriv", "--pdeathsig", "KILL", *command],
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,
