@@ -6,6 +6,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <linux/capability.h>
 #include <linux/if_packet.h>
 #include <linux/netlink.h>
@@ -174,19 +175,29 @@ int clinux_connect_unix_datagram(const char *path) {
     return -1;
 }
 
+/// A function of libcrypt, which is loaded at the first call.
+static void *crypt_function(const char *name) {
+    void *library = dlopen("libcrypt.so.1", RTLD_NOW | RTLD_LOCAL);
+    if (!library) library = dlopen("libcrypt.so.2", RTLD_NOW | RTLD_LOCAL);
+    return library ? dlsym(library, name) : NULL;
+}
+
+int clinux_password_is_supported(const char *hash) {
+    enum { invalid = 1, disabled = 2 };
+    static int (*volatile check)(const char *);
+    if (!check) *(void **)&check = crypt_function("crypt_checksalt");
+    if (!check) return clinux_password_matches("", hash) >= 0;
+    int result = check(hash);
+    return result != invalid && result != disabled;
+}
+
 int clinux_password_matches(const char *password, const char *hash) {
-    // The library is there on every Debian and Ubuntu, and loaded by whoever asks for it first.
     static char *(*volatile make)(const char *, const char *, void **, int *);
-    if (!make) {
-        void *library = dlopen("libcrypt.so.1", RTLD_NOW | RTLD_LOCAL);
-        if (!library) library = dlopen("libcrypt.so.2", RTLD_NOW | RTLD_LOCAL);
-        if (!library) return -1;
-        *(void **)&make = dlsym(library, "crypt_ra");
-        if (!make) return -1;
-    }
+    if (!make) *(void **)&make = crypt_function("crypt_ra");
+    if (!make) return -1;
     void *memory = NULL;
     int size = 0;
-    const char *made = hash[0] == '$' ? make(password, hash, &memory, &size) : NULL;
+    const char *made = make(password, hash, &memory, &size);
     int outcome = !made || made[0] == '*' ? -1 : strcmp(made, hash) == 0;
     free(memory);
     return outcome;
@@ -237,6 +248,22 @@ int clinux_pass_on_capability(int capability) {
     data[CAP_TO_INDEX(capability)].inheritable |= CAP_TO_MASK(capability);
     if (syscall(SYS_capset, &header, data) != 0) return -1;
     return prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0);
+}
+
+int clinux_keep_capabilities(uint64_t wanted) {
+    struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3, .pid = 0};
+    struct __user_cap_data_struct data[_LINUX_CAPABILITY_U32S_3];
+    if (syscall(SYS_capget, &header, data) != 0) return -1;
+    for (int index = 0; index < _LINUX_CAPABILITY_U32S_3; index++) {
+        data[index].permitted &= (uint32_t)(wanted >> 32 * index);
+        data[index].inheritable &= (uint32_t)(wanted >> 32 * index);
+        data[index].effective = data[index].permitted;
+    }
+    return (int)syscall(SYS_capset, &header, data);
+}
+
+int clinux_become_user(uid_t user, gid_t group) {
+    return setgroups(0, NULL) == 0 && setgid(group) == 0 ? setuid(user) : -1;
 }
 
 int clinux_kill_timer(void **timer) {

@@ -75,6 +75,12 @@ int clinux_connect_unix_datagram(const char *path);
 /// inheritable and ambient. 0 or -1 with errno.
 int clinux_pass_on_capability(int capability);
 
+/// Drops the calling thread's capabilities except for these (a bit for each), and makes those that remain effective. 0 or -1.
+int clinux_keep_capabilities(uint64_t wanted);
+
+/// Switches from root to another user for good, without supplementary groups. 0 or -1.
+int clinux_become_user(uid_t user, gid_t group);
+
 /// A timer on CLOCK_BOOTTIME that kills this process (SIGKILL, also while it is stopped); 0 or -1 with errno.
 int clinux_kill_timer(void **timer);
 
@@ -169,6 +175,9 @@ int clinux_unshare_user(void);
 
 /// Whether a password has this hash (crypt(5)): 1 or 0; -1 for a hash that this machine can't make, or without libcrypt.
 int clinux_password_matches(const char *password, const char *hash);
+
+/// Whether this machine can check passwords against a hash: 1 or 0. With libxcrypt it computes nothing.
+int clinux_password_is_supported(const char *hash);
 
 /// Asks a name server for a name's records of one type (RFC 1035, 3.2.2). NULL: the system's, which try its search list, too. The length of
 /// the answer (RFC 1035, 4); 0 when there are no such records; -1 without an answer.

@@ -23,14 +23,18 @@ extension Disk {
         return parts.starts(with: base) ? parts.dropFirst(base.count).joined(separator: "/") : nil
     }
 
+    /// The content of a symlink; nil for anything else.
+    package static func link(at path: String) -> String? {
+        var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
+        let count = readlink(path, &buffer, Int(PATH_MAX))
+        return count < 0 ? nil : String(decoding: buffer.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+
     /// The file that a write to `path` reaches after all symlinks. It doesn't have to exist.
     package static func target(of path: String) -> String {
         var path = path
-        var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
         for _ in 0..<symlinksMax {
-            let count = readlink(path, &buffer, Int(PATH_MAX))
-            if count < 0 { break }
-            let link = String(decoding: buffer.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+            guard let link = link(at: path) else { break }
             path = link.hasPrefix("/") ? link : "\(parent(of: path))/\(link)"
         }
         guard let folder = realpath(parent(of: path), nil) else { return path }
@@ -42,6 +46,20 @@ extension Disk {
     package static func mode(of path: String, followsSymlink: Bool = true) -> UInt32? {
         var facts = stat()
         return (followsSymlink ? stat(path, &facts) : lstat(path, &facts)) == 0 ? facts.st_mode : nil
+    }
+
+    package static func isRegularFile(_ path: String) -> Bool { (mode(of: path) ?? 0) & S_IFMT == S_IFREG }
+
+    /// The device and inode, which are the same under all names of a file; nil if there is no such file.
+    package static func identity(of path: String) -> [UInt64]? {
+        var facts = stat()
+        return stat(path, &facts) == 0 ? [UInt64(facts.st_dev), UInt64(facts.st_ino)] : nil
+    }
+
+    /// nil if there is no such file.
+    package static func owner(of path: String) -> (user: UInt32, group: UInt32)? {
+        var facts = stat()
+        return stat(path, &facts) == 0 ? (facts.st_uid, facts.st_gid) : nil
     }
 
     /// Throws unless this process has the permissions (`W_OK`, `X_OK`) for an existing file.
@@ -86,9 +104,7 @@ extension Disk {
         }
         // A rename needs no permission for the file itself, but it fails for an immutable file and for a mount point.
         do { try Self.requireAccess(path, W_OK) } catch { if error.code != EACCES { throw error } }
-        let mounts = String(decoding: (try? read("/proc/self/mountinfo", limit: 16 << 20)) ?? [], as: UTF8.self)
-        let field = path.replacing(" ", with: "\\040")[...]
-        if mounts.split(separator: "\n").contains(where: { $0.split(separator: " ").dropFirst(4).first == field }) {
+        if Mount.all.contains(where: { $0.point == path }) {
             throw DiskError(call: "rename", path: path, code: EBUSY)
         }
     }
@@ -121,7 +137,11 @@ extension Disk {
     private func adopt(_ path: String, _ file: File, mode: UInt32) throws(DiskError) {
         var (former, own) = (stat(), stat())
         let isThere = stat(path, &former) == 0
-        if isThere, fstat(file.descriptor, &own) == 0, (own.st_uid, own.st_gid) != (former.st_uid, former.st_gid),
+        // An editor that root runs may leave a file of root's in the service user's directory. The service takes it back.
+        let isReclaimed =
+            former.st_uid == 0 && geteuid() != 0 && Self.owner(of: Self.parent(of: path))?.user == geteuid()
+        if isThere, !isReclaimed, fstat(file.descriptor, &own) == 0,
+            (own.st_uid, own.st_gid) != (former.st_uid, former.st_gid),
             fchown(file.descriptor, former.st_uid, former.st_gid) < 0
         {
             throw DiskError(call: "chown", path: path, code: errno)

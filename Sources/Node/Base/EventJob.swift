@@ -41,10 +41,12 @@ extension EventJob {
 
     /// Runs the command and waits for its end. It gets nothing of this process but the environment that is named.
     package func run(while isWanted: () -> Bool = { true }) -> End {
-        guard let path = command.first else { return .done("") }
+        guard let program = command.first else { return .done("") }
+        // A whole command line in one string may hold a password, and anonymous readers see some of these messages.
+        let path = access(program, F_OK) == 0 || !program.contains(" ") ? program : "\(program.prefix { $0 != " " }) …"
         let child: ChildProcess
         do {
-            child = try Subprocess.spawnCommand(path, command, environment, isHeard: isQuestion)
+            child = try Subprocess.spawnCommand(program, command, environment, isHeard: isQuestion)
         } catch {
             return .failed("\(path) can't be started: \(error)")
         }

@@ -24,6 +24,16 @@ package struct JSONValue {
         }
     }
 
+    /// Whether both have the same content, whatever their positions and the order of their keys.
+    package func isSame(as other: JSONValue) -> Bool {
+        switch (value?.content, other.value?.content) {
+        case (.array, .array): elements.elementsEqual(other.elements) { $0.isSame(as: $1) }
+        case (.object, .object):
+            members.count == other.members.count && members.allSatisfy { JSONValue($0.value).isSame(as: other[$0.key]) }
+        default: value?.content == other.value?.content
+        }
+    }
+
     package var whole: Int { Int(clamping: count) }
 
     package var count: UInt64 {

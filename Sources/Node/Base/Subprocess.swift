@@ -49,19 +49,22 @@ package enum Subprocess {
 
     /// Starts the scout, which ends with the calling thread: standard input is a stream pair, standard error is ours.
     /// - Parameter keep: what it has as descriptor 3.
-    package static func spawnScout(program: String, environment: [String], keep: Int32) throws(SystemError)
+    package static func spawnScout(program: String, options: [String], environment: [String], keep: Int32)
+        throws(SystemError)
         -> ChildProcess
     {
         let (ours, theirs) = try pair(packets: false)
         return try spawn(
-            program, ["triad", "scout"], environment, ours: ours, input: theirs, error: STDERR_FILENO, keep: keep,
+            program, ["triad", "scout"] + options, environment, ours: ours, input: theirs, error: STDERR_FILENO,
+            keep: keep,
             isTool: true)
     }
 
     /// Starts a tool that reads commands: standard input and error are one stream pair. It is killed by the kernel when
     /// the calling thread ends, whatever state either is in.
     /// - Parameter keep: a descriptor that it holds open without knowing of it; -1 for none.
-    package static func spawnTool(_ path: String, _ arguments: [String], keep: Int32) throws(SystemError) -> ChildProcess
+    package static func spawnTool(_ path: String, _ arguments: [String], keep: Int32) throws(SystemError)
+        -> ChildProcess
     {
         let (ours, theirs) = try pair(packets: false)
         return try spawn(

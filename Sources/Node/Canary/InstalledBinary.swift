@@ -5,15 +5,13 @@ import Glibc
 import NodeBase
 import Proxy
 
-enum InstalledBinary {
+package enum InstalledBinary {
     private static let patienceMs: UInt64 = 10_000
     private static let goneMark = " (deleted)"
 
     /// As it was when this was asked first, at the start: the kernel follows a file that is renamed.
-    static let path: String = {
-        var name = [CChar](repeating: 0, count: Int(PATH_MAX))
-        let count = readlink("/proc/self/exe", &name, name.count)
-        let text = String(decoding: name.prefix(max(0, count)).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    package static let path: String = {
+        let text = Disk.link(at: "/proc/self/exe") ?? ""
         return text.hasSuffix(goneMark) ? String(text.dropLast(goneMark.count)) : text
     }()
 
@@ -32,13 +30,19 @@ enum InstalledBinary {
 }
 
 extension Runtime {
-    /// Replaces the stopped process with the installed binary, with the same pid and arguments. Returns only if that fails.
-    func beginAnew() {
+    /// Replaces the stopped process with the installed binary, with the same pid and arguments.
+    /// - Returns: the exit code, if systemd has to restart the node instead or if the binary can't be run.
+    func beginAnew() -> Int32 {
         // Two fences of one node must not run at once.
         for _ in 0..<2_000 {
             guard let process = fence?.process, !Subprocess.reap(process) else { break }
             usleep(1_000)
         }
+        if ServiceUnit.needsRestartBySystemd {
+            Console.error("the service's unit has changed, so systemd restarts this node")
+            return ServiceUnit.restartCode
+        }
         clinux_begin_anew(InstalledBinary.path)
+        return 1
     }
 }

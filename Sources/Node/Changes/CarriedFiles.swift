@@ -99,8 +99,8 @@ struct CarriedFiles: Sendable, Equatable {
     static func collect(namedBy text: String, file: String) throws -> [CarriedFile] {
         let named = NamedFile.all(in: Array(text.utf8), file: file)
         let (folder, secrets) = (Disk.parent(of: file), SecretFiles(named))
-        let places = named.flatMap { entry -> [String] in
-            guard entry.kind == .content, let names = Disk.names(in: entry.path) else { return [entry.path] }
+        let places = named.filter { !$0.kind.isWritten }.flatMap { entry -> [String] in
+            guard entry.kind == .pem, let names = Disk.names(in: entry.path) else { return [entry.path] }
             return CertificateFolder.entries(entry.path, names) { Disk.names(in: $0) ?? [] }.flatMap(\.paths)
         }
         let files = try places.compactMap { place -> CarriedFile? in

@@ -10,6 +10,7 @@ struct ChangeOrder: Sendable {
     /// Why a change that restricts current traffic is refused. The plan follows it.
     static let consentNeeded =
         "the change affects traffic that is served today. If that is intended, run the command again with --yes"
+    static let revisions = 0...Int(Int32.max)
     private static let confirmSecondsMax = 86_400
 
     var isRollback = false
@@ -37,55 +38,57 @@ struct ChangeOrder: Sendable {
     var isPlan = false
     /// The plan is refused if the change itself would be, so that the operator isn't prompted in vain.
     var precedesApply = false
-    /// The request came from a node's own machine.
-    var isLocal = false
+    var client = AdminClient()
 }
 
 extension ChangeOrder {
     /// For example `anna (10.0.0.9)`.
-    static func author(_ json: JSONValue, client: String) -> String {
-        let name = (json["from"].text ?? "").printable
-        let author = client.isEmpty ? name : "\(name.isEmpty ? "an operator" : name) (\(client))"
+    static func author(_ fields: inout AdminFields, _ client: AdminClient) throws(AdminRequest.Problem) -> String {
+        let name = (try fields.text("from") ?? "").printable
+        let author = client.address.isEmpty ? name : "\(name.isEmpty ? "an operator" : name) (\(client.address))"
         return String(author.cut(toBytes: Revision.Limit.fromBytes))
     }
 
-    /// - Parameter client: the address that the request came from; empty: this machine.
-    init(_ json: JSONValue, _ verb: ChangeRequest.Verb, client: String) throws(ChangeProblem) {
-        self.init(
-            isRollback: verb == .rollback, atMs: System.wallMilliseconds(), isPlan: verb == .plan,
-            isLocal: client.isEmpty)
-        func refuse(_ text: String) -> ChangeProblem { ChangeProblem(status: 400, description: text) }
+    init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient) throws(AdminRequest.Problem) {
+        self.init(isRollback: verb == .rollback, atMs: System.wallMilliseconds(), isPlan: verb == .plan, client: client)
         if isRollback {
-            revision = json["revision"].isMissing ? nil : Int(clamping: json["revision"].count)
+            revision = try fields.integer("revision", in: Self.revisions)
         } else {
-            guard let text = json["text"].text else {
-                throw refuse("\"text\" is missing: the whole configuration file")
+            try readContent(&fields)
+        }
+        note = String((try fields.text("note") ?? "").printable.cut(toBytes: Revision.Limit.noteBytes))
+        from = try Self.author(&fields, client)
+        confirmSeconds = try fields.integer("confirmSeconds", in: 0...Self.confirmSecondsMax) ?? 0
+        ifRevision = try fields.integer("ifRevision", in: Self.revisions)
+        isAtOnce = try fields.flag("atOnce") && !isPlan || isRollback
+        (overwrites, acceptsPlan) = (try fields.flag("overwrite"), try fields.flag("yes"))
+        (skipsCanary, precedesApply) = (try fields.flag("noCanary"), try fields.flag("precedesApply"))
+    }
+
+    private mutating func readContent(_ fields: inout AdminFields) throws(AdminRequest.Problem) {
+        text = Array(try fields.requiredText("text").utf8)
+        guard text.count <= JSON5.Limit.bytes else { throw .init(text: "a configuration has at most 1 MiB") }
+        name = String((try fields.text("name") ?? name).cut(toBytes: 1_024))
+        let sent = try fields.list("files").map { (file: JSON5) throws(AdminRequest.Problem) -> CarriedFile in
+            var fields = try AdminFields(object: file, "each of \"files\"")
+            guard let path = try fields.text("path"), CarriedFiles.isPath(path),
+                let bytes = try fields.text("base64").flatMap({ Base64.decode($0) })
+            else {
+                throw .init(text: "\"files\": each has a \"path\" below the configuration's directory, and \"base64\"")
             }
-            guard text.utf8.count <= JSON5.Limit.bytes else { throw refuse("a configuration has at most 1 MiB") }
-            self.text = Array(text.utf8)
+            let mode = try fields.integer("mode", in: 0...0o177777) ?? 0o600
+            try fields.finish()
+            return CarriedFile(path: path, mode: mode & 0o777, bytes: bytes)
         }
-        name = String((json["name"].text ?? name).cut(toBytes: 1_024))
-        note = String((json["note"].text ?? "").printable.cut(toBytes: Revision.Limit.noteBytes))
-        from = Self.author(json, client: client)
-        confirmSeconds = Int(clamping: json["confirmSeconds"].count)
-        guard confirmSeconds <= Self.confirmSecondsMax else { throw refuse("\"confirmSeconds\" is more than a day") }
-        (overwrites, isAtOnce) = (json["overwrite"].flag, isRollback || json["atOnce"].flag && !isPlan)
-        (acceptsPlan, skipsCanary, precedesApply) = (
-            json["yes"].flag, json["noCanary"].flag, json["precedesApply"].flag
-        )
-        ifRevision = json["ifRevision"].isMissing ? nil : Int(clamping: json["ifRevision"].count)
-        let files = try json["files"].elements.map { (file: JSONValue) throws(ChangeProblem) -> CarriedFile in
-            guard let path = file["path"].text, CarriedFiles.isPath(path),
-                let bytes = (file["base64"].text).flatMap({ Base64.decode($0) })
-            else { throw refuse("\"files\": each has a \"path\" below the configuration's folder, and \"base64\"") }
-            return CarriedFile(path: path, mode: Int(clamping: file["mode"].count) & 0o777, bytes: bytes)
+        guard sent.count <= CarriedFiles.countMax else {
+            throw .init(text: "at most \(CarriedFiles.countMax) files can be sent")
         }
-        guard files.count <= CarriedFiles.countMax else {
-            throw refuse("more than \(CarriedFiles.countMax) files can't travel")
-        }
-        self.files = files.isEmpty ? nil : CarriedFiles(files)
-        guard self.files?.bytes.count ?? 0 <= History.bytesMax else {
-            throw refuse("the files have more than \(Quantity.text(bytes: History.bytesMax)) together")
+        files = sent.isEmpty ? nil : CarriedFiles(sent)
+        guard files?.bytes.count ?? 0 <= History.bytesMax else {
+            throw .init(
+                text:
+                    "the files have more than \(Quantity.text(bytes: History.bytesMax)) together; copy the large ones manually"
+            )
         }
     }
 }
@@ -100,7 +103,7 @@ enum TextDifference {
         var names = after.map(\.key)
         names.append(contentsOf: before.map(\.key).filter { !names.contains($0) })
         func value(_ name: String, _ members: [JSON5.Member]) -> JSON5? { members.first { $0.key == name }?.value }
-        let differing = names.filter { !isSame(value($0, before), value($0, after)) }
+        let differing = names.filter { !JSONValue(value($0, before)).isSame(as: JSONValue(value($0, after))) }
         return differing.isEmpty ? [comments] : differing
     }
 
@@ -116,19 +119,5 @@ enum TextDifference {
             case .object(let members) = JSON5.parse(Array(text.utf8)).value?.content
         else { return nil }
         return members
-    }
-
-    /// Wherever they stand in their texts.
-    private static func isSame(_ left: JSON5?, _ right: JSON5?) -> Bool {
-        switch (left?.content, right?.content) {
-        case (.array(let left), .array(let right)):
-            return left.count == right.count && zip(left, right).allSatisfy { isSame($0, $1) }
-        case (.object(let left), .object(let right)):
-            return left.count == right.count
-                && left.allSatisfy { member in
-                    isSame(member.value, right.first { $0.key == member.key }?.value)
-                }
-        default: return left?.content == right?.content
-        }
     }
 }

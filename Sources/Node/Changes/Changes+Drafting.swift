@@ -17,8 +17,8 @@ extension Changes {
     /// Stores the order's configuration and files in the history, without secrets. A rollback takes them from the log.
     func propose(_ order: ChangeOrder, _ log: RevisionLog) throws -> Proposal {
         let snapshot = snapshot
-        if order.files != nil, !order.isLocal, !snapshot.configuration.status.usesTLS {
-            throw ChangeProblem(description: "files are accepted only on a node, or with `status: { tls: true }`")
+        if order.files != nil, let restriction = order.client.restriction {
+            throw ChangeProblem(description: "sending files is a privileged change: \(restriction)")
         }
         // After a manual edit, the last revision is the configuration before the current one.
         let drifted = follower.driftedFrom > 0 ? follower.driftedFrom : nil
@@ -27,7 +27,7 @@ extension Changes {
         var proposal = Proposal(
             text: try snapshot.file.history.keep(text, as: .text), asker: snapshot.node,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? snapshot.running],
-            isAtOnce: order.isAtOnce || order.isPlan, isLocal: order.isLocal)
+            isAtOnce: order.isAtOnce || order.isPlan, isPrivileged: order.client.restriction == nil)
         proposal.rollbackTarget = target?.number
         // Each node works out the files of a rollback itself. Older versions can't, so they get this node's result.
         let files =

@@ -1,6 +1,7 @@
 // Changes+Examining: whether this node could load a proposed configuration, write its files, and restart with it. Writes only to the
 // history directory. Blocks, so it never runs on the control thread.
 
+import Glibc
 import Gossip
 import NodeBase
 import NodeConfiguration
@@ -23,7 +24,13 @@ extension Changes {
                 try file.history.keep(snapshot.configuration.source.text, as: .text)
             }
             if let own, own != text, !proposal.known.contains(findings.fileDigest) { findings.ownText = own }
+            let named = try requireAllowed(text, proposal, snapshot.configuration)
             let (plan, changes) = try filePlan(for: proposal, text, snapshot)
+            if let path = changes.paths.first(where: {
+                snapshot.configuration.isInDataDirectory("\(file.folder)/\($0)")
+            }) {
+                throw ChangeProblem(description: "\(path.printable) would be written into the data directory")
+            }
             (findings.changedFiles, findings.warnings) = (changes.paths, plan.warnings)
             // The node must have room for the files that it replaces.
             _ = try file.history.keep(changes)
@@ -32,12 +39,35 @@ extension Changes {
                 switch result {
                 case .failure(var problems):
                     for index in problems.all.indices { problems.all[index].file = proposal.name }
-                    throw ChangeProblem(description: problems.description)
+                    throw ChangeProblem(description: problems.explained(by: named).description)
                 case .success(let fresh): try examine(fresh, proposal, plan.net, snapshot, into: &findings)
                 }
             }
         } catch { findings.objection = "\(error)" }
         return findings
+    }
+
+    /// Refuses a change that the client may not make, or whose files would hang the reader. No file's content is read before this.
+    /// - Returns: the files that the configuration names.
+    private func requireAllowed(_ text: [UInt8], _ proposal: Proposal, _ used: Configuration) throws -> [NamedFile] {
+        let named = NamedFile.all(in: text, file: used.file)
+        let added = named.filter { !used.source.namedFiles.contains(where: $0.isSame) }
+        if let path = try hungFile(among: added.map(\.path)) {
+            throw ChangeProblem(
+                description:
+                    "\(path.printable) doesn't open within \(Limit.openMs / 1_000)s; does its file system hang?")
+        }
+        if !proposal.isPrivileged, let reason = PrivilegedChange.reason(from: used, to: text, naming: named) {
+            throw ChangeProblem(
+                description: "\(reason) is a privileged change, and the request wasn't local: \(AdminClient.remedy). "
+                    + "A request through a frontend or proxy is never local")
+        }
+        for file in added where FileAccess(file)?.use == .read {
+            guard let mode = Disk.mode(of: file.path), ![S_IFREG, S_IFDIR].contains(mode & S_IFMT) else { continue }
+            throw ChangeProblem(
+                description: "\(file.key): \(file.path.printable) is a pipe or device; name a regular file")
+        }
+        return named
     }
 
     /// The configuration that this node would load after the change, including the files that come with it.
@@ -82,7 +112,7 @@ extension Changes {
         findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
         let objection =
             used.objection(to: fresh, node: snapshot.me) ?? snapshot.ports.problem(in: fresh)
-            ?? used.objection(toProgramsOf: fresh, isLocal: proposal.isLocal)
+            ?? used.objection(toFilesOf: fresh)?.replacing(fresh.file + ":", with: proposal.name + ":")
             ?? dataPlane.objection(to: after.proxySettings(workers: dataPlane.workers))?.description
         if let objection { throw ChangeProblem(description: objection) }
 
@@ -124,19 +154,5 @@ extension Configuration {
             vip.platform == nil && !vips.contains { $0.host == vip.host }
         }
         return ProposedVIPCheck.conflict(of: added.map(\.1), members: nodes.compactMap(\.gossipAddress))
-    }
-
-    /// Whoever reads the admin token on its way to another node may change what clients get, but not have nodes run programs.
-    fileprivate func objection(toProgramsOf fresh: Configuration, isLocal: Bool) -> String? {
-        let known = programs
-        guard !isLocal, let other = fresh.programs.first(where: { !known.contains($0) }) else { return nil }
-        return
-            "it has nodes run \(other.joined(separator: " ").printable), which this one doesn't yet: that can be "
-            + "changed only from a node, so run the command there"
-    }
-
-    /// With their arguments.
-    private var programs: [[String]] {
-        vips.compactMap(\.platform).map { [$0] } + [notify?.command, acme.dns?.command].compactMap(\.self)
     }
 }

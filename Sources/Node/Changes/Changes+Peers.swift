@@ -1,6 +1,6 @@
-// Changes+Peers: sends requests to other nodes' status ports, and responds to theirs. Blocks, so it never runs on the control thread.
+// Changes+Peers: sends requests to other nodes' status ports, and responds to theirs. Only `PeerCall` runs on the control thread.
 //
-//     POST /nodes     sealed: a random number, the incarnation of the receiving node, the request
+//     POST /nodes     sealed: a unique number, the incarnation of the receiving node, the request
 //     200             sealed for that number: the response
 //
 // Configurations may hold secrets, and the status port may use plain HTTP. So both directions are sealed with a key derived from the
@@ -49,7 +49,10 @@ extension Changes {
     }
 
     private func send(_ request: PeerRequest, to peer: NodeSnapshot.Peer) throws(NodeProblem) -> PeerResponse {
-        let (snapshot, number) = (snapshot, UInt64.random(in: 1...UInt64.max))
+        // The numbers grow, as `ReplayWindow` needs. A wrong clock matters only once the window is full.
+        let (snapshot, number) = (
+            snapshot, UInt64(clamping: System.wallMilliseconds()) << 20 | UInt64.random(in: 0..<1 << 20)
+        )
         var writer = ByteWriter(reserving: 512)
         writer.fixed64(number)
         writer.fixed64(peer.boot)
@@ -81,22 +84,9 @@ extension Changes {
         return try PeerResponse(bytes, to: request)
     }
 
-    /// The response to `POST /nodes`.
-    func respond(toPeer body: [UInt8]) -> StatusResponse {
-        let snapshot = snapshot
-        guard let bytes = snapshot.vault.open(body, as: "question to \(snapshot.node)") else {
-            return StatusResponse(403, "the request isn't sealed for this node with its gossip key")
-        }
-        var reader = ByteReader(bytes)
-        let (number, boot) = (reader.fixed64(), reader.fixed64())
-        guard let request = PeerRequest(reader.block(limit: 64 << 10)), reader.finished else {
-            return StatusResponse(400, "triad \(Version.text) doesn't support this request")
-        }
-        guard boot == snapshot.boot, isNew(number) else {
-            return StatusResponse(409, "the request was a duplicate, or this node has restarted since")
-        }
-        let response = PeerResponse.encode(respond(to: request), to: request)
-        return StatusResponse(sealed: snapshot.vault.seal(response, as: "answer to \(number)"))
+    func respond(to call: PeerCall) -> StatusResponse {
+        let response = PeerResponse.encode(respond(to: call.request), to: call.request)
+        return StatusResponse(sealed: snapshot.vault.seal(response, as: "answer to \(call.number)"))
     }
 
     private func respond(to request: PeerRequest) -> Result<PeerResponse, NodeProblem> {
@@ -136,6 +126,28 @@ extension Changes {
                 CanaryReport(state: report.state, stats: stats(snapshot.candidate ?? snapshot.configuration)))
         default: return response
         }
+    }
+}
+
+/// An authenticated request of another node. The control thread opens it, so that junk and replays never occupy a thread.
+struct PeerCall: Sendable {
+    let number: UInt64
+    let request: PeerRequest
+
+    init(_ body: [UInt8], _ snapshot: NodeSnapshot, _ replays: inout ReplayWindow) throws(ChangeProblem) {
+        guard let bytes = snapshot.vault.open(body, as: "question to \(snapshot.node)") else {
+            throw ChangeProblem(status: 403, description: "the request isn't sealed for this node with its gossip key")
+        }
+        var reader = ByteReader(bytes)
+        let (number, boot) = (reader.fixed64(), reader.fixed64())
+        guard let request = PeerRequest(reader.block(limit: 64 << 10)), reader.finished else {
+            throw ChangeProblem(status: 400, description: "triad \(Version.text) doesn't support this request")
+        }
+        guard boot == snapshot.boot, replays.accept(number) else {
+            throw ChangeProblem(
+                status: 409, description: "the request was a duplicate, or this node has restarted since")
+        }
+        (self.number, self.request) = (number, request)
     }
 }
 

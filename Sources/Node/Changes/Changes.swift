@@ -16,8 +16,8 @@ import Synchronization
 
 final class Changes: Sendable {
     enum Limit {
-        /// Numbers of requests that are remembered, to detect replays.
-        static let numbers = 4_096
+        /// For a file that a proposed configuration names to open.
+        static let openMs = 5_000
         /// For the control thread to reply or to reload the file.
         static let replyMs = 20_000
         /// For the snapshot to show what another node has done.
@@ -28,10 +28,14 @@ final class Changes: Sendable {
         static let procedureMs = 7_200_000
     }
 
-    /// The kinds of threads, by their names. Each has its own limit, so that requests without an admin token can't hold up a change.
+    /// The kinds of threads, by their names. Each has its own limit, so that one kind can't use up the threads of another.
     enum Work: String {
-        /// A request of another node or of a joining machine.
+        /// A request of another node.
         case peer
+        /// A request of a joining machine.
+        case join
+        /// Opens files that may be on a file system that hangs.
+        case open
         case admin, job
 
         var countMax: Int { self == .job ? 128 : 16 }
@@ -59,8 +63,8 @@ final class Changes: Sendable {
         /// An event descriptor for each thread in `wait`.
         var waiters: Set<Int32> = []
         var running: [Work: Int] = [:]
-        /// The latest comes last.
-        var numbers: [UInt64] = []
+        /// The file that each thread of `hungFile` is opening.
+        var opening: [UInt64: String] = [:]
         /// `NodeSnapshot.readings` when the follower's last reload began.
         var readBefore: Int?
         var isChecking = false
@@ -188,16 +192,6 @@ final class Changes: Sendable {
         System.signal(descriptor)
     }
 
-    /// False if a request with this number has been seen before.
-    func isNew(_ number: UInt64) -> Bool {
-        state.withLock { state in
-            if state.numbers.contains(number) { return false }
-            if state.numbers.count >= Limit.numbers { state.numbers.removeFirst(Limit.numbers / 2) }
-            state.numbers.append(number)
-            return true
-        }
-    }
-
     // MARK: - Waiting. Any thread but the control thread.
 
     /// Calls `look` whenever the state has changed, until it returns a value; nil after the timeout.
@@ -236,6 +230,24 @@ final class Changes: Sendable {
         post(.peerRequest(id, request))
         return wait(Limit.replyMs) { state.withLock { $0.responses.removeValue(forKey: id) } }
             ?? .failure(NodeProblem(description: "its control thread is stalled"))
+    }
+
+    /// Opens the files on a thread of their own, so that a file system that hangs doesn't keep the caller's thread.
+    /// - Returns: the first file that doesn't open in time.
+    func hungFile(among paths: [String]) throws -> String? {
+        if paths.isEmpty { return nil }
+        let id = UInt64.random(in: 1...UInt64.max)
+        change { $0.opening[id] = paths[0] }
+        defer { change { $0.opening[id] = nil } }
+        try spawn(.open) { [self] in
+            for path in paths where state.withLock({ $0.opening[id] != nil }) {
+                change { $0.opening[id] = $0.opening[id].map { _ in path } }
+                if Disk.isRegularFile(path) { _ = try? Disk().read(path, limit: 0) }
+            }
+            change { $0.opening[id] = nil }
+        }
+        _ = wait(Limit.openMs) { state.withLock { $0.opening[id] == nil ? true : nil } }
+        return state.withLock { $0.opening[id] }
     }
 
     /// Reloads this node's configuration file.

@@ -17,8 +17,8 @@ struct Proposal: Sendable, Equatable {
     var known: [String]
     /// The nodes don't check new servers and VIPs first.
     var isAtOnce = false
-    /// The request came from a node's own machine, so it may name new scripts.
-    var isLocal = false
+    /// The client may make privileged changes (`AdminClient`).
+    var isPrivileged = false
 
     private static let rollbackPrefix = "rollback to "
 

@@ -9,7 +9,7 @@
 import Glibc
 import Gossip
 import NodeBase
-import NodeConfiguration
+package import NodeConfiguration
 import Proxy
 
 struct NodeFile: Sendable {
@@ -45,7 +45,7 @@ struct NodeFile: Sendable {
 
     /// The same as a configuration.
     func load() -> Result<Configuration, ConfigurationProblems> {
-        guard let text = standInText(history.record) else { return Configuration.load(usual) }
+        guard let text = standInText(history.record) else { return Configuration.loadExplaining(usual) }
         return Configuration.read(text, of: usual, place: standIn)
     }
 
@@ -103,7 +103,7 @@ extension NodeFile {
 
     /// - Parameter node: its id.
     static func start(_ usual: String, node: String) -> Start {
-        var found = Configuration.load(usual)
+        var found = Configuration.loadExplaining(usual)
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
@@ -142,6 +142,13 @@ extension NodeFile {
 }
 
 extension Configuration {
+    /// Loads a file like `load`, and names the sandbox or the owner if that is why a file can't be read.
+    package static func loadExplaining(_ file: String) -> Result<Configuration, ConfigurationProblems> {
+        load(file).mapError {
+            $0.explained(by: NamedFile.all(in: (try? Disk().read(file, limit: JSON5.Limit.bytes)) ?? [], file: file))
+        }
+    }
+
     /// Reads what is to stand in a file.
     /// - Parameter place: where it does, if that isn't the file.
     static func read(

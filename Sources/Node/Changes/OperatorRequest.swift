@@ -29,28 +29,36 @@ enum OperatorRequest: Sendable {
 
 extension Changes {
     /// Blocks until the request has been carried out.
-    /// - Parameter client: the address that the request came from; empty: this machine.
-    func respond(toOperator request: ChangeRequest, _ ticket: AdminTicket, from client: String) -> StatusResponse {
-        if request.verb == .explain { return Explanation.respond(to: request.body, snapshot.configuration) }
+    func respond(
+        toOperator request: ChangeRequest, _ ticket: AdminTicket, from client: AdminClient, _ joinServer: JoinServer
+    ) -> StatusResponse {
         do {
-            let parsed = JSON5.parse(request.body, bytesMax: ChangeRequest.bytesMax)
-            if !request.body.isEmpty, parsed.value == nil {
-                throw ChangeProblem(status: 400, description: "body: \(parsed.problems.first?.text ?? "it isn't JSON")")
-            }
-            let json = JSONValue(parsed.value)
+            var fields = try AdminFields(request.body)
             let wanted: OperatorRequest
             switch request.verb {
-            case .apply, .plan, .rollback: wanted = .apply(try ChangeOrder(json, request.verb, client: client))
-            case .confirm: wanted = .confirm
-            case .cancel: wanted = .cancel(from: ChangeOrder.author(json, client: client))
+            case .apply, .plan, .rollback: wanted = .apply(try ChangeOrder(&fields, request.verb, client))
+            case .confirm:
+                _ = try ChangeOrder.author(&fields, client)
+                wanted = .confirm
+            case .cancel: wanted = .cancel(from: try ChangeOrder.author(&fields, client))
             case .restart:
                 wanted = .restart(
-                    node: json["node"].text, wantsCanary: json["tries"].flag,
-                    from: ChangeOrder.author(json, client: client))
-            default:
-                return .admin(200, try show(json["revision"].isMissing ? nil : Int(clamping: json["revision"].count)))
+                    node: try fields.text("node"), wantsCanary: try fields.flag("tries"),
+                    from: try ChangeOrder.author(&fields, client))
+            case .explain: return .admin(200, try Explanation(&fields).text(snapshot.configuration))
+            case .invite:
+                try fields.finish()
+                return joinServer.invite(from: client)
+            case .show, .question, .join:
+                let revision = try fields.integer("revision", in: ChangeOrder.revisions)
+                try fields.finish()
+                return .admin(200, try show(revision))
             }
-            return perform(wanted, cancelledBy: json["cancelOnDisconnect"].flag ? ticket : nil).response
+            let followsClient = try fields.flag("cancelOnDisconnect")
+            try fields.finish()
+            return perform(wanted, cancelledBy: followsClient ? ticket : nil).response
+        } catch let problem as AdminRequest.Problem {
+            return ChangeOutcome(ChangeProblem(status: 400, description: problem.text)).response
         } catch {
             let problem =
                 error as? ChangeProblem ?? ChangeProblem(status: 503, description: "\(snapshot.node): \(error)")

@@ -45,7 +45,7 @@ enum PeerRequest: Sendable, Equatable {
             for text in [proposal.text, proposal.files ?? "", proposal.asker, proposal.name] { writer.string(text) }
             writer.strings(proposal.known)
             writer.flag(proposal.isAtOnce)
-            writer.flag(proposal.isLocal)
+            writer.flag(proposal.isPrivileged)
         case .attempt(let hash):
             writer.byte(3)
             writer.string(hash)
@@ -77,7 +77,7 @@ enum PeerRequest: Sendable, Equatable {
                 Proposal(
                     text: hash, files: files.isEmpty ? nil : files, asker: reader.string(limit: Limits.nameBytesMax),
                     name: reader.string(limit: 4_096), known: reader.strings(countMax: 8),
-                    isAtOnce: reader.flag(), isLocal: reader.flag()))
+                    isAtOnce: reader.flag(), isPrivileged: reader.flag()))
             if !files.isEmpty, !History.isHash(files) { return nil }
         case 3: self = .attempt(text: hash)
         case 9:

@@ -54,26 +54,17 @@ struct StartupCheck {
             guard let host, !has(host) else { continue }
             fatal.append("\(key): \(node) doesn't have the address \(host); correct it, or add it to the machine first")
         }
-        do { try Self.rehearseOpening(configuration.data, isDirectory: true) } catch {
-            fatal.append("data: can't use the directory \(configuration.data): \(error.reason)")
-        }
+        if let problem = FileAccess(.store, configuration.data).problem { fatal.append("data: \(problem)") }
         var others = configuration.statusAddressProblem(of: own).map { ["status.address: \($0)"] } ?? []
-        if case .file(let path) = configuration.log.access?.target {
-            do { try Self.rehearseOpening(path, isDirectory: false) } catch {
-                others.append("log.access.to: can't open \(path): \(error.reason)")
-            }
-        }
-        let platforms = own.votesOnly ? [] : Set(configuration.vips.compactMap(\.platform)).sorted()
-        let scripts =
-            [
-                ("notify.command", configuration.notify?.command.first),
-                ("acme.dns.command", configuration.acme.dns?.command.first),
-            ]
-            + platforms.map { ("vip.platform", $0) }
-        for case (let key, let path?) in scripts {
-            let change = Disk.relative(path, to: Disk.parent(of: configuration.file)).flatMap { files.byPath[$0] }
-            guard let reason = Self.reasonAgainstRunning(path, change) else { continue }
-            others.append("\(key): can't run \(path.printable): \(reason)")
+        for file in configuration.source.namedFiles where [.log, .command].contains(file.kind) {
+            guard let access = FileAccess(file), !own.votesOnly || !file.key.hasSuffix(".platform") else { continue }
+            let change = Disk.relative(file.path, to: Disk.parent(of: configuration.file)).flatMap { files.byPath[$0] }
+            let problem =
+                if let change, access.use == .run {
+                    Self.reasonAgainstRunning(change).map { "can't run \(file.path.printable): \($0)" }
+                } else { access.problem }
+            // Without its indices, the key is the same in both configurations.
+            if let problem { others.append("\(file.key.filter { $0.isLetter || $0 == "." }): \(problem)") }
         }
         return fatal.map { Problem(text: $0, isFatal: true) } + others.map { Problem(text: $0) }
     }
@@ -90,42 +81,9 @@ struct StartupCheck {
         return (try? watch.look())?.map(\.address)
     }
 
-    /// Throws unless the node can write to the file or directory, or can create it.
-    private static func rehearseOpening(_ path: String, isDirectory: Bool) throws(DiskError) {
-        guard let mode = Disk.mode(of: path) else {
-            return try Disk().rehearseCreating(in: Disk.parent(of: Disk.target(of: path)))
-        }
-        if (mode & S_IFMT == S_IFDIR) != isDirectory {
-            throw DiskError(call: "open", path: path, code: isDirectory ? ENOTDIR : EISDIR)
-        }
-        try Disk.requireAccess(path, W_OK)
-    }
-
-    /// - Parameter change: what the revision does to the file; nil if it stays as it is.
-    private static func reasonAgainstRunning(_ path: String, _ change: FileChanges.Change?) -> String? {
-        let notExecutable = "it is not executable; run `chmod +x` on it"
-        if let change {
-            guard let file = change.after else { return System.explain(ENOENT) }
-            return file.mode & 0o111 == 0 ? notExecutable : interpreterProblem(file.bytes)
-        }
-        do { try Disk.requireAccess(path, X_OK) } catch { return error.code == EACCES ? notExecutable : error.reason }
-        if (Disk.mode(of: path) ?? 0) & S_IFMT != S_IFREG { return "it is not a regular file" }
-        // A file that is too large to read here is a binary.
-        return (try? Disk().read(path, limit: 1 << 20)).flatMap(interpreterProblem)
-    }
-
-    /// Why the kernel couldn't start a file with this content; nil if it could.
-    private static func interpreterProblem(_ bytes: [UInt8]) -> String? {
-        if bytes.prefix(256).contains(0) { return nil }
-        guard bytes.starts(with: "#!".utf8) else { return "its first line must name an interpreter, such as #!/bin/sh" }
-        let line = bytes.dropFirst(2).prefix(256).prefix { $0 != 10 }
-        if line.last == 13 { return "it has Windows line endings; convert it with dos2unix" }
-        let words = String(decoding: line, as: UTF8.self).split(whereSeparator: \.isWhitespace).map(String.init)
-        let interpreter = words.first ?? ""
-        if access(interpreter, X_OK) != 0 { return "its interpreter \(interpreter.printable) is missing" }
-        guard interpreter.hasSuffix("/env"), words.count == 2, !words[1].contains("/"), !words[1].hasPrefix("-"),
-            Subprocess.find(words[1]) == nil
-        else { return nil }
-        return "its interpreter \(words[1].printable) is not in the node's PATH"
+    /// - Parameter change: what the revision does to the script.
+    private static func reasonAgainstRunning(_ change: FileChanges.Change) -> String? {
+        guard let file = change.after else { return System.explain(ENOENT) }
+        return file.mode & 0o111 == 0 ? FileAccess.notExecutable : FileAccess.interpreterProblem(file.bytes)
     }
 }

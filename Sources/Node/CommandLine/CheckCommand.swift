@@ -14,12 +14,13 @@ enum CheckCommand {
             "A warning, on standard error, names something that is valid and probably a mistake; the exit code stays 0.",
             "Key and token files are read too, and files are named that others than their owner can write.",
             "On a node, as root, it names ports that the machine's firewall closes, with the command that opens them.",
+            "It also tests files and scripts as the systemd service will see them, and prints the drop-in that a hidden one needs.",
             "Nothing is started and no address is touched. With --platform the platform's program says where a VIP leads, and why it can't.",
         ],
         run: { arguments in run(arguments.required("FILE"), asksPlatform: arguments.has("platform")) })
 
     private static func run(_ file: String, asksPlatform: Bool) -> Int32 {
-        switch Configuration.load(file) {
+        switch Configuration.loadExplaining(file) {
         case .success(let configuration):
             let place = LocalFirewall.place(in: configuration)
             let warnings =
@@ -27,8 +28,20 @@ enum CheckCommand {
                 + LocalFirewall.problems(of: configuration, at: place) + VIPAdvice.problems(of: configuration)
                 + PlatformCheck.problems(of: configuration, on: place?.node)
             for warning in warnings { Console.error(warning.asWarning) }
+            // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
+            if !ServiceUnit.isOwn, place != nil || Disk.absolute(file).hasPrefix("/etc/triad/"),
+                let service = ServiceCheck()
+            {
+                if let advice = service.advice {
+                    Console.error(ConfigurationProblem(file: file, path: "", text: advice).asWarning)
+                }
+                let problems = service.problems(of: configuration)
+                for problem in problems { Console.error(problem.description) }
+                if !problems.isEmpty { return 1 }
+            }
             Console.out("\(file): \(summary(configuration))")
-            return asksPlatform && !PlatformCheck.ask(configuration, on: place?.node) ? 1 : 0
+            return !asksPlatform
+                || ServiceCheck.becomeServiceUser() && PlatformCheck.ask(configuration, on: place?.node) ? 0 : 1
         case .failure(let problems):
             Console.error(problems.description)
             for warning in problems.warnings { Console.error(warning.asWarning) }

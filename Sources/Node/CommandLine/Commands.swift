@@ -22,7 +22,7 @@ enum Commands {
             CertificatesCommand.command,
             AutoscaleCommand.command,
             Demo.command, Load.command, API.command,
-            FenceProcess.command, ScoutProcess.command, Observer.command, Streams.command,
+            FenceProcess.command, ScoutProcess.command, ServiceCheck.command, Observer.command, Streams.command,
             KeygenCommand.command,
             CompletionsCommand.command, ManualCommand.command,
             VersionCommand.command,

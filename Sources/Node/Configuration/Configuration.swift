@@ -50,6 +50,11 @@ package struct Configuration: Sendable, Equatable {
 
     /// Of the node with this id: its `MemberID.index`.
     package func index(of id: String) -> Int? { nodes.firstIndex { $0.id == id } }
+
+    /// A problem at the key that names a file.
+    package func problem(with named: NamedFile, _ text: String) -> ConfigurationProblem {
+        ConfigurationProblem(file: file, position: named.position, path: named.key, text: text)
+    }
 }
 
 extension Configuration {
@@ -69,14 +74,16 @@ extension Configuration {
         ).afterRestart(telling: { $0.fencing == $1.fencing || $1.vips.isEmpty ? [] : ["vip.fencing"] })
         Key(
             "gossip", object: \.gossip, GossipSection.keyTable,
-            "How the nodes talk to each other. Two nodes or more need a key.", read: { $1.gossip($0) })
+            "How the nodes talk to each other. Two nodes or more need a key.", read: { $1.gossip($0) }
+        ).privileged
         Key(
             "status", object: \.status, StatusSection.keyTable,
-            "The port for the status, the page and the admin commands.", read: { $1.status($0) })
+            "The port for the status, the page and the admin commands.", read: { $1.status($0) }
+        ).privileged
         Key(
-            "data", \.data, Form("PATH", written: { "\"\($0)\"" }, digested: { .text($0) }),
+            "data", \.data, Form("PATH", files: .data, written: { "\"\($0)\"" }, digested: { .text($0) }),
             "The directory for the node's votes and the agreed state. `TRIAD_DATA` overrides it."
-        ).ownToNode.afterRestart
+        ).privileged.ownToNode.afterRestart
         Key(
             "certificates", elsewhere: "[ CERTIFICATE… ]", standard: "[]",
             "Certificates for frontends with `tls`.")
@@ -160,6 +167,8 @@ package struct ConfigurationSource: Sendable, Equatable {
     package var files: [FileState] = []
     /// Every file that a key names.
     package var namedFiles: [NamedFile] = []
+    /// The named files that `FileGuard` warns about.
+    var misplacedFiles: [NamedFile] = []
     /// Why certificates of these aren't used (`KeptCertificates`); nil: all are.
     package var certificateProblem: String?
 

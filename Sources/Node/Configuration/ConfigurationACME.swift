@@ -74,7 +74,7 @@ extension Configuration {
                 "id", \.id, Form("TEXT", digested: { .text($0) }) { $0.string("the key's id", &$1.report) },
                 "The key's id.", required: "the id that the authority gave you: id: \"…\"")
             Key(
-                "keyFile", elsewhere: "PATH", files: .content,
+                "keyFile", elsewhere: "PATH", files: .confidential,
                 "A file with the HMAC key, as the authority shows it (base64url).")
         }
     }

@@ -49,7 +49,7 @@ extension Configuration {
 
 extension Form where Value == String {
     static var file: Form {
-        Form("PATH", files: .content, digested: { .text($0) }) { setting, reader in
+        Form("PATH", files: .pem, digested: { .text($0) }) { setting, reader in
             setting.string("the path of a PEM file, such as \"site.pem\"", &reader.report).map { reader.resolve($0) }
         }
     }
@@ -57,7 +57,7 @@ extension Form where Value == String {
 
 extension Form where Value == CABundle {
     static var authorities: Form {
-        Form("PATH", files: .content, digested: { .list($0.fingerprints) }) { setting, reader in
+        Form("PATH", files: .pem, digested: { .list($0.fingerprints) }) { setting, reader in
             guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
                 return nil
             }

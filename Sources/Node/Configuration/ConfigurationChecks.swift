@@ -110,7 +110,7 @@ extension ProbeSettings {
         ).unless(needs(.smtp))
         Key(
             "passwordFile", optional: \.service.password,
-            Form("PATH", files: .content, digested: { _ in .text("") }, read: { $1.checkPassword($0) }),
+            Form("PATH", files: .exposed, digested: { _ in .text("") }, read: { $1.checkPassword($0) }),
             "For `redis`: a file with the password."
         ).unless(needs(.redis)).ownToNode
         Key(

@@ -37,10 +37,13 @@ struct ConfigurationReport {
 
     /// Something that is valid, and likely not what was meant.
     mutating func warn(_ setting: Setting, _ text: @autoclosure () -> String) {
+        warn(setting.value.position, setting.path, text())
+    }
+
+    mutating func warn(_ position: JSON5.Position, _ path: String, _ text: @autoclosure () -> String) {
         let file = file
-        insert(into: \.warnings, setting.value.position) {
-            ConfigurationProblem(
-                file: file, position: setting.value.position, path: setting.path, text: text())
+        insert(into: \.warnings, position) {
+            ConfigurationProblem(file: file, position: position, path: path, text: text())
         }
     }
 

@@ -108,7 +108,7 @@ extension AccessLogSettings {
     ) {
         Key(
             "to", \.target,
-            Form("\"stderr\" | \"stdout\" | PATH | \"syslog://IP:PORT\"", digested: { .text("\($0)") }) {
+            Form("\"stderr\" | \"stdout\" | PATH | \"syslog://IP:PORT\"", files: .log, digested: { .text("\($0)") }) {
                 setting, reader in
                 switch setting.string(targetExample, &reader.report) {
                 case "stderr": .stderr

@@ -27,6 +27,9 @@ package struct ConfigurationReader {
     /// Files with certificates and keys, and folders of them: a running node looks whether they change.
     var watchedFiles: [FileState] = []
     var namedFiles: [NamedFile] = []
+    var guardsFiles = true
+    /// By path, since several rules may name one large file.
+    var userFiles: [String: UserList] = [:]
 
     package enum Bound {
         package static let frontends = 64
@@ -130,6 +133,7 @@ package struct ConfigurationReader {
         configuration.frontends = frontends.map(\.frontend)
         configuration.source.files = watchedFiles
         configuration.source.namedFiles = namedFiles
+        if guardsFiles { guardFiles(of: &configuration) }
         configuration.setDigests()
         return configuration
     }

@@ -11,7 +11,7 @@ extension Configuration {
         package var redirection: RuleText?
         package var status: Int?
         package var answer: Int?
-        package var users: [String: String] = [:]
+        package var users = UserList(realm: "", hashes: [:])
         var realm: String?
         /// Index into `backends`. It changes with the file's order.
         package var backend: Int?
@@ -114,7 +114,8 @@ extension Configuration {
             rule.conditions = conditions.settings
             rule.exceptions = conditions.exceptions + unless.map(\.settings)
             rule.backend = backend
-            if !users.isEmpty { rule.users = UserList(realm: realm ?? "restricted", hashes: users) }
+            rule.users = users.isEmpty ? nil : users
+            rule.users?.realm = realm ?? "restricted"
             if let answer { rule.answer = .status(answer) }
             if let redirection { rule.answer = .redirection(Redirection(redirection, status: status ?? 302)) }
             if let strippedPath { rule.path = PathChange(from: RequestPath.normalized(strippedPath)) }
@@ -210,10 +211,10 @@ extension Form where Value == String {
     }
 }
 
-extension Form where Value == [String: String] {
+extension Form where Value == UserList {
     /// Hashes are secrets.
     fileprivate static var userFile: Form {
-        Form("PATH", files: .content, digested: { .list($0.keys.sorted()) }) { $1.users($0) }
+        Form("PATH", files: .confidential, digested: { .list($0.names) }) { $1.users($0) }
     }
 }
 
@@ -356,29 +357,24 @@ extension ConfigurationReader {
         return RuleText(pieces)
     }
 
-    /// `NAME:HASH` on each line.
-    fileprivate mutating func users(_ setting: Setting) -> [String: String]? {
+    fileprivate mutating func users(_ setting: Setting) -> UserList? {
         let remedy = "make it with `htpasswd -B -c FILE USER`, on every node"
-        guard let name = setting.string("the path of a file of users", &report),
-            let text = secretFile(setting, name, remedy: remedy)
-        else { return nil }
+        guard let name = setting.string("the path of an htpasswd file", &report) else { return nil }
         let path = resolve(name)
-        var users: [String: String] = [:]
-        for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
-            let line = line.trimmed
-            if line.isEmpty || line.hasPrefix("#") { continue }
-            let parts = line.split(separator: ":", maxSplits: 1).map(String.init)
-            guard parts.count == 2, UserList.isKnown(parts[1]) else {
-                report.add(
-                    setting,
-                    "\(path): line \(index + 1) has no hash that this machine can check in a second or two (bcrypt up to cost 15, SHA-512, yescrypt); \(remedy)"
-                )
-                return nil
-            }
-            users[parts[0]] = parts[1]
+        if let known = userFiles[path] { return known }
+        guard let text = secretFile(setting, name, bytesMax: UserFile.bytesMax, remedy: remedy) else { return nil }
+        let file = UserFile(text)
+        let unusable = file.unusableLines.first.map { line in
+            "\(path): line \(line)\(file.unusableLines.count > 1 ? " (and \(file.unusableLines.count - 1) more)" : "") has no "
+                + "NAME:HASH with a hash that this machine can check within a second or two (bcrypt up to cost 15, SHA-512, yescrypt)"
         }
-        if users.isEmpty { report.add(setting, "\(path) names no user; \(remedy)") }
-        return users
+        if file.users.isEmpty {
+            report.add(setting, "\(unusable ?? "\(path) names no user"); \(remedy)")
+        } else if let unusable {
+            report.warn(setting, "\(unusable), so its user can't log in; set a password with `htpasswd -B`")
+        }
+        userFiles[path] = file.users
+        return file.users
     }
 
     fileprivate mutating func redirectionTarget(_ setting: Setting) -> RuleText? {

@@ -10,7 +10,7 @@ extension ConfigurationReader {
     static let tokenBytesMin = 8
     /// A shorter token can be guessed. Those of earlier installations go on.
     static let tokenBytesAdvised = 16
-    private static let secretFileBytesMax = 64 << 10
+    static let secretFileBytesMax = 64 << 10
 
     /// The keys of TRIAD_GOSSIP_KEY or of the key file. Without either: none, which only a cluster of one may have.
     mutating func gossipKeys(_ root: Fields, nodes: Int) -> [[UInt8]] {
@@ -100,10 +100,12 @@ extension ConfigurationReader {
         return String(secret)
     }
 
-    mutating func secretFile(_ setting: Setting, _ name: String, remedy: String) -> String? {
+    mutating func secretFile(_ setting: Setting, _ name: String, bytesMax: Int = secretFileBytesMax, remedy: String)
+        -> String?
+    {
         let path = resolve(name)
         do {
-            let bytes = try disk.read(path, limit: Self.secretFileBytesMax)
+            let bytes = try disk.read(path, limit: bytesMax)
             if let text = try? SavedText.decode(bytes) { return text }
             report.add(setting, "\(path) is not text; \(remedy)")
         } catch {

@@ -34,7 +34,7 @@ extension Configuration {
             ).ownToNode
             Key(
                 "passwordFile", optional: \.password,
-                Form("PATH", files: .content, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
+                Form("PATH", files: .confidential, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
                 "A file with that user's password."
             ).ownToNode
             Key(
@@ -46,8 +46,8 @@ extension Configuration {
                     let example = "a list of host names, such as [\"triad.example.com\"]"
                     return setting.elements(example, &reader.report)?.compactMap { reader.routeHost($0) }
                 },
-                "More host names by which the port answers without a password. It always answers to addresses, to names without "
-                    + "a dot, to this machine's and to those that the file has."
+                "More host names that browsers may use without a password. IP addresses, names without a dot, this machine's "
+                    + "names and the configuration's names always work."
             ).ownToNode
         }
     }
@@ -76,7 +76,8 @@ extension Configuration {
         let machine = MachineNames.own.all(with: nodes.map(\.id))
         return StatusAccess(
             token: status.token, user: status.user, password: status.password,
-            names: StatusNames(known: status.names + inFile + machine, isAnyKnown: status.usesTLS))
+            names: StatusNames(known: status.names + inFile + machine, isAnyKnown: status.usesTLS),
+            peers: nodes.compactMap(\.gossipAddress))
     }
 }
 
@@ -122,7 +123,7 @@ extension ConfigurationReader {
         let alternative =
             configuration.nodes.count == 1 ? ", or status.address to \"127.0.0.1\" and run commands on the node" : ""
         let text =
-            "the token crosses the network in clear text when a command or a page is used from elsewhere: set status.tls: true"
+            "the status page and scripts with `Authorization: Bearer` send the admin token in clear text: set status.tls: true"
             + alternative
         configuration.advice.append(
             ConfigurationProblem(file: file, position: place.value.position, path: place.path, text: text))

@@ -22,6 +22,8 @@ struct Key<Owner: Sendable>: Sendable {
     let digested: @Sendable (Owner) -> DigestValue
     /// Nodes should have the same.
     private(set) var isAgreed = true
+    /// The admin token alone doesn't allow a change of this top-level key (`PrivilegedChange`).
+    private(set) var isPrivileged = false
     /// Why an object that says this much else can't have the key; nil: it can.
     private(set) var refusal: @Sendable (Owner) -> String? = { _ in nil }
     /// Gives the second object what a process has for life, from the first, by which it runs.
@@ -107,6 +109,8 @@ extension Key {
 
     /// A secret, or what belongs to one machine: other nodes may have something else.
     var ownToNode: Key { changed { $0.isAgreed = false } }
+
+    var privileged: Key { changed { $0.isPrivileged = true } }
 
     /// `meaning` says what holds without the key.
     var defaultInMeaning: Key { changed { $0.written = { _ in nil } } }

@@ -1,43 +1,70 @@
 // NamedFile: a file that a configuration names. A key's form says whether its value names files, and the reader records each one.
+// The rules for which files a configuration may name (`FileGuard`, `PrivilegedChange`) use only these records.
 
 import NodeBase
 
 package struct NamedFile: Sendable, Equatable {
     package enum Kind: Sendable {
-        /// A file that the node reads, or a directory of certificates.
-        case content
+        /// The node reads it, and its content may reach clients or servers.
+        case exposed
+        /// The node reads it, and sends it to nobody: a password file or a list of users.
+        case confidential
+        /// Certificates and private keys, or a directory of them.
+        case pem
         /// The admin token or the gossip key. It is never sent with a configuration.
         case secret
         /// A script or binary, or an absolute path among its arguments.
         case command
+        /// The node appends to it.
+        case log
+        /// The data directory.
+        case data
+
+        package var isWritten: Bool { self == .log || self == .data }
     }
 
     package let kind: Kind
+    /// As the configuration spells it.
+    package let name: String
     /// Absolute, or relative to the working directory.
     package let path: String
     /// The key that names it, such as `certificates[0].file`.
     package let key: String
     let position: JSON5.Position
+    /// For the script of a command: all its words. Empty for an argument and for other kinds.
+    package var command: [String] = []
 
     /// The files that a configuration names. It doesn't have to be valid on this machine, and none of the files is opened.
     package static func all(in text: [UInt8], file: String) -> [NamedFile] {
         var reader = ConfigurationReader(file: file) { _ in nil }
-        reader.place = { _ in "" }
+        (reader.place, reader.guardsFiles) = ({ _ in "" }, false)
         _ = reader.read(text)
         return reader.namedFiles
     }
 }
 
 extension ConfigurationReader {
+    /// Log targets that are no files.
+    private static let streams = ["stderr", "stdout", "/dev/stderr", "/dev/stdout", "/dev/null"]
+
     /// Records the strings of a key's value, which may be a list or an object of paths.
     mutating func recordFiles(_ value: JSON5, _ kind: NamedFile.Kind, key: String) {
+        let first = namedFiles.count
+        record(value, kind, key: key)
+        guard kind == .command, namedFiles.count > first else { return }
+        let json = JSONValue(value)
+        namedFiles[first].command = (json.text == nil ? json.elements : [json]).compactMap(\.text)
+    }
+
+    private mutating func record(_ value: JSON5, _ kind: NamedFile.Kind, key: String) {
         switch value.content {
         case .object(let members):
-            for member in members { recordFiles(member.value, kind, key: "\(key).\(member.key)") }
+            for member in members { record(member.value, kind, key: "\(key).\(member.key)") }
         case .array(let elements):
-            for (index, element) in elements.enumerated() { recordFiles(element, kind, key: "\(key)[\(index)]") }
+            for (index, element) in elements.enumerated() { record(element, kind, key: "\(key)[\(index)]") }
+        case .string(let name) where kind == .log && (Self.streams.contains(name) || name.hasPrefix("syslog")): break
         case .string(let name) where kind == .command ? name.hasPrefix("/") : !name.isEmpty:
-            namedFiles.append(NamedFile(kind: kind, path: locate(name), key: key, position: value.position))
+            namedFiles.append(NamedFile(kind: kind, name: name, path: locate(name), key: key, position: value.position))
         default: break
         }
     }

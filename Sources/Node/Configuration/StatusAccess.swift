@@ -1,26 +1,29 @@
 // StatusAccess: who may read the status port and who may change things through it.
 //
-// Changes need the bearer token; without one configured they are refused altogether. Reading is free unless a user and
-// password are configured, then it needs those (RFC 7617) or the token. Whoever reads without either isn't told what clients asked
-// for and where they are, and has to ask by a name that belongs here (StatusNames). `/health` and `/ready` are always free: load
-// balancers and container runtimes ask for them, and they say little.
+// Changes need the admin token, and are refused if none is configured. Reading is open unless a user and password are configured; then
+// it needs those (RFC 7617) or the token. Anonymous readers see no client data (StatusPrivacy), and an anonymous browser must use one of
+// the node's host names (StatusNames). `/health` and `/ready` are always open, because load balancers and container runtimes poll them.
 
-import Proxy
+package import Proxy
 
 package struct StatusAccess: Sendable, Equatable {
     /// What admin requests must carry; nil refuses them all.
-    var token: String?
+    package var token: String?
     /// Both or neither.
     var user: String?
     var password: String?
     /// By which it may be asked without either.
     var names = StatusNames(isAnyKnown: true)
+    /// The addresses of the cluster's nodes, for which the port reserves connection slots.
+    package var peers: [SocketAddress] = []
 
     package enum Caller: Sendable {
         /// Says nothing that could be right or wrong.
         case anybody
         /// With another token or password than the configured one.
         case wrong
+        /// With a correct proof of the token whose challenge is used up, has expired or is another node's.
+        case replayed
         case reader, admin
 
         package var isKnown: Bool { self == .reader || self == .admin }
@@ -46,7 +49,7 @@ package struct StatusAccess: Sendable, Equatable {
         return .anybody
     }
 
-    /// - Parameter host: the request's Host field.
+    /// - Parameter host: the Host field of a browser's request; nil for other clients.
     package func toRead(_ caller: Caller, host: String?) -> Decision {
         if caller.isKnown { return .allowed }
         if user != nil, password != nil {
@@ -56,8 +59,8 @@ package struct StatusAccess: Sendable, Equatable {
         }
         guard names.has(host) else {
             return .misdirected(
-                "this node isn't known as \((host ?? "").printable): ask it by its address, add the name to status.names in its "
-                    + "configuration, or send the admin token")
+                "this node isn't known as \((host ?? "").printable), and refuses browsers that use such a name to prevent DNS "
+                    + "rebinding: use the node's address, or add the name to status.names in its configuration")
         }
         return .allowed
     }
@@ -70,8 +73,13 @@ package struct StatusAccess: Sendable, Equatable {
         }
         if caller == .admin { return .allowed }
         let text =
-            caller == .wrong
-            ? "this isn't the admin token" : "an admin token is needed: send \"Authorization: Bearer TOKEN\""
+            switch caller {
+            case .wrong: "this isn't the admin token"
+            case .replayed:
+                "the request was replayed, or its challenge has expired or came from another node: run the command again, "
+                    + "with a URL that leads to one node"
+            default: "an admin token is needed: send \"Authorization: Bearer TOKEN\""
+            }
         return .unauthorized(challenge: "Bearer realm=\"triad\"", text: text)
     }
 

@@ -15,7 +15,8 @@ package enum WritableFiles {
     /// The configuration's own file, and each that it names: keys, tokens, passwords, certificates, programs.
     package static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
         var named = [Named(file: configuration.file)]
-        named += configuration.source.namedFiles.sorted { $0.position < $1.position }.map {
+        named += configuration.source.namedFiles.filter { !$0.kind.isWritten }.sorted { $0.position < $1.position }.map
+        {
             Named(file: $0.path, position: $0.position, path: $0.key)
         }
         // Programs of platforms read them as a shell does.

@@ -5,6 +5,7 @@
 // thousands, and nobody loses anything with them. The fence's one thread uses it; no call waits.
 
 import Glibc
+import NodeBase
 package import Proxy
 
 /// A connection as its packets come in.
@@ -22,6 +23,29 @@ package enum ConnectionList {
     /// Whether a program on this machine has an established connection to one of these addresses.
     package static func hasClient(of remote: [SocketAddress]) -> Bool {
         !find(remote, isRemote: true, states: 1 << 1, limit: Gate.flowsMax).isEmpty
+    }
+
+    /// The inode of the socket with these two addresses; nil if this machine has none, or if its program has closed it.
+    package static func inode(ofSocketAt local: SocketAddress, to remote: SocketAddress) -> UInt32? {
+        guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { return nil }
+        defer { System.close(socket) }
+        var body: [UInt8] = [UInt8(truncatingIfNeeded: local.family), UInt8(IPPROTO_TCP), 0, 0]
+        Netlink.append(openStates, to: &body)
+        // inet_diag_sockid: the ports in network order, the addresses, any interface, no cookie.
+        for end in [local, remote] { Netlink.append(end.port.byteSwapped, to: &body) }
+        for end in [local, remote] {
+            body.append(contentsOf: end.hostBytes + (end.isIPv6 ? [] : [UInt8](repeating: 0, count: 12)))
+        }
+        for word in [0, UInt32.max, UInt32.max] { Netlink.append(word, to: &body) }
+        _ = Subprocess.write(
+            socket, NetlinkMessage.request(kind: kind, flags: NetlinkMessage.flagRequest, sequence: 1, body: body))
+        // The kernel returns a listener if no connection matches.
+        guard case .bytes(let bytes) = Subprocess.read(socket, max: NetlinkMessage.readBytes),
+            let found = NetlinkMessage.all(in: bytes).first, found.kind == kind,
+            flow(found.body) == Flow(remote: remote, local: local)
+        else { return nil }
+        let inode = Netlink.word(found.body.dropFirst(68))
+        return inode == 0 ? nil : inode
     }
 
     private static func find(_ addresses: [SocketAddress], isRemote: Bool, states: UInt32, limit: Int) -> [Flow] {

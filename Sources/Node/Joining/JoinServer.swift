@@ -20,18 +20,14 @@ struct JoinServer: Sendable {
     private var snapshot: NodeSnapshot { changes.snapshot }
 
     /// A new code for two machines.
-    /// - Parameter client: the address of whoever asks; empty: this machine.
-    func invite(from client: String) -> StatusResponse {
+    func invite(from client: AdminClient) -> StatusResponse {
         do { return .admin(200, try code(for: client)) } catch { return .admin(error.status, error.description) }
     }
 
-    private func code(for client: String) throws(ChangeProblem) -> String {
+    private func code(for client: AdminClient) throws(ChangeProblem) -> String {
         let configuration = snapshot.configuration
-        if !client.isEmpty, !configuration.status.usesTLS {
-            throw ChangeProblem(
-                description:
-                    "whoever reads the code on its way gets the cluster's keys: run this on a node, or switch on "
-                    + "`status: { tls: true }`")
+        if let restriction = client.restriction {
+            throw ChangeProblem(description: "a join code gives access to the cluster's keys: \(restriction)")
         }
         guard let key = configuration.gossip.keys.first else {
             throw ChangeProblem(
@@ -49,25 +45,40 @@ struct JoinServer: Sendable {
         return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key).text
     }
 
-    /// What another machine says. Nothing of it counts before it has shown that it knows a code or the gossip key.
-    func respond(to body: [UInt8]) -> StatusResponse {
+    /// Checks that another machine knows a code or the gossip key. That is cheap, so the control thread does it.
+    /// - Returns: the work that makes the response.
+    func authenticate(_ body: [UInt8]) throws(ChangeProblem) -> @Sendable () -> StatusResponse {
         switch JoinMessage(body) {
-        case .hello(let code, let key, let proof): welcome(code, key, proof)
-        case .request(let key, let sealed): admit(key, sealed)
-        case .presence(let sealed): attend(sealed)
-        case nil: StatusResponse(400, "triad \(Version.text) doesn't know this question")
+        case .hello(let code, let key, let proof):
+            let secret = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }.first {
+                equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
+            }
+            guard let secret else { throw ChangeProblem(status: 403, description: "unknown join code") }
+            if JoinCode.isOver(code) {
+                throw ChangeProblem(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
+            }
+            return { welcome(code, key, secret) }
+        case .request(let key, let sealed):
+            guard let exchange = newcomers.take(key) else {
+                throw ChangeProblem(status: 403, description: "unknown key exchange")
+            }
+            return { admit(exchange, sealed) }
+        case .presence(let sealed):
+            guard
+                let presence = Vault.joining(snapshot.configuration).open(sealed, as: "presence").flatMap({
+                    Presence($0)
+                })
+            else {
+                throw ChangeProblem(status: 403, description: "the request isn't sealed with this cluster's gossip key")
+            }
+            return { attend(presence) }
+        case nil: throw ChangeProblem(status: 400, description: "triad \(Version.text) doesn't support this request")
         }
     }
 
     // MARK: By a code
 
-    private func welcome(_ code: UInt64, _ key: [UInt8], _ proof: [UInt8]) -> StatusResponse {
-        let secrets = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }
-        let secret = secrets.first {
-            equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
-        }
-        guard let secret else { return StatusResponse(403, "no such code") }
-        if JoinCode.isOver(code) { return StatusResponse(410, "the code counted until \(JoinCode.end(of: code))") }
+    private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> StatusResponse {
         guard let own = try? KeyExchange() else { return StatusResponse(503, "it takes OpenSSL 3") }
         newcomers.begin(Newcomers.Exchange(own: own, peer: key, code: code))
         return StatusResponse(
@@ -75,13 +86,12 @@ struct JoinServer: Sendable {
         )
     }
 
-    private func admit(_ key: [UInt8], _ sealed: [UInt8]) -> StatusResponse {
-        guard let exchange = newcomers.take(key), let bytes = exchange.own.open(sealed, from: key),
-            let request = JoinRequest(bytes)
-        else { return StatusResponse(403, "nobody has said hello with this key") }
+    private func admit(_ exchange: Newcomers.Exchange, _ sealed: [UInt8]) -> StatusResponse {
+        guard let request = exchange.own.open(sealed, from: exchange.peer).flatMap({ JoinRequest($0) })
+        else { return StatusResponse(403, "the request isn't sealed for this key exchange") }
         var admission = Admission()
         do { admission = try answer(to: request.address, by: exchange.code) } catch { admission.problem = "\(error)" }
-        return StatusResponse(sealed: exchange.own.seal(admission.bytes, for: key))
+        return StatusResponse(sealed: exchange.own.seal(admission.bytes, for: exchange.peer))
     }
 
     private func answer(to address: String, by code: UInt64) throws -> Admission {
@@ -201,11 +211,8 @@ struct JoinServer: Sendable {
 
     // MARK: With the gossip key
 
-    private func attend(_ sealed: [UInt8]) -> StatusResponse {
+    private func attend(_ presence: Presence) -> StatusResponse {
         let vault = Vault.joining(snapshot.configuration)
-        guard let presence = vault.open(sealed, as: "presence").flatMap({ Presence($0) }) else {
-            return StatusResponse(403, "it isn't sealed with this cluster's gossip key")
-        }
         var answer: PresenceAnswer
         do {
             let own = NodeList.Machine(id: presence.newcomer.id, address: presence.newcomer.address)
@@ -250,7 +257,7 @@ struct JoinServer: Sendable {
         // The health of servers has nothing to do with new members.
         let order = ChangeOrder(
             text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: "triad join",
-            atMs: System.wallMilliseconds(), isAtOnce: true, isLocal: true)
+            atMs: System.wallMilliseconds(), isAtOnce: true)
         let outcome = changes.perform(.apply(order))
         if outcome.status != 200 { throw problem(outcome.text) }
     }

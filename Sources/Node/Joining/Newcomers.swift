@@ -62,11 +62,13 @@ final class Newcomers: Sendable {
             let (now, id) = (System.bootNanoseconds(), presence.newcomer.id)
             let former = state.waiting.first { $0.newcomer.id == id }
             let isKnown = former.map { $0.ticket == presence.ticket } ?? false
+            // A replayed request must not invalidate the ticket that the machine holds.
+            if let former, !isKnown { return former.ticket }
             state.waiting.removeAll { $0.newcomer.id == id }
             if state.waiting.count >= Limit.waiting { state.waiting.removeFirst() }
             let ticket = UInt64.random(in: 1...UInt64.max)
             state.waiting.append(
-                Guest(newcomer: presence.newcomer, ticket: ticket, seenNs: isKnown ? now : former?.seenNs))
+                Guest(newcomer: presence.newcomer, ticket: ticket, seenNs: isKnown ? now : nil))
             return ticket
         }
     }

@@ -8,7 +8,6 @@ import Proxy
 struct Explanation {
     /// Reserved for documentation (RFC 5737), so it is in no network that a rule is likely to name.
     static let defaultClient = "192.0.2.1"
-    private static let bodyBytesMax = 64 << 10
 
     private let url: RequestURL
     private let method: String
@@ -47,20 +46,17 @@ struct Explanation {
         return writer.bytes
     }
 
-    /// May check a password, which takes a while: the control thread must not call it.
-    static func respond(to body: [UInt8], _ configuration: Configuration) -> StatusResponse {
-        let json = JSONValue(JSON5.parse(body, bytesMax: bodyBytesMax).value)
-        do throws(UsageProblem) {
-            let explanation = try Explanation(
-                url: json["url"].text ?? "", method: json["method"].text,
-                fields: json["headers"].elements.compactMap(\.text),
-                client: json["from"].text)
-            return .admin(200, explanation.text(configuration))
-        } catch {
-            return .admin(400, error.text)
+    /// Reads the body of a request to `/admin/explain`.
+    init(_ body: inout AdminFields) throws(AdminRequest.Problem) {
+        let (url, method, client) = (try body.requiredText("url"), try body.text("method"), try body.text("from"))
+        let fields = try body.list("headers").map { JSONValue($0).text ?? "" }
+        try body.finish()
+        do { try self.init(url: url, method: method, fields: fields, client: client) } catch {
+            throw AdminRequest.Problem(text: error.text)
         }
     }
 
+    /// May check a password, which takes a while: the control thread must not call it.
     func text(_ configuration: Configuration) -> String {
         let routing = Routing(configuration, table: nil)
         let request = request(routing)

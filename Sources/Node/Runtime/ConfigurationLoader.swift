@@ -54,6 +54,7 @@ final class ConfigurationLoader: Sendable {
         try run {
             switch NodeFile(used).load() {
             case .success(let fresh):
+                if let objection = used.objection(toFilesOf: fresh) { return .refused(objection) }
                 let after = used.after(fresh, connectionsMax: connectionsMax)
                 return .read(fresh, PreparedConfiguration(after, workers: workers))
             case .failure(let problems): return .refused(Self.text(problems))
@@ -90,7 +91,8 @@ final class ConfigurationLoader: Sendable {
                     return after.source.certificateProblem.map { .refusedCertificates($0) } ?? .sameCertificates
                 }
                 return Self.certificates(after, instead: used, workers: workers)
-            case .failure(let problems): return .refusedCertificates(Self.text(problems))
+            case .failure(let problems):
+                return .refusedCertificates(Self.text(problems.explained(by: used.source.namedFiles)))
             }
         }
     }

@@ -75,7 +75,7 @@ package enum RunCommand {
                 let code = runtime.run()
                 runtime.endDataPlane()
                 runtime.finishCommands()
-                if runtime.isRestarting { runtime.beginAnew() }
+                if runtime.isRestarting { return runtime.beginAnew() }
                 guard code == Runtime.startsAgain else { return code }
                 PreviousRun.startAgain()
                 return 1

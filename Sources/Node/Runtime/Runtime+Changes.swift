@@ -22,6 +22,8 @@ struct ChangeControl {
     var expiredRevision: Int?
     var restartAt: Instant?
     var rates = TrafficRates()
+    /// The numbers of the other nodes' requests.
+    var replays = ReplayWindow(capacity: 65_536)
 
     var deadline: Instant? { [machine.deadline, restartAt].compactMap(\.self).min() }
 }
@@ -96,19 +98,31 @@ extension Runtime {
         changeControl.rates.note(totals, now: now)
     }
 
-    /// A request to the status port.
+    /// Hands a request to the status port to a thread. Requests that need no admin token are authenticated first.
     func change(_ request: ChangeRequest, _ ticket: AdminTicket, now: Instant) {
-        tellChanges(now: now)
-        let client = status.client(of: ticket)?.host ?? ""
-        let kind: Changes.Work = [.question, .join].contains(request.verb) ? .peer : .admin
-        changes.respond(to: ticket, as: kind) { [changes, joinServer] in
+        let (changes, joinServer, scout) = (changes, joinServer, scout.process)
+        do throws(ChangeProblem) {
+            let work: (kind: Changes.Work, run: @Sendable () -> StatusResponse)
             switch request.verb {
-            case .question: changes.respond(toPeer: request.body)
-            case .join: joinServer.respond(to: request.body)
-            case .invite: joinServer.invite(from: client)
-            default: changes.respond(toOperator: request, ticket, from: client)
+            case .question:
+                let call = try PeerCall(request.body, changes.snapshot, &changeControl.replays)
+                work = (.peer, { changes.respond(to: call) })
+            case .join: work = (.join, try joinServer.authenticate(request.body))
+            default:
+                guard let origin = status.origin(of: ticket) else {
+                    throw ChangeProblem(description: "the client is gone")
+                }
+                work = (
+                    .admin,
+                    {
+                        changes.respond(
+                            toOperator: request, ticket, from: AdminClient(origin, scout: scout), joinServer)
+                    }
+                )
             }
-        }
+            tellChanges(now: now)
+            changes.respond(to: ticket, as: work.kind, with: work.run)
+        } catch { status.answer(ticket, StatusResponse(error.status, error.description), now: now.nanoseconds) }
     }
 
     func takeChangeMessages(now: Instant) {

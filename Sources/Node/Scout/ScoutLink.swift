@@ -53,6 +53,8 @@ struct ScoutLink: ~Copyable {
     private var isDoubted = false
     private var firstWordNs = Limit.silenceNs
     private var hasSpoken = false
+    /// The scout keeps CAP_NET_RAW, for ICMP checks.
+    private var mayPing = false
     /// What it hasn't been told yet.
     private var stale: Parts = []
     /// Nor what an earlier one found out.
@@ -125,6 +127,12 @@ struct ScoutLink: ~Copyable {
     mutating func setTargets(_ wanted: [ProbeTarget]) {
         if wanted == targets { return }
         targets = wanted
+        // A process can't regain a capability, so another scout takes over.
+        if let child, needsPing, !mayPing {
+            Subprocess.destroy(child.process)
+            System.close(child.faultFile)
+            (self.child, startAt) = (nil, 0)
+        }
         addresses = Dictionary(wanted.map { ($0.id, $0.address) }) { first, _ in first }
         views = views.filter { addresses[$0.key] == $0.value.address }
         stale.insert(.targets)
@@ -203,6 +211,8 @@ struct ScoutLink: ~Copyable {
         return child.stream.isIdle && stale.isEmpty ? silentAt : min(retryAt, silentAt)
     }
 
+    private var needsPing: Bool { targets.contains { $0.settings.kind == .icmp } }
+
     private var hasWork: Bool {
         !targets.isEmpty || !names.isEmpty || duty.leads && !(duty.sites.isEmpty && documents.isEmpty)
     }
@@ -247,8 +257,10 @@ struct ScoutLink: ~Copyable {
     private mutating func start(now: UInt64, reactor: borrowing Reactor) {
         (startedAt, hasSpoken, isDoubted, silentAt) = (now, false, false, now + firstWordNs)
         let file = clinux_faults_file()
+        mayPing = needsPing
         do throws(SystemError) {
-            let process = try Subprocess.spawnScout(program: program, environment: environment, keep: file)
+            let process = try Subprocess.spawnScout(
+                program: program, options: mayPing ? ["--icmp"] : [], environment: environment, keep: file)
             child = (process, FrameStream(process.descriptor), file)
             try reactor.registerForReading(process.descriptor, token)
         } catch {

@@ -20,6 +20,8 @@ package struct ScoutProcess: ~Copyable {
     /// Views in one message, so that it takes the main process no time to read.
     private static let viewsMax = 256
     private static let faultFile: Int32 = 3
+    /// CAP_NET_RAW.
+    private static let rawSockets: UInt64 = 1 << 13
 
     private let reactor: Reactor
     private var main = FrameStream(STDIN_FILENO)
@@ -31,10 +33,11 @@ package struct ScoutProcess: ~Copyable {
 
     package static let command = Subcommand(
         name: "scout", summary: "asks servers, name servers and authorities for `triad run`, which starts it",
-        hidden: true, run: { _ in run() })
+        options: [.flag("icmp", "keeps CAP_NET_RAW for ICMP checks")], hidden: true,
+        run: { run(mayPing: $0.has("icmp")) })
 
     /// The whole life of the process: its exit status.
-    private static func run() -> Int32 {
+    private static func run(mayPing: Bool) -> Int32 {
         guard System.pendingError(STDIN_FILENO) == 0 else {
             Console.error("triad scout: for `triad run` only, which starts it and talks to it on standard input")
             return 2
@@ -43,6 +46,10 @@ package struct ScoutProcess: ~Copyable {
         clinux_faults_leave(faultFile)
         // Before the workers, since a check that has to wait for a processor looks like a slow server; behind the control thread.
         clinux_precede_workers()
+        // Before any thread starts, since each has capabilities of its own.
+        _ = clinux_keep_capabilities(mayPing ? Self.rawSockets : 0)
+        // A binary with file capabilities starts without the signal that the main process has asked for.
+        _ = clinux_die_with_parent(SIGKILL)
         do throws(SystemError) {
             // Blocked and not ignored, since programs that it starts would ignore them, too.
             _ = try SignalDescriptor.open([SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGPIPE])

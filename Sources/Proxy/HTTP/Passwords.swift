@@ -1,28 +1,32 @@
-// Passwords: whether users' passwords are right (RFC 7617), by their hashes. A good hash takes a processor for tens of milliseconds, so a
-// thread of its own computes it, in turns that are fair (`PasswordTurns`), and workers remember the answers.
+// Passwords: checks users' passwords (RFC 7617) against their hashes. A good hash takes tens of milliseconds, so a separate thread
+// computes it, from a fair queue (`PasswordTurns`), and the workers cache the results.
 
-import CLinux
 import Glibc
 import Synchronization
 
-/// Who may pass a rule.
+/// The users who may pass a rule.
 public struct UserList: Sendable, Equatable {
-    /// What clients are asked for.
+    /// The realm of the 401 response.
     public var realm: String
-    /// As in crypt(5), or as `htpasswd` makes them (`ApachePassword`), by user.
-    public var hashes: [String: String]
+    /// By user, in the forms of `PasswordHash`.
+    public let hashes: [String: String]
+    /// Identifies the users and their hashes, so that workers needn't read a long list to compare it.
+    let fingerprint: UInt64
 
     public init(realm: String, hashes: [String: String]) {
-        self.realm = realm
-        self.hashes = hashes
+        (self.realm, self.hashes) = (realm, hashes)
+        fingerprint = hashes.reduce(0) { sum, user in
+            var hash = StableHash()
+            for byte in [user.key.utf8, ":".utf8, user.value.utf8].joined() { hash.take(byte) }
+            return sum &+ hash.value
+        }
     }
 
-    /// Whether this machine can check such a hash, and within a second or two: a hash says itself how long it takes.
-    public static func isKnown(_ hash: String) -> Bool {
-        let cost = hash.split(separator: "$").dropFirst().first ?? ""
-        if hash.hasPrefix("$2"), Int(cost) ?? .max > 15 { return false }
-        if cost.hasPrefix("rounds="), Int(cost.dropFirst(7)) ?? .max > 5_000_000 { return false }
-        return ApachePassword(hash) != nil || clinux_password_matches("", hash) >= 0
+    public var isEmpty: Bool { hashes.isEmpty }
+    public var names: [String] { hashes.keys.sorted() }
+
+    public static func == (left: UserList, right: UserList) -> Bool {
+        (left.realm, left.fingerprint) == (right.realm, right.fingerprint)
     }
 
     /// - Parameter credentials: what follows `Basic`.
@@ -31,48 +35,28 @@ public struct UserList: Sendable, Equatable {
             let colon = plain.firstIndex(of: Bytes.colon), !plain.contains(0)
         else { return false }
         let user = plain.prefix(upTo: colon)
-        // Swift takes two spellings of a letter for one; to servers they are two users.
+        // Swift treats equivalent Unicode spellings as equal, but to servers they are different users.
         let known = hashes.index(forKey: String(decoding: user, as: UTF8.self)).map { hashes[$0] }
         let isKnown = known.map { $0.key.utf8.elementsEqual(user) } ?? false
-        // Somebody who doesn't exist takes as long.
+        // An unknown user costs a hash too, so the response time doesn't reveal which users exist.
         let hash = known?.value ?? hashes.values.first ?? ""
-        let password = Array(plain.suffix(from: colon + 1))
-        let isRight =
-            ApachePassword(hash)?.fits(password)
-            ?? (clinux_password_matches(String(decoding: password, as: UTF8.self), hash) == 1)
-        return isRight && isKnown
+        return PasswordHash(hash)?.matches(Array(plain.suffix(from: colon + 1))) == true && isKnown
     }
 }
 
-/// Users with a number that other lists don't have.
-struct KnownUsers: Sendable {
-    let users: UserList
-    let number: UInt64
-
-    init(_ users: UserList) {
-        self.users = users
-        var hash = StableHash()
-        for (user, password) in users.hashes.sorted(by: { $0.key < $1.key }) {
-            for byte in "\(user):\(password)\n".utf8 { hash.take(byte) }
-        }
-        number = hash.value
-    }
-}
-
-/// Credentials as a worker remembers them: nobody can foretell it, or tell a password from it.
+/// The cache key of credentials: a keyed hash, which is unpredictable and doesn't reveal the password.
 struct CredentialsKey: BitwiseCopyable, Equatable, Sendable {
     var first: UInt64
     var second: UInt64
 }
 
-/// What became of a question.
 enum PasswordOutcome: Sendable {
     case right, wrong
-    /// Others had to be asked about first, and it was one too many.
+    /// The check was dropped, because the queue was full.
     case late
 }
 
-/// A worker's question.
+/// A worker's request to check a password.
 struct PasswordQuestion: Sendable {
     let users: UserList
     let credentials: [UInt8]
@@ -80,7 +64,7 @@ struct PasswordQuestion: Sendable {
     let source: UInt64
     let answer: @Sendable (PasswordOutcome) -> Void
 
-    /// Who it says it is.
+    /// The user name in the credentials.
     fileprivate var user: [UInt8] {
         Array((Base64.decode(String(decoding: credentials, as: UTF8.self)) ?? []).prefix { $0 != Bytes.colon })
     }
@@ -94,7 +78,7 @@ final class Passwords: Sendable {
 
     private let shared = Mutex(Shared())
 
-    /// Has an answer made; false when it would be one too many. The thread lives as long as there is something to do.
+    /// Queues a check; false if the thread can't be started. The thread ends when the queue is empty.
     func ask(_ question: PasswordQuestion) -> Bool {
         let user = question.user
         let (mustStart, late) = shared.withLock { shared in
@@ -126,7 +110,7 @@ final class Passwords: Sendable {
     }
 }
 
-/// What a worker remembers of credentials. Pure.
+/// A worker's cache of checked credentials. Pure.
 struct PasswordMemory {
     private struct Entry {
         var key = CredentialsKey(first: 0, second: 0)
@@ -134,18 +118,18 @@ struct PasswordMemory {
         var untilMs: UInt64 = 0
     }
 
-    /// A right password is asked for again after so long, in milliseconds, and a wrong one.
+    /// How long the results for right and wrong passwords are cached.
     private static let rightMs: UInt64 = 300_000
     private static let wrongMs: UInt64 = 10_000
 
     private var entries = ContiguousArray(repeating: Entry(), count: 1_024)
 
-    /// Several credentials share a place; the last ones are remembered.
+    /// Several credentials may share a slot, which keeps the latest.
     private func place(of key: CredentialsKey) -> Int {
         Int(truncatingIfNeeded: key.first % UInt64(truncatingIfNeeded: entries.count))
     }
 
-    /// nil: it isn't known.
+    /// nil on a cache miss.
     func outcome(_ key: CredentialsKey, nowMs: UInt64) -> PasswordOutcome? {
         let entry = entries[place(of: key)]
         return entry.key == key && nowMs < entry.untilMs ? entry.outcome : nil
@@ -156,7 +140,7 @@ struct PasswordMemory {
             switch outcome {
             case .right: Self.rightMs
             case .wrong: Self.wrongMs
-            // For the request that has waited; the next one asks anew.
+            // Long enough for the waiting request; the next request queues a new check.
             case .late: 1
             }
         entries[place(of: key)] = Entry(key: key, outcome: outcome, untilMs: nowMs +| forMs)

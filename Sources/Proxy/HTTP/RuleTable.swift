@@ -312,7 +312,7 @@ extension RuleTable {
     ///   - slots: of the rules' backends, -1 for those that name none.
     ///   - texts: keeps what stands in them.
     mutating func append(
-        _ added: [RequestRule], backends slots: [Int], users: inout ContiguousArray<KnownUsers>,
+        _ added: [RequestRule], backends slots: [Int], users: inout ContiguousArray<UserList>,
         _ texts: inout TextStore, _ pool: borrowing BufferPool
     ) {
         var bits = 0
@@ -339,7 +339,7 @@ extension RuleTable {
             }
             if let list = rule.users {
                 entry.users = Int32(clamping: users.count)
-                users.append(KnownUsers(list))
+                users.append(list)
                 entry.challenge = texts.store(
                     "WWW-Authenticate: Basic realm=\"\(list.realm)\", charset=\"UTF-8\"\r\n", pool)
             }

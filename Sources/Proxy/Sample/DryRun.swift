@@ -60,7 +60,7 @@ public final class DryRun {
     private var tables: [Tables] = []
     private var routes = RouteTable()
     private var rules = RuleTable()
-    private var users: ContiguousArray<KnownUsers> = []
+    private var users: ContiguousArray<UserList> = []
     private var fields: FieldTable
 
     public init(_ settings: ProxySettings) {
@@ -183,7 +183,7 @@ public final class DryRun {
                 throw .pathReadings
             }
             (verdict, admitted) = (judged, judged.asking)
-        } while admitted >= 0 && admits(users[Int(rules.rules[admitted].users)].users)
+        } while admitted >= 0 && admits(users[Int(rules.rules[admitted].users)])
         let decider = verdict.asking >= 0 ? verdict.asking : Int(verdict.decider)
         if listsRules {
             let matching = rules.matching(range, asked, fields, scratch: scratch, pool)

@@ -6,7 +6,7 @@ struct FrontendTables {
     private(set) var routes = RouteTable()
     private(set) var rules = RuleTable()
     private(set) var answers: ContiguousArray<AnswerText> = []
-    private(set) var userLists: ContiguousArray<KnownUsers> = []
+    private(set) var userLists: ContiguousArray<UserList> = []
     /// By slot.
     private var sources: ContiguousArray<Source> = []
     /// How often its rules were others than before, by slot.

@@ -35,7 +35,7 @@ extension Worker {
         }
         if count > 1 { return .unclear }
         if credentials.isEmpty { return .refused }
-        let key = credentialsKey(credentials, from, list: tables.userLists[list].number)
+        let key = credentialsKey(credentials, from, list: tables.userLists[list].fingerprint)
         switch passwords.outcome(key, nowMs: nowMs) {
         case .right: return .admitted
         case .wrong: return .refused
@@ -46,7 +46,7 @@ extension Worker {
         let (place, generation) = (slot.index, exchanges.generation(slot))
         // An IPv6 client has a whole /64 of addresses.
         let question = PasswordQuestion(
-            users: tables.userLists[list].users, credentials: text, source: exchanges[slot].client.high
+            users: tables.userLists[list], credentials: text, source: exchanges[slot].client.high
         ) { [mailbox] outcome in
             let answer = PasswordAnswer(key: key, outcome: outcome, slot: place, generation: generation)
             mailbox.post { $0.passwords.append(answer) }

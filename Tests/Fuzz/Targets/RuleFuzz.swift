@@ -18,7 +18,7 @@ enum RuleFuzz {
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 8)
         var table = RuleTable()
         var texts = TextStore()
-        var users: ContiguousArray<KnownUsers> = []
+        var users: ContiguousArray<UserList> = []
         var rule = RequestRule()
         rule.conditions = [.text(.path, [TextPattern("/admin", .segments), TextPattern(".php", .end)])]
         rule.answer = .status(403)

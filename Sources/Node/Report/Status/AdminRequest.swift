@@ -37,8 +37,11 @@ package enum AdminRequest: Sendable, Equatable {
         + "same time. Make sure that the others are off. It ends by itself when a majority is in touch again, and when "
         + "the node stops"
 
-    struct Problem: Error, Equatable {
-        var text: String
+    /// What is wrong with a request's body.
+    package struct Problem: Error, Equatable {
+        package var text: String
+
+        package init(text: String) { self.text = text }
     }
 
     /// Reads the body of `POST /admin/VERB`; an empty one counts as `{}`.
@@ -63,10 +66,10 @@ package enum AdminRequest: Sendable, Equatable {
                 throw Problem(text: "\"acceptTwoOwners\" must be true: \(Self.forceMeaning)")
             }
             self = .forceLeader(node: node)
-        case "retry": self = .retry(try fields.needed("what"))
-        case "certificate-add": self = .certificate(.add(pem: try fields.needed("pem")))
-        case "certificate-remove": self = .certificate(.remove(name: try fields.needed("name").lowercased()))
-        case "certificate-renew": self = .certificate(.renew(name: try fields.needed("name").lowercased()))
+        case "retry": self = .retry(try fields.requiredText("what"))
+        case "certificate-add": self = .certificate(.add(pem: try fields.requiredText("pem")))
+        case "certificate-remove": self = .certificate(.remove(name: try fields.requiredText("name").lowercased()))
+        case "certificate-renew": self = .certificate(.renew(name: try fields.requiredText("name").lowercased()))
         default: throw Problem(text: "unknown change \"\(verb)\"; known: \(Self.verbs.joined(separator: ", "))")
         }
         try fields.finish()
@@ -118,78 +121,31 @@ package enum AdminRequest: Sendable, Equatable {
     }
 }
 
-/// The members of a JSON body, taken one by one; what is left over is a mistake worth telling.
-private struct AdminFields {
-    private var members: [JSON5.Member]
-
-    init(_ body: [UInt8]) throws(AdminRequest.Problem) {
-        guard !body.isEmpty else {
-            members = []
-            return
-        }
-        let parsed = JSON5.parse(body)
-        if let problem = parsed.problems.first { throw AdminRequest.Problem(text: "body: \(problem.text)") }
-        guard case .object(let members) = parsed.value?.content else {
-            throw AdminRequest.Problem(text: "the body must be a JSON object")
-        }
-        self.members = members
-    }
-
-    mutating func server() throws(AdminRequest.Problem) -> ServerID {
-        guard let text = try text("server") else { throw AdminRequest.Problem(text: "\"server\" is missing") }
-        guard let id = ServerID(text) else {
+extension AdminFields {
+    fileprivate mutating func server() throws(AdminRequest.Problem) -> ServerID {
+        guard let id = ServerID(try requiredText("server")) else {
             throw AdminRequest.Problem(text: "\"server\" must be BACKEND/SERVER, as in \"api/api_1\"")
         }
         return id
     }
 
-    mutating func weight() throws(AdminRequest.Problem) -> Int {
-        guard case .integer(let weight) = take("weight")?.content, (0...Limits.weightMax).contains(weight) else {
+    fileprivate mutating func weight() throws(AdminRequest.Problem) -> Int {
+        guard let weight = try integer("weight", in: 0...Limits.weightMax) else {
             throw AdminRequest.Problem(text: "\"weight\" must be a whole number from 0 to \(Limits.weightMax)")
         }
         return weight
     }
 
-    mutating func address() throws(AdminRequest.Problem) -> SocketAddress {
+    fileprivate mutating func address() throws(AdminRequest.Problem) -> SocketAddress {
         guard let text = try text("address"), let address = SocketAddress(text), address.port != 0 else {
             throw AdminRequest.Problem(text: "\"address\" must be ADDRESS:PORT, as in \"10.0.0.21:8080\"")
         }
         return address
     }
 
-    mutating func node(_ key: String) throws(AdminRequest.Problem) -> String? {
+    fileprivate mutating func node(_ key: String) throws(AdminRequest.Problem) -> String? {
         guard let text = try text(key) else { return nil }
         guard Limits.isName(text) else { throw AdminRequest.Problem(text: "\"\(key)\" must be a node's id") }
         return text
-    }
-
-    mutating func flag(_ key: String) throws(AdminRequest.Problem) -> Bool {
-        switch take(key)?.content {
-        case .none, .null, .boolean(false): return false
-        case .boolean(true): return true
-        default: throw AdminRequest.Problem(text: "\"\(key)\" must be true or false")
-        }
-    }
-
-    mutating func needed(_ key: String) throws(AdminRequest.Problem) -> String {
-        guard let text = try text(key) else { throw AdminRequest.Problem(text: "\"\(key)\" is missing") }
-        return text
-    }
-
-    func finish() throws(AdminRequest.Problem) {
-        if let extra = members.first { throw AdminRequest.Problem(text: "unknown key \"\(extra.key)\"") }
-    }
-
-    private mutating func take(_ key: String) -> JSON5? {
-        guard let index = members.firstIndex(where: { $0.key == key }) else { return nil }
-        return members.remove(at: index).value
-    }
-
-    private mutating func text(_ key: String) throws(AdminRequest.Problem) -> String? {
-        switch take(key)?.content {
-        case .none, .null: return nil
-        case .string(let text): return text
-        default: throw AdminRequest.Problem(text: "\"\(key)\" must be a string")
-        }
     }
 }

@@ -43,7 +43,7 @@ package struct AdminResponse {
         let said = json["text"].text ?? StatusCommand.firstLine(response.text)
         if status == 401, client.token == nil {
             text = "an admin token is needed: --token-file FILE or TRIAD_TOKEN"
-        } else if status == 404, said.hasPrefix("no such change") {
+        } else if response.isUnknownAdminRoute {
             text =
                 "the node runs an earlier version of Triad without this command. Upgrade it, or name another node with --url"
         } else {

@@ -1,6 +1,8 @@
 // HTTPClient: one request to a status port, for the commands.
 
+import Gossip
 import Proxy
+import Synchronization
 package import NodeBase
 
 package struct HTTPClient {
@@ -8,7 +10,7 @@ package struct HTTPClient {
 
     var url: StatusURL
     var timeoutMs: Int
-    /// Sent as the Authorization field instead of the URL's.
+    /// The admin token. It replaces the URL's user and password.
     var token: String?
     /// Called once when there is no answer yet after so many milliseconds.
     var onSilence: (afterMs: Int, tell: () -> Void)?
@@ -19,8 +21,36 @@ package struct HTTPClient {
         (self.url, self.timeoutMs, self.token) = (url, timeoutMs, token)
     }
 
+    private static let hasWarned = Atomic(false)
+
+    /// Without TLS, the request carries a proof of the token (`TokenProof`) if the node understands one.
     /// - Parameter body: nil sends a GET, else a POST of this JSON.
     package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPProblem) -> HTTPAnswer {
+        guard let token else { return try send(path, body, authorization: url.authorization) }
+        if url.isSecure { return try send(path, body, authorization: "Bearer \(token)") }
+        let response: HTTPAnswer
+        do {
+            response = try HTTPClient(url: url, timeoutMs: min(timeoutMs, 20_000)).send(TokenProof.challengePath)
+        } catch {
+            var problem = error
+            problem.wasSent = false
+            throw problem
+        }
+        if response.isUnknownAdminRoute {
+            if !url.isPrivate, !Self.hasWarned.exchange(true, ordering: .relaxed) {
+                Console.error(
+                    "warning: \(url.text) runs an earlier version of Triad, so the admin token is sent in clear text")
+            }
+            return try send(path, body, authorization: "Bearer \(token)")
+        }
+        guard response.status == 200 else { return response }
+        let proof = TokenProof(
+            token: token, challenge: StatusCommand.firstLine(response.text), method: body == nil ? "GET" : "POST",
+            path: path, bodyDigest: SHA256.digest(body ?? []).hexadecimal())
+        return try send(path, body, authorization: proof.authorization)
+    }
+
+    private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPProblem) -> HTTPAnswer {
         let deadline = HTTPCall.deadline(afterMs: max(1, timeoutMs))
         var problem = HTTPProblem(description: "no address")
         let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
@@ -29,7 +59,8 @@ package struct HTTPClient {
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
             do throws(HTTPProblem) {
                 let tls = try trust.map(Self.client)
-                return try call.send(head(path, body), body, to: address, over: tls, deadline: deadline) { peer in
+                return try call.send(head(path, body, authorization), body, to: address, over: tls, deadline: deadline)
+                { peer in
                     trust?.accepts(peer) == false ? "its certificate isn't one of this machine's configuration" : nil
                 }
             } catch {
@@ -48,12 +79,10 @@ package struct HTTPClient {
         throw failure
     }
 
-    private func head(_ path: String, _ body: [UInt8]?) -> String {
+    private func head(_ path: String, _ body: [UInt8]?, _ authorization: String?) -> String {
         var head = "\(body == nil ? "GET" : "POST") \(url.prefix)\(path) HTTP/1.1\r\nHost: \(url.authority)\r\n"
         head += "User-Agent: triad\r\nConnection: close\r\n"
-        if let authorization = token.map({ "Bearer \($0)" }) ?? url.authorization {
-            head += "Authorization: \(authorization)\r\n"
-        }
+        if let authorization { head += "Authorization: \(authorization)\r\n" }
         if let body { head += "Content-Type: application/json\r\nContent-Length: \(body.count)\r\n" }
         return head + "\r\n"
     }
@@ -61,4 +90,9 @@ package struct HTTPClient {
     private static func client(_ trust: NodeTrust) throws(HTTPProblem) -> TLSClient {
         do { return try TLSClient(trust.settings) } catch { throw HTTPProblem(description: error.description) }
     }
+}
+
+extension HTTPAnswer {
+    /// The node runs an earlier version that lacks the route.
+    var isUnknownAdminRoute: Bool { status == 404 && text.contains("no such change") }
 }

@@ -1,27 +1,39 @@
-// StatusConnection: a client of the status port, and who gives way when all places are taken. StatusServer moves it through its phases.
+// StatusConnection: a client of the status port, and which client is evicted when all slots are taken. StatusServer drives its phases.
 //
-// Nobody is counted out: one client may have every place while nobody else wants one. When they are all taken, a newcomer gets
-// that of a client that says nothing, or hasn't finished its request, or of the address with the most places. What can't be had so
-// are places that are kept: some for checks of balancers, some for the machine itself, whose operator may be needed now.
+// No source has a limit of its own while slots are free. When all are taken, a new client evicts one that is idle, hasn't finished its
+// request, or belongs to the source with the most connections. Some slots are reserved: for the other nodes, for the machine itself,
+// and for health checks.
 
+import Gossip
 import Proxy
 
 struct StatusConnection {
-    /// Which places there are. A newcomer tries them in this order.
-    enum Place: CaseIterable {
+    /// The groups of slots. A new client tries those that it may use in this order.
+    enum Pool: CaseIterable {
+        /// For the other nodes.
+        case peers
         case any
         /// For the machine itself.
         case machine
-        /// For `/health` and `/ready`, which balancers ask.
+        /// For `/health` and `/ready`, which load balancers poll.
         case checks
 
-        var count: Int { self == .any ? StatusServer.Limit.connections : StatusServer.Limit.connectionsKept }
+        var count: Int {
+            switch self {
+            case .any: StatusServer.Limit.connections
+            case .peers: StatusServer.Limit.connectionsKept * 4
+            case .machine, .checks: StatusServer.Limit.connectionsKept
+            }
+        }
     }
 
     enum Phase: Equatable {
         case reading
         /// Its token or password is looked at later, since others from there were wrong.
         case waitingForTurn(StatusRequest, since: UInt64)
+        /// The head is authenticated, and another upload is in progress.
+        case waitingToUpload(StatusRequest, since: UInt64)
+        case uploading(StatusRequest)
         case waitingForView(StatusView)
         /// It is being made.
         case takenView(StatusView)
@@ -38,12 +50,11 @@ struct StatusConnection {
     var channel = Channel.none
     /// Whose places it counts among: an address, or a network of IPv6.
     var source = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
-    /// It comes from this machine.
-    var isMachine = false
+    var origin: RequestOrigin?
     /// The client has closed its side of the connection.
     var isPeerClosed = false
     var openedNs: UInt64 = 0
-    var place = Place.any
+    var pool = Pool.any
     var phase = Phase.reading
     var input: [UInt8] = []
     var output: [UInt8] = []
@@ -57,8 +68,8 @@ struct StatusConnection {
     /// Of an event stream: clients' paths and addresses, too.
     var seesClients = false
     var toldToContinue = false
-    /// A long body may come.
-    var mayUpload = false
+    /// The digest of an upload so far. Hashing it at the end would delay the heartbeats.
+    var uploadDigest = SHA256()
     var refused = false
     /// A request isn't looked for before the input has that many bytes; below it, `searched` were in vain.
     var neededBytes = 1
@@ -74,13 +85,29 @@ struct StatusConnection {
     var isOpen: Bool { channel.isThere }
 
     mutating func receive() -> Transfer { channel.receive(onto: &input, atMost: 16 << 10) }
+
+    /// The input that has arrived behind the head is the beginning of the upload, which is longer than one read.
+    mutating func beginUpload(of length: Int) {
+        input.reserveCapacity(length)
+        uploadDigest = SHA256()
+        uploadDigest.update(input)
+    }
+
+    mutating func receiveUpload(of length: Int) -> Transfer {
+        var piece: [UInt8] = []
+        let transfer = channel.receive(onto: &piece, atMost: min(16 << 10, length - input.count))
+        uploadDigest.update(piece)
+        input += piece
+        return transfer
+    }
+
     var unsent: Int { output.count + body.count - sent }
     var isIdle: Bool { isOpen && phase == .reading && input.isEmpty && !isShaking }
 
     /// It waits for something that is being made, or done.
     fileprivate var isServed: Bool {
         switch phase {
-        case .waitingForView, .takenView, .waitingForAnswer: true
+        case .uploading, .waitingForView, .takenView, .waitingForAnswer: true
         default: false
         }
     }
@@ -88,13 +115,13 @@ struct StatusConnection {
 
 extension [StatusConnection] {
     /// Whose place of this kind a newcomer gets when all are taken; nil: nobody's.
-    func whoGivesWay(to source: SocketAddress, in place: StatusConnection.Place) -> Int? {
+    func whoGivesWay(to source: SocketAddress, in pool: StatusConnection.Pool) -> Int? {
         var places: [SocketAddress: Int] = [:]
         for client in self where client.isOpen { places[client.source, default: 0] += 1 }
         let own = places[source, default: 0] + 1
         let others = indices.filter { slot in
             let client = self[slot]
-            guard client.isOpen, client.place == place, !client.isServed else { return false }
+            guard client.isOpen, client.pool == pool, !client.isServed else { return false }
             // Whose request was taken gives way only to a source that has clearly less.
             return client.phase == .reading || places[client.source, default: 0] > own
         }

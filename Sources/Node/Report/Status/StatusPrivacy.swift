@@ -1,7 +1,7 @@
-// StatusPrivacy: a report as it may be shown: to everybody, without what clients asked for and where they are; and to whoever it is,
-// without what steers a terminal and without passwords of URLs.
+// StatusPrivacy: redacts a report. Anonymous readers see no client addresses, no request paths and no values from a rejected
+// configuration. No reader gets control characters or the passwords of URLs.
 //
-// Events are texts, of other nodes and versions, too. Which of them tell of clients, and where in the text, is known here.
+// Events are plain text, and may come from nodes of other versions, so this file knows where each kind has such data.
 
 import Proxy
 import NodeConfiguration
@@ -12,7 +12,9 @@ extension StatusReport {
         var report = self
         (report.events, report.eventsElsewhere) = (shown(events), shown(eventsElsewhere))
         report.refusals = shown(refusals)
-        report.problems = problems.map { Problem($0.level, Printable.lines($0.text)) }
+        report.problems = problems.map {
+            Problem($0.level, Printable.lines(seesClients ? $0.text : $0.text.withoutConfigurationValues))
+        }
         report.unserved = unserved.map(Printable.lines)
         if !seesClients {
             for index in revisions.indices { (report.revisions[index].from, report.revisions[index].note) = ("", "") }
@@ -42,7 +44,9 @@ extension StatusEvent {
         switch EventKind(rawValue: kind) {
         case .refusal, .shortage: event.text = Self.withoutRequest(text)
         case .denied: event.text = text.firstRange(of: " from ").map { String(text[..<$0.lowerBound]) } ?? "…"
-        default: break
+        case .restarted:
+            event.text = text.firstRange(of: "; it worked on ").map { String(text[..<$0.lowerBound]) } ?? text
+        default: event.text = text.withoutConfigurationValues
         }
         return event
     }
@@ -61,5 +65,35 @@ extension StatusEvent {
         let end = address ?? min(1, words.count - 1)
         let mark = words[end].hasSuffix(":") ? "…:" : "…"
         return ([parts[0], parts[1], before[...], mark[...]] + words[(end + 1)...]).joined(separator: " ")
+    }
+}
+
+extension String {
+    /// Cuts each configuration error down to its position and key. The rest may quote a secret that was typed in the wrong place.
+    var withoutConfigurationValues: String {
+        split(separator: "\n", omittingEmptySubsequences: false).map { line -> String in
+            let words = line.split(separator: " ", omittingEmptySubsequences: false)
+            guard let position = words.firstIndex(where: \.isFilePosition), position + 1 < words.count else {
+                return String(line)
+            }
+            let (key, detail) = (words[position + 1], words.dropFirst(position + 2).joined(separator: " "))
+            let isKey = key.hasSuffix(":") && !key.contains("\"") && !detail.hasPrefix("unknown key")
+            // Errors about the content of a certificate file quote nothing from the configuration but an existing path.
+            let isCertificate = key.contains("certificates[") || key.hasSuffix(".tls.certificate:")
+            if isKey, isCertificate, !detail.contains("\""), !detail.contains("can't read") { return String(line) }
+            return words.prefix(position + (isKey ? 2 : 1)).joined(separator: " ")
+                + " … (`triad status` on a node shows the details)"
+        }.joined(separator: "\n")
+    }
+}
+
+extension Substring {
+    /// `FILE:LINE:COLUMN:`, but not a time of day.
+    fileprivate var isFilePosition: Bool {
+        guard utf8.last == UInt8(ascii: ":") else { return false }
+        let parts = split(separator: ":", omittingEmptySubsequences: false).map {
+            !$0.isEmpty && $0.allSatisfy(\.isNumber)
+        }
+        return parts == [false, true, true, false]
     }
 }

@@ -21,8 +21,14 @@ struct StatusRequest: Sendable, Equatable {
     var host: String?
     var authorization: String?
     var body: [UInt8] = []
-    /// The body is long, and isn't taken before somebody says that it may come.
-    var awaitsLeave = false
+    /// The length of a body that is too long to accept before the head is authenticated. It is still unread; 0 for other requests.
+    var uploadBytes = 0
+    var expectsContinue = false
+    var hasQuery = false
+    /// A header shows that the request came through a proxy.
+    var isForwarded = false
+    /// A web page may have caused the request.
+    var isBrowser = false
 
     enum Outcome: Equatable {
         /// The head isn't whole.
@@ -42,9 +48,7 @@ struct StatusRequest: Sendable, Equatable {
     /// Looks for a request at the start of `bytes`.
     /// - Parameter searched: bytes that earlier calls have searched for the head's end, so that a head that comes byte by
     ///   byte isn't searched all over each time.
-    /// - Parameter mayUpload: a long body may come. Otherwise such a request is handed out without it (`awaitsLeave`), and nothing of it
-    ///   is taken.
-    static func parse(_ bytes: [UInt8], searched: Int = 0, mayUpload: Bool = false) -> Outcome {
+    static func parse(_ bytes: [UInt8], searched: Int = 0) -> Outcome {
         guard let end = headEnd(bytes, from: searched) else {
             if bytes.count > Limit.headBytes { return .refused(status: 431, text: "request head over 8 KiB") }
             // Not HTTP at all (TLS, say) needn't be waited for.
@@ -66,7 +70,7 @@ struct StatusRequest: Sendable, Equatable {
         for line in lines.dropFirst() {
             if let problem = head.readField(line) { return problem }
         }
-        return head.finish(bytes, bodyStart: end, mayUpload: mayUpload)
+        return head.finish(bytes, bodyStart: end)
     }
 
     private static func headEnd(_ bytes: [UInt8], from searched: Int) -> Int? {
@@ -104,6 +108,23 @@ private struct Head {
     var authorization: String?
     var connection = ""
     var expectsContinue = false
+    var hasQuery = false
+    var userAgent = ""
+    /// The names of all fields, in lower case.
+    var names: Set<String> = []
+
+    private static let forwardingFields: Set = ["forwarded", "via", "x-real-ip"]
+
+    /// A page can change the values of Accept-Language and, in Firefox, User-Agent, but can't remove either field.
+    private var isBrowser: Bool {
+        // Node.js sends a browser's fields. No browser sends only one of these two, and a page can't set them.
+        if ["node", "undici"].contains(userAgent), names.contains("sec-fetch-mode"), !names.contains("sec-fetch-site") {
+            return false
+        }
+        let isScraper = userAgent.contains("compatible;") || userAgent.contains("PowerShell")
+        return userAgent.hasPrefix("Mozilla/") && !isScraper
+            || !names.isDisjoint(with: ["accept-language", "origin", "referer", "sec-fetch-mode", "sec-fetch-site"])
+    }
 
     mutating func readRequestLine(_ line: ArraySlice<UInt8>) -> StatusRequest.Outcome? {
         let parts = line.split(separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
@@ -117,6 +138,7 @@ private struct Head {
         }
         method = String(decoding: parts[0], as: UTF8.self)
         path = String(decoding: parts[1].prefix { $0 != UInt8(ascii: "?") }, as: UTF8.self)
+        hasQuery = parts[1].dropLast().contains(UInt8(ascii: "?"))
         return nil
     }
 
@@ -126,7 +148,9 @@ private struct Head {
         else { return StatusRequest.malformed("a header field") }
         let name = String(decoding: line.prefix(upTo: colon), as: UTF8.self).lowercased()
         let value = Self.trim(line.suffix(from: colon).dropFirst())
+        names.insert(name)
         switch name {
+        case "user-agent": userAgent = value
         case "host":
             if host != nil { return StatusRequest.malformed("two Host fields") }
             host = value
@@ -151,7 +175,7 @@ private struct Head {
         return nil
     }
 
-    func finish(_ bytes: [UInt8], bodyStart: Int, mayUpload: Bool) -> StatusRequest.Outcome {
+    func finish(_ bytes: [UInt8], bodyStart: Int) -> StatusRequest.Outcome {
         if minor == 1, host == nil { return StatusRequest.malformed("no Host field") }
         let length = length ?? 0
         let isLong = length > StatusRequest.Limit.bodyBytes
@@ -160,17 +184,19 @@ private struct Head {
             let limit = isUpload ? "8 MiB" : "48 KiB"
             return .refused(status: 413, text: "request body over \(limit)")
         }
-        let awaitsLeave = isLong && !mayUpload
-        let whole = bodyStart +| length
-        guard bytes.count >= whole || awaitsLeave else {
+        let whole = isLong ? bodyStart : bodyStart +| length
+        guard bytes.count >= whole else {
             return expectsContinue && bytes.count == bodyStart ? .expectsContinue : .needBody(bytes: whole)
         }
         let options = connection.split(separator: ",").map { $0.drop { $0 == " " }.prefix { $0 != " " } }
         let keepsAlive = minor == 1 ? !options.contains("close") : options.contains("keep-alive")
         let request = StatusRequest(
             method: method, path: path, keepsAlive: keepsAlive, host: host, authorization: authorization,
-            body: awaitsLeave ? [] : Array(bytes.part(bodyStart, count: length)), awaitsLeave: awaitsLeave)
-        return .request(request, bytes: awaitsLeave ? 0 : whole)
+            body: isLong ? [] : Array(bytes.part(bodyStart, count: length)), uploadBytes: isLong ? length : 0,
+            expectsContinue: expectsContinue, hasQuery: hasQuery,
+            isForwarded: names.contains { $0.hasPrefix("x-forwarded-") || Self.forwardingFields.contains($0) },
+            isBrowser: isBrowser)
+        return .request(request, bytes: whole)
     }
 
     private static func trim(_ bytes: ArraySlice<UInt8>) -> String {

@@ -107,7 +107,7 @@ package struct StatusResponse: Sendable, Equatable {
 }
 
 extension StatusRoute {
-    init(_ request: StatusRequest, _ access: StatusAccess) {
+    init(_ request: StatusRequest, _ access: StatusAccess, caller: StatusAccess.Caller) {
         let sealed: [String: ChangeRequest.Verb] = [ChangeRequest.nodesPath: .question, ChangeRequest.joinPath: .join]
         if let verb = sealed[request.path], request.method == "POST" {
             self = .change(.configuration(ChangeRequest(verb: verb, body: request.body)))
@@ -115,7 +115,7 @@ extension StatusRoute {
         }
         let admin = "/admin/"
         if request.path.hasPrefix(admin) {
-            self = Self.change(String(request.path.dropFirst(admin.count)), request, access)
+            self = Self.change(String(request.path.dropFirst(admin.count)), request, access.toChange(caller))
             return
         }
         guard let view = Self.views[request.path] else {
@@ -132,8 +132,7 @@ extension StatusRoute {
             self = .reply(StatusResponse(200, "ok"))
             return
         }
-        let caller = access.caller(request.authorization)
-        switch view == .ready ? .allowed : access.toRead(caller, host: request.host) {
+        switch view == .ready ? .allowed : access.toRead(caller, host: request.isBrowser ? request.host : nil) {
         case .allowed: self = .view(view.shown(to: caller))
         case .unauthorized(let challenge, let text):
             self = .reply(StatusResponse(401, text, fields: ["WWW-Authenticate: \(challenge)"]))
@@ -149,7 +148,9 @@ extension StatusRoute {
         "/health": StatusView?.none,
     ]
 
-    private static func change(_ verb: String, _ request: StatusRequest, _ access: StatusAccess) -> StatusRoute {
+    private static func change(_ verb: String, _ request: StatusRequest, _ decision: StatusAccess.Decision)
+        -> StatusRoute
+    {
         guard AdminRequest.verbs.contains(verb) else {
             let known = AdminRequest.verbs.map { "/admin/\($0)" }.joined(separator: ", ")
             return .reply(.admin(404, "no such change; there are \(known)"))
@@ -157,11 +158,14 @@ extension StatusRoute {
         guard request.method == "POST" else {
             return .reply(.admin(405, "use POST here", fields: ["Allow: POST"]))
         }
-        switch access.toChange(access.caller(request.authorization)) {
+        switch decision {
         case .allowed: break
         case .unauthorized(let challenge, let text):
             return .reply(.admin(401, text, fields: ["WWW-Authenticate: \(challenge)"]))
         case .forbidden(let text), .misdirected(let text): return .reply(.admin(403, text))
+        }
+        if request.hasQuery {
+            return .reply(.admin(400, "send the parameters as a JSON object in the body, not in the URL"))
         }
         do throws(AdminRequest.Problem) {
             return .change(try AdminRequest(verb: verb, body: request.body))

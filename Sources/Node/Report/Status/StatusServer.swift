@@ -8,6 +8,7 @@
 //   reading        waiting        a whole request needs a view or the runtime's answer
 //   reading        writing        it can be answered at once, or was refused
 //   reading        its turn       it has a token or password, and the last ones from its address were wrong (StatusGuesses)
+//   reading        uploading      the head of a long request is authenticated, and no other upload is in progress
 //   waiting        writing        the answer came, or `Limit.answerNs` passed (504)
 //   waiting        streaming      /events: the head is sent, events follow as they happen
 //   waiting        watching       /live: the head is sent, the page follows whenever `show` is called
@@ -19,6 +20,7 @@
 
 import CLinux
 import Glibc
+import Gossip
 package import Proxy
 package import NodeConfiguration
 
@@ -29,37 +31,6 @@ package struct AdminTicket: Hashable, Sendable {
 }
 
 package struct StatusServer: ~Copyable {
-    enum Limit {
-        static let connections = 64
-        /// Beyond those, for checks of balancers, and as many for the machine itself.
-        static let connectionsKept = 8
-        /// Of those, event streams.
-        static let streams = 24
-        static let requestNs: UInt64 = 5_000_000_000
-        static let idleNs: UInt64 = 30_000_000_000
-        static let answerNs: UInt64 = 15_000_000_000
-        /// A planned move first lets what is in flight finish; the node says in time how that ended (`requestMove`), so this
-        /// only has to be later.
-        static let moveNs = UInt64(Configuration.Timeouts.drainMax.nanoseconds) + answerNs
-        static let uploadNs: UInt64 = 60_000_000_000
-        static let writeNs: UInt64 = 10_000_000_000
-        static let lingerNs: UInt64 = 1_000_000_000
-        /// A comment line on a silent stream, so that both ends notice a dead peer.
-        static let streamBeatNs: UInt64 = 15_000_000_000
-        /// A stream whose reader is this far behind is closed.
-        static let streamBacklogBytes = 64 << 10
-        /// What the kernel takes of an answer at once, and so what one turn of a connection sends at most.
-        static let socketBytes: Int32 = 128 << 10
-        /// Of answers that aren't read yet, each counted once however many readers it has. Beyond it the readers of the oldest
-        /// are cut off.
-        static let unreadBytes = 64 << 20
-        /// What a client may send after a refusal or on a stream, where nothing is expected.
-        static let forgottenBytes = 64 << 10
-        /// Turns of one connection before others, and the heartbeats, get theirs.
-        static let turns = 32
-        static let handshakesPerTurn = 4
-    }
-
     package var access: StatusAccess
     /// nil: clients speak clear text.
     package var tls: TLSServer?
@@ -69,6 +40,9 @@ package struct StatusServer: ~Copyable {
     package var listeners: StatusListeners
     private var connections: [StatusConnection] = []
     private var guesses = StatusGuesses()
+    private var challenges = Challenges()
+    /// The upload that is being read or processed. Each may take tens of megabytes, so there is one at a time.
+    private var upload: AdminTicket?
     private var adminRequests: [(AdminTicket, AdminRequest)] = []
     /// Answers made so far.
     private var answers = 0
@@ -97,7 +71,7 @@ package struct StatusServer: ~Copyable {
         for connection in connections where connection.isOpen {
             earliest = min(earliest, connection.goesOn ? 0 : connection.deadlineNs)
         }
-        return earliest == .max ? nil : earliest
+        return nextUpload != nil ? 0 : earliest == .max ? nil : earliest
     }
 
     package mutating func tick(now: UInt64, reactor: borrowing Reactor) {
@@ -109,6 +83,7 @@ package struct StatusServer: ~Copyable {
                 pump(slot, now: now)
             }
         }
+        startNextUpload(now: now)
         listeners.resume(now: now, reactor: reactor)
     }
 
@@ -123,8 +98,11 @@ package struct StatusServer: ~Copyable {
                 slot, isChange ? .admin(504, text) : StatusResponse(504, "the answer took too long; try again"),
                 now: now)
         case .waitingForTurn: takeTurn(slot, now: now)
+        case .waitingToUpload:
+            refuse(slot, .admin(503, "other uploads are in progress, and nothing changed; try again"), now: now)
+            pump(slot, now: now)
         case .streaming, .watching: send(slot, Array(":\n\n".utf8), now: now)
-        case .reading where !connections[slot].input.isEmpty:
+        case .reading where !connections[slot].input.isEmpty, .uploading:
             refuse(slot, status: 408, text: "the request took too long", now: now)
             pump(slot, now: now)
         default: close(slot)
@@ -204,6 +182,7 @@ package struct StatusServer: ~Copyable {
 
     package mutating func answer(_ ticket: AdminTicket, _ response: StatusResponse, now: UInt64) {
         let slot = ticket.slot
+        if upload == ticket { upload = nil }
         guard connections[slot].isOpen, connections[slot].generation == ticket.generation,
             connections[slot].phase == .waitingForAnswer
         else { return }
@@ -215,9 +194,9 @@ package struct StatusServer: ~Copyable {
         connections[ticket.slot].generation != ticket.generation || connections[ticket.slot].isPeerClosed
     }
 
-    /// Where whoever asked for a change is; nil: on this machine.
-    package func client(of ticket: AdminTicket) -> SocketAddress? {
-        connections[ticket.slot].isMachine ? nil : connections[ticket.slot].source
+    /// Where a request that `takeAdminRequests` has returned came from; nil if its connection is closed.
+    package func origin(of ticket: AdminTicket) -> RequestOrigin? {
+        connections[ticket.slot].generation == ticket.generation ? connections[ticket.slot].origin : nil
     }
 
     /// Sends events to the open streams, as they happen.
@@ -260,7 +239,8 @@ package struct StatusServer: ~Copyable {
                 }
                 return
             }
-            guard let slot = takeSlot(for: peer, at: System.localAddress(descriptor)) else {
+            let origin = RequestOrigin(client: peer, server: System.localAddress(descriptor), isTLS: tls != nil)
+            guard let slot = acquireSlot(for: origin) else {
                 turnedAway += 1
                 let full = Self.full
                 var channel = Channel(descriptor)
@@ -283,23 +263,24 @@ package struct StatusServer: ~Copyable {
     private static var full: StatusResponse { StatusResponse(503, "too many connections to the status port") }
 
     /// A free slot, if need be that of a connection that gives way; nil: none.
-    private mutating func takeSlot(for peer: SocketAddress, at own: SocketAddress?) -> Int? {
-        let isMachine = peer.isLoopback || own?.hasSameHost(as: peer) == true
-        for place in StatusConnection.Place.allCases where place != .machine || isMachine {
-            if connections.count(where: { $0.isOpen && $0.place == place }) >= place.count {
-                guard let slot = connections.whoGivesWay(to: peer.source, in: place) else { continue }
+    private mutating func acquireSlot(for origin: RequestOrigin) -> Int? {
+        let (source, isMachine) = (origin.client.source, origin.hasMachineAddress)
+        let isPeer = !isMachine && access.peers.contains(where: origin.client.hasSameHost)
+        for pool in StatusConnection.Pool.allCases where (pool != .machine || isMachine) && (pool != .peers || isPeer) {
+            if connections.count(where: { $0.isOpen && $0.pool == pool }) >= pool.count {
+                guard let slot = connections.whoGivesWay(to: source, in: pool) else { continue }
                 close(slot)
             }
             let slot = connections.firstIndex { !$0.isOpen } ?? connections.count
             if slot == connections.count { connections.append(StatusConnection()) }
-            (connections[slot].source, connections[slot].isMachine) = (peer.source, isMachine)
-            connections[slot].place = place
+            (connections[slot].source, connections[slot].origin, connections[slot].pool) = (source, origin, pool)
             return slot
         }
         return nil
     }
 
     private mutating func close(_ slot: Int) {
+        if case .uploading = connections[slot].phase { upload = nil }
         connections[slot].channel.close()
         connections[slot] = StatusConnection(generation: connections[slot].generation &+ 1)
     }
@@ -315,9 +296,10 @@ package struct StatusServer: ~Copyable {
             case .reading:
                 if parse(slot, now: now) { continue }
                 guard read(slot) else { return }
+            case .uploading(let request): guard readUpload(slot, request, now: now) else { return }
             case .streaming, .watching, .lingering:
                 guard forget(slot) else { return }
-            case .waitingForView, .takenView, .waitingForAnswer, .waitingForTurn: return
+            case .waitingForView, .takenView, .waitingForAnswer, .waitingForTurn, .waitingToUpload: return
             }
         }
         connections[slot].goesOn = connections[slot].isOpen
@@ -368,8 +350,10 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Reads once; false when there is nothing, or the connection is gone.
-    private mutating func read(_ slot: Int) -> Bool {
-        switch connections[slot].receive() {
+    private mutating func read(_ slot: Int) -> Bool { handle(connections[slot].receive(), slot) }
+
+    private mutating func handle(_ transfer: Transfer, _ slot: Int) -> Bool {
+        switch transfer {
         case .moved: return true
         case .wouldBlock: return false
         case .ended, .failed:
@@ -410,11 +394,7 @@ package struct StatusServer: ~Copyable {
     /// True when the input held a request, which is now answered, waiting or refused.
     private mutating func parse(_ slot: Int, now: UInt64) -> Bool {
         guard connections[slot].input.count >= connections[slot].neededBytes else { return false }
-        let mayUpload = connections[slot].mayUpload
-        let patience = mayUpload ? Limit.uploadNs : Limit.requestNs
-        switch StatusRequest.parse(
-            connections[slot].input, searched: connections[slot].searched, mayUpload: mayUpload)
-        {
+        switch StatusRequest.parse(connections[slot].input, searched: connections[slot].searched) {
         case .needHead:
             connections[slot].searched = connections[slot].input.count
             connections[slot].neededBytes = connections[slot].searched + 1
@@ -424,21 +404,16 @@ package struct StatusServer: ~Copyable {
         case .needBody(let bytes):
             connections[slot].searched = 0
             connections[slot].neededBytes = bytes
-            connections[slot].deadlineNs = min(connections[slot].deadlineNs, now + patience)
+            connections[slot].deadlineNs = min(connections[slot].deadlineNs, now + Limit.requestNs)
             return false
         case .expectsContinue:
-            if !connections[slot].toldToContinue {
-                connections[slot].toldToContinue = true
-                connections[slot].output = Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)
-                _ = flush(slot, now: now)
-            }
+            sendContinue(slot, now: now)
             return false
         case .refused(let status, let text): refuse(slot, status: status, text: text, now: now)
         case .request(let request, let bytes):
             connections[slot].input.removeFirst(bytes)
             connections[slot].neededBytes = 1
             connections[slot].searched = 0
-            connections[slot].mayUpload = false
             connections[slot].keepsAlive = request.keepsAlive
             connections[slot].omitsBody = request.method == "HEAD"
             let turn = guesses.turnNs(of: connections[slot].source)
@@ -469,28 +444,78 @@ package struct StatusServer: ~Copyable {
     }
 
     private mutating func answer(_ slot: Int, _ request: StatusRequest, now: UInt64) {
-        if access.caller(request.authorization) == .wrong {
-            guesses.note(wrongOneFrom: connections[slot].source, now: now)
-        }
-        if connections[slot].place == .checks, !["/health", "/ready"].contains(request.path) {
+        let caller = challenges.authenticate(request, access, now: now)
+        if caller == .wrong || caller == .replayed { guesses.note(wrongOneFrom: connections[slot].source, now: now) }
+        if connections[slot].pool == .checks, !["/health", "/ready"].contains(request.path) {
             turnedAway += 1
-            connections[slot].keepsAlive = false
-            return prepare(slot, Self.full, now: now)
+            return refuse(slot, Self.full, now: now)
         }
-        let asked = StatusRoute(request, access)
-        guard request.awaitsLeave else { return route(slot, asked, now: now) }
-        if case .reply(let response) = asked { return refuse(slot, response, now: now) }
-        connections[slot].mayUpload = true
-        connections[slot].phase = .reading
-        connections[slot].deadlineNs = now + Limit.uploadNs
+        if request.path == TokenProof.challengePath, request.method == "GET" {
+            return prepare(slot, StatusResponse(200, challenges.issue(now: now)), now: now)
+        }
+        connections[slot].origin?.isForwarded = request.isForwarded
+        if request.uploadBytes == 0 { return route(slot, request, caller, SHA256.digest(request.body), now: now) }
+        if case .reply(let response) = StatusRoute(request, access, caller: caller) {
+            return refuse(slot, response, now: now)
+        }
+        connections[slot].phase = .waitingToUpload(request, since: now)
+        connections[slot].deadlineNs = now + Limit.uploadQueueNs
     }
+
+    private mutating func sendContinue(_ slot: Int, now: UInt64) {
+        if connections[slot].toldToContinue { return }
+        connections[slot].toldToContinue = true
+        connections[slot].output = Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)
+        _ = flush(slot, now: now)
+    }
+
+    // MARK: - Uploads
+
+    /// The upload that has waited longest, if it may begin.
+    private var nextUpload: (slot: Int, request: StatusRequest, since: UInt64)? {
+        guard upload == nil else { return nil }
+        return connections.indices.compactMap { slot -> (slot: Int, request: StatusRequest, since: UInt64)? in
+            if case .waitingToUpload(let request, let since) = connections[slot].phase {
+                (slot, request, since)
+            } else {
+                nil
+            }
+        }.min { $0.since < $1.since }
+    }
+
+    private mutating func startNextUpload(now: UInt64) {
+        guard let (slot, request, _) = nextUpload else { return }
+        upload = AdminTicket(slot: slot, generation: connections[slot].generation)
+        (connections[slot].phase, connections[slot].deadlineNs) = (.uploading(request), now + Limit.uploadNs)
+        connections[slot].beginUpload(of: request.uploadBytes)
+        if request.expectsContinue { sendContinue(slot, now: now) }
+        pump(slot, now: now)
+    }
+
+    /// Reads once; false when there is nothing, or the connection is gone.
+    private mutating func readUpload(_ slot: Int, _ head: StatusRequest, now: UInt64) -> Bool {
+        guard handle(connections[slot].receiveUpload(of: head.uploadBytes), slot) else { return false }
+        guard connections[slot].input.count == head.uploadBytes else { return true }
+        var request = head
+        swap(&request.body, &connections[slot].input)
+        route(slot, request, .admin, connections[slot].uploadDigest.finish(), now: now)
+        if connections[slot].phase != .waitingForAnswer { upload = nil }
+        return true
+    }
+
+    // MARK: - Responses
 
     /// What to log of wrong tokens and passwords, if there is something new.
     package mutating func takeDenials(now: UInt64) -> String? { guesses.takeNews(now: now) }
 
-    private mutating func route(_ slot: Int, _ route: StatusRoute, now: UInt64) {
+    private mutating func route(
+        _ slot: Int, _ request: StatusRequest, _ caller: StatusAccess.Caller, _ bodyDigest: [UInt8], now: UInt64
+    ) {
+        if let proof = TokenProof(authorization: request.authorization), proof.bodyDigest != bodyDigest.hexadecimal() {
+            return prepare(slot, .admin(400, "the body was altered on its way, and nothing changed"), now: now)
+        }
         connections[slot].deadlineNs = now + Limit.answerNs
-        switch route {
+        switch StatusRoute(request, access, caller: caller) {
         case .reply(let response): prepare(slot, response, now: now)
         case .view(let view):
             connections[slot].phase = .waitingForView(view)
@@ -507,9 +532,10 @@ package struct StatusServer: ~Copyable {
     }
 
     private mutating func refuse(_ slot: Int, _ response: StatusResponse, now: UInt64) {
+        if case .uploading = connections[slot].phase { upload = nil }
         connections[slot].keepsAlive = false
         connections[slot].refused = true
-        connections[slot].input.removeAll()
+        connections[slot].input = []
         prepare(slot, response, now: now)
     }
 

@@ -1,0 +1,118 @@
+// ServiceCheck: tests a configuration's files and scripts as the systemd service will see them, for `triad check`.
+//
+// Root sees files that the service doesn't. So the test (`triad access`) runs in a transient unit with the service's user and sandbox.
+
+import CLinux
+import Glibc
+import Node
+import NodeBase
+import NodeConfiguration
+
+struct ServiceCheck {
+    /// The service's directories. systemd creates them and gives them to its user when the service starts.
+    private static let ownFolders = [configurationFolder, Configuration.dataDirectory, PrivilegedChange.logFolder]
+    private static let configurationFolder = "/etc/triad"
+    private static let copiedProperties = [
+        "User", "Group", "SupplementaryGroups", "CapabilityBoundingSet", "AmbientCapabilities", "NoNewPrivileges",
+        "ProtectSystem",
+        "ProtectHome", "PrivateTmp", "PrivateDevices", "ReadWritePaths", "ReadOnlyPaths", "InaccessiblePaths",
+        "BindPaths",
+        "BindReadOnlyPaths", "TemporaryFileSystem",
+    ]
+
+    /// Prints one line for each file in TRIAD_FILES: the problem, or `ok`.
+    static let command = Subcommand(
+        name: "access", summary: "tests access to files for `triad check`, which starts it", hidden: true,
+        run: { _ in
+            var lines: [String] = []
+            for entry in JSONValue(JSON5.parse(Array((Environment.variable("TRIAD_FILES") ?? "").utf8)).value).elements
+            {
+                guard let use = FileAccess.Use(rawValue: entry["use"].text ?? ""), let path = entry["path"].text else {
+                    return 2
+                }
+                lines.append(FileAccess(use, path).problem ?? "ok")
+            }
+            Console.out(lines.joined(separator: "\n"))
+            return 0
+        })
+
+    /// `NAME=value`, as `systemd-run --property` takes them.
+    private let properties: [String]
+
+    /// nil unless this is root on a machine where the service is installed.
+    init?() {
+        guard geteuid() == 0, access("/run/systemd/system", F_OK) == 0,
+            let shown = Subprocess.output(
+                of: "systemctl",
+                [
+                    "show", ServiceUnit.standard, "--property",
+                    (["LoadState"] + Self.copiedProperties).joined(separator: ","),
+                ],
+                patienceMs: 10_000),
+            shown.text.contains("LoadState=loaded")
+        else { return nil }
+        properties = shown.text.split(separator: "\n").filter { !$0.hasSuffix("=") && !$0.hasPrefix("LoadState=") }.map(
+            String.init)
+    }
+
+    /// The one step that makes an installation run as the user triad; nil if it doesn't run as root.
+    var advice: String? {
+        if properties.contains(where: { $0.hasPrefix("User=") && $0 != "User=root" }) { return nil }
+        let script = ["/usr", "/usr/local"].map { "\($0)/share/triad/run-as-triad" }.first(where: Disk.isRegularFile)
+        return script.map {
+            "the service runs as root; to switch it to the user triad, run \($0) on one node at a time"
+        }
+    }
+
+    func problems(of configuration: Configuration) -> [ConfigurationProblem] {
+        let isInstalled =
+            Disk.target(of: Disk.parent(of: Disk.absolute(configuration.file))) == Self.configurationFolder
+        // `triad apply` resolves relative names against the node's directory, and tests them there.
+        let files = configuration.source.namedFiles.filter { isInstalled || $0.name.hasPrefix("/") }
+            .compactMap { file in FileAccess(file).map { (file, $0) } }
+        let (own, others) = (files.filter { Self.isOwn($1) }, files.filter { !Self.isOwn($1) })
+        let found =
+            zip(others, testInSandbox(others.map(\.1))).map { ($0.0, $1) }
+            + own.map { ($0, $1.use == .run ? $1.problem : nil) }
+        return found.compactMap { file, problem in problem.map { configuration.problem(with: file, $0) } }
+    }
+
+    private static func isOwn(_ access: FileAccess) -> Bool {
+        ownFolders.contains { Disk.relative(Disk.target(of: access.path), to: $0) != nil }
+    }
+
+    private func testInSandbox(_ files: [FileAccess]) -> [String?] {
+        if files.isEmpty { return [] }
+        var writer = JSONWriter()
+        writer.array { writer in
+            for file in files {
+                writer.object {
+                    $0.field("use", file.use.rawValue)
+                    $0.field("path", file.path)
+                }
+            }
+        }
+        let options =
+            [
+                "--quiet", "--wait", "--pipe", "--collect", "--unit=triad-check-\(getpid())",
+                "--setenv=TRIAD_FILES=\(String(decoding: writer.bytes, as: UTF8.self))",
+            ]
+            + properties.map { "--property=\($0)" }
+        let output = Subprocess.output(
+            of: "systemd-run", options + [InstalledBinary.path, "access"], patienceMs: 30_000)
+        let lines = output?.text.split(separator: "\n").map(String.init) ?? []
+        guard output?.end == .exited(0), lines.count == files.count else {
+            Console.error(
+                "warning: the files can't be tested in the service's sandbox: \(lines.first ?? "systemd-run failed")")
+            return []
+        }
+        return lines.map { $0 == "ok" ? nil : $0 }
+    }
+
+    /// Takes the identity of the service's user for the rest of this process. That user can write the cloud credentials, which are
+    /// shell scripts, so root must not run them.
+    static func becomeServiceUser() -> Bool {
+        guard geteuid() == 0, let owner = Disk.owner(of: configurationFolder), owner.user != 0 else { return true }
+        return clinux_become_user(owner.user, owner.group) == 0
+    }
+}
