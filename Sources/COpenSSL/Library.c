@@ -1,4 +1,4 @@
-// Library: finds OpenSSL when the program runs, and every function of it that COpenSSL.h names.
+// Library: loads OpenSSL at run time, and resolves every function that COpenSSL.h declares.
 #include <dlfcn.h>
 #include <stdio.h>
 
@@ -25,7 +25,7 @@ const char *copenssl_load(const char *ssl_name, const char *crypto_name) {
     OPENSSL_FUNCTIONS(FIND)
     copenssl_functions = found;
     copenssl_keep_blocks();
-    // Otherwise exit() would take the library's tables from under threads that still use them.
+    // Otherwise exit() would free the library's tables while other threads still use them.
     OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
     return NULL;
 }

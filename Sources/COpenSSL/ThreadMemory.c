@@ -1,8 +1,8 @@
-// ThreadMemory: what a thread keeps for the length of a call into OpenSSL: room for the ciphertext that a call produces or has
-// received, ciphers for records that OpenSSL has no connection for, and blocks for OpenSSL's own buffers.
+// ThreadMemory: per-thread scratch memory for calls into OpenSSL: ciphertext buffers, cipher contexts for Triad's own
+// record layer, and a cache of blocks for OpenSSL's buffers.
 //
-// With SSL_MODE_RELEASE_BUFFERS a connection has a buffer only while a part of a record waits in it, so each read and each
-// write takes one of 17 KB and gives it back. malloc has no quick path for that size; a short list for each thread has.
+// With SSL_MODE_RELEASE_BUFFERS a connection has a buffer only while it holds part of a record, so each read and write
+// allocates and frees 17 KB. malloc has no fast path for that size; a short free list per thread provides one.
 #include <malloc.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -10,19 +10,20 @@
 #include "COpenSSL.h"
 
 enum {
-    // Buffers of whole records, by which others are told from them.
+    // Allocations in this size range are taken to be record buffers.
     RECORD_BYTES_MIN = 16 << 10,
     BLOCK_BYTES = 18 << 10,
     // More than one call needs at once.
     KEPT_MAX = 4,
-    // What leaves in one send (`TLSLimits.sendBytesMax`) as records, or a handshake's longest flight: a certificate chain.
+    // Holds the records of one send (`TLSLimits.sendBytesMax`), or the longest handshake flight, with a certificate
+    // chain.
     OUTPUT_BYTES = 256 << 10,
 };
 
 struct thread_memory {
     struct copenssl_output output;
     uint8_t *input;
-    // For opening and sealing.
+    // For decrypting and encrypting.
     EVP_CIPHER_CTX *ciphers[2];
     int kept;
     void *blocks[KEPT_MAX];
@@ -34,7 +35,7 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static void release_all(void *pointer) {
     struct thread_memory *ending = pointer;
-    // OpenSSL may free something of this thread after this.
+    // OpenSSL may still free memory on this thread afterwards.
     memory = NULL;
     while (ending->kept > 0) free(ending->blocks[--ending->kept]);
     for (int seals = 0; seals < 2; seals++)
@@ -88,7 +89,7 @@ static void *take(size_t size, const char *file, int line) {
 static void give(void *block, const char *file, int line) {
     (void)file, (void)line;
     if (block && memory && memory->kept < KEPT_MAX) {
-        // A little more than was asked for is what malloc gives.
+        // malloc may round the size up slightly.
         size_t size = malloc_usable_size(block);
         if (size >= BLOCK_BYTES && size < BLOCK_BYTES + 64) {
             memory->blocks[memory->kept++] = block;
@@ -104,6 +105,6 @@ static void *resize(void *block, size_t size, const char *file, int line) {
 }
 
 void copenssl_keep_blocks(void) {
-    // Refused where somebody else in this process has used OpenSSL before: then its own functions go on.
+    // This fails if the process has already used OpenSSL, which then keeps its default allocator.
     CRYPTO_set_mem_functions(take, resize, give);
 }

@@ -1,8 +1,8 @@
-// COpenSSL: the part of OpenSSL 3 that Triad uses, without its headers, and found when the program runs.
+// COpenSSL: the part of OpenSSL 3 that Triad uses, declared without OpenSSL's headers and loaded at run time.
 //
-// Each function here has the name, the arguments and the meaning of the one in OpenSSL's manual (`man SSL_read`) and calls it
-// through a table that `copenssl_load` fills in. Before that none may be called. What isn't OpenSSL's own starts with
-// `copenssl_`. The types stay opaque, so nothing depends on the layout of a structure, and one program runs with 3.0 and later.
+// Each function has the name, arguments and meaning of the one in OpenSSL's manual (`man SSL_read`), and calls it
+// through a table that `copenssl_load` must fill in first. Triad's own additions start with `copenssl_`. All types are
+// opaque, so nothing depends on structure layouts, and one binary runs with 3.0 and later.
 // A test includes this file together with OpenSSL's headers: the compiler then refuses a prototype that differs.
 #ifndef COPENSSL_H
 #define COPENSSL_H
@@ -44,7 +44,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
 
 // F(library, result, name, parameters, arguments)
 #define OPENSSL_FUNCTIONS(F) \
-    /* What the connections of a kind have in common. */ \
+    /* Contexts: settings shared by many connections. */ \
     F(ssl, const SSL_METHOD *, TLS_server_method, (void), ()) \
     F(ssl, const SSL_METHOD *, TLS_client_method, (void), ()) \
     F(ssl, SSL_CTX *, SSL_CTX_new, (const SSL_METHOD *method), (method)) \
@@ -132,7 +132,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, void, ERR_clear_error, (void), ()) \
     F(crypto, unsigned long, ERR_peek_error, (void), ()) \
     F(crypto, const char *, ERR_reason_error_string, (unsigned long code), (code)) \
-    /* Where bytes come from and go to. */ \
+    /* I/O (BIO). */ \
     F(crypto, int, BIO_get_new_index, (void), ()) \
     F(crypto, BIO_METHOD *, BIO_meth_new, (int type, const char *name), (type, name)) \
     F(crypto, int, BIO_meth_set_read, (BIO_METHOD *method, int (*read)(BIO *bio, char *bytes, int length)), \
@@ -195,7 +195,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (rules, name, length)) \
     F(crypto, int, X509_VERIFY_PARAM_set1_ip_asc, (X509_VERIFY_PARAM *rules, const char *address), (rules, address)) \
     F(crypto, const char *, X509_verify_cert_error_string, (long code), (code)) \
-    /* What tickets are sealed with. */ \
+    /* Session ticket encryption. */ \
     F(crypto, int, RAND_bytes, (unsigned char *bytes, int length), (bytes, length)) \
     F(crypto, const EVP_MD *, EVP_sha256, (void), ()) \
     F(crypto, int, EVP_Digest, \
@@ -237,7 +237,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (EVP_CIPHER_CTX *state, unsigned char *into, int *count, const unsigned char *bytes, int length), \
       (state, into, count, bytes, length)) \
     F(crypto, int, EVP_CipherFinal_ex, (EVP_CIPHER_CTX *state, unsigned char *into, int *count), (state, into, count)) \
-    /* Keys that are made here, and what they sign. */ \
+    /* Key generation and signing. */ \
     F(crypto, EVP_PKEY_CTX *, EVP_PKEY_CTX_new_id, (int kind, ENGINE *engine), (kind, engine)) \
     F(crypto, int, EVP_PKEY_keygen_init, (EVP_PKEY_CTX *state), (state)) \
     F(crypto, int, EVP_PKEY_CTX_set_group_name, (EVP_PKEY_CTX *state, const char *name), (state, name)) \
@@ -348,31 +348,34 @@ static inline long SSL_set_tlsext_host_name(SSL *ssl, const char *name) {
     return SSL_ctrl(ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)(uintptr_t)name);
 }
 
-// What isn't OpenSSL's.
+// Triad's own additions.
 
-/// Finds the libraries (libssl.so.3 and libcrypto.so.3, or others by tests) and every function above in them. NULL, or why that
-/// is impossible: a text that stays valid until this thread's next call. Once, before anything else and by one thread.
+/// Loads the libraries (libssl.so.3 and libcrypto.so.3, or others in tests) and resolves every function above. Returns
+/// NULL, or an error text that is valid until this thread's next call. Call it once, from one thread, before anything
+/// else.
 const char *copenssl_load(const char *ssl, const char *crypto);
 
-/// Ciphertext that OpenSSL has produced in the current call, and which is to leave in one send.
+/// Ciphertext that OpenSSL has produced in the current call, to be written in one send.
 struct copenssl_output {
     uint8_t *bytes;
     int32_t count;
     int32_t capacity;
 };
 
-/// The calling thread's; empty between calls. NULL without memory. Its memory is given back when the thread ends.
+/// The calling thread's output buffer, which is empty between calls and freed when the thread ends. NULL if out of
+/// memory.
 struct copenssl_output *copenssl_thread_output(void);
 
 enum { COPENSSL_INPUT_BYTES = 64 << 10 };
 
-/// Room for COPENSSL_INPUT_BYTES of ciphertext that was received, the calling thread's for the length of a call. NULL without memory.
+/// The calling thread's buffer for COPENSSL_INPUT_BYTES of received ciphertext, for use within one call. NULL if out of
+/// memory.
 uint8_t *copenssl_thread_input(void);
 
-/// The calling thread's AES-128-GCM, which gets a key and a nonce for each record. NULL without memory.
+/// The calling thread's AES-128-GCM context, which gets a key and a nonce for each record. NULL if out of memory.
 EVP_CIPHER_CTX *copenssl_thread_cipher(int encrypts);
 
-/// Has OpenSSL take the buffers of records from the calling thread's own store. Called by `copenssl_load`.
+/// Makes OpenSSL allocate record buffers from the calling thread's cache. Called by `copenssl_load`.
 void copenssl_keep_blocks(void);
 
 #endif

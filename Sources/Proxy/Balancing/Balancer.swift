@@ -8,28 +8,28 @@
 //   hash              the key's place on a ring (`HashRing`), with a bound on each server's load; without a key roundRobin
 //   first             the first in order
 //
-// The first two keep a heap of the servers in use (Balancer+Heap), so that a choice takes as many steps as the number of
-// servers has bits; the others are in Balancer+Choices. Backups are in use only while no other server is usable; and a
-// request that failed on all others may try them.
+// The first two keep a heap of the active servers (Balancer+Heap), so a choice takes O(log n); the others are in
+// Balancer+Choices. Backup servers are active only while no other server is usable, but a request that failed on all
+// others may try them.
 //
-// A server whose connection just failed is avoided for a while, as long as another one is left: so a dead server costs
-// a handful of retries a second until the checks agree that it is down, whatever the load.
+// A server whose connection just failed is avoided for a while, as long as another one is left. So a dead server costs
+// only a few retries a second, whatever the load, until the health checks agree that it is down.
 //
-// Slow start: a server that came up has a tenth of its weight at first, and the whole of it when the span is over.
+// Slow start: a server that came up begins at a tenth of its weight, and reaches full weight at the end of the period.
 
 struct Balancer {
-    /// What the routing table says of a server.
+    /// A server as the routing table describes it.
     struct Server: BitwiseCopyable {
         var slot: Int
-        /// The hash of its id.
+        /// The hash of the server's ID.
         var key: UInt64 = 0
-        /// 0 ... 256; 0: not to be used.
+        /// 0 ... 256; a server with weight 0 gets no requests.
         var weight = 1
         var isUsable = true
         var isBackup = false
-        /// This worker's requests that it has now.
+        /// Requests in flight from this worker.
         var inFlight: Int32 = 0
-        /// When it came up, milliseconds since 1970; 0: not known.
+        /// When the server came up, in milliseconds since 1970; 0: unknown.
         var upSinceMs: Int64 = 0
 
         var isReady: Bool { isUsable && weight > 0 }
@@ -41,17 +41,17 @@ struct Balancer {
         let isBackup: Bool
         let key: UInt64
         let weight: Int32
-        /// Its weight as slow start has it, times 100.
+        /// The effective weight after slow start, times 100.
         var share: Int32
-        /// Its next turn in virtual time, as of when the heap was made.
+        /// The next turn in virtual time, as of the last heap rebuild.
         var turn: Int64 = 0
         /// Requests in flight from this worker.
         var inFlight: Int32
-        /// Milliseconds; 0 when it isn't avoided.
+        /// The server is avoided until this time, in milliseconds; 0 if it isn't avoided.
         var avoidUntilMs: UInt64 = 0
         /// Failed connections in a row.
         var failures: UInt8 = 0
-        /// When it came up, and when it has its whole weight; 0 when it has.
+        /// When the server came up, and when its slow start ends (0 if it has ended).
         var upSinceMs: Int64
         var rampEndMs: UInt64 = 0
     }
@@ -60,40 +60,42 @@ struct Balancer {
     static let avoidMsMax: UInt64 = 4_000
 
     let balance: Balance
-    /// Servers that can be used, in the table's order.
+    /// The usable servers, in the table's order.
     var candidates: ContiguousArray<Candidate> = []
-    /// Their slots, for themselves: with many servers most candidates aren't in the processor's cache when they are chosen.
+    /// The candidates' slots in a compact array, because with many servers a chosen candidate is rarely in the CPU
+    /// cache.
     private var slots: ContiguousArray<Int32> = []
-    /// Those in use; empty for a balance that has no need of it.
+    /// The active servers; empty for methods that need no heap.
     var heap: ContiguousArray<Turn> = []
-    /// By candidate: its place in the heap when that was made, and with `leastConnections` now; -1: it isn't there.
+    /// Each candidate's position in the heap, or -1. Kept current only for `leastConnections`; otherwise as of the last
+    /// rebuild.
     var places: ContiguousArray<Int32> = []
-    /// No other server is usable, so backups are.
+    /// Backup servers are active, because no other server is usable.
     private(set) var usesBackups = false
-    /// Whether the last `choose` found a server that had no place left, and none that had.
+    /// Whether the last `choose` failed because the eligible servers were at their concurrency limit.
     private(set) var isFull = false
     private var hasReserve = false
-    /// By slot, from `firstSlot` on: where the candidate is; -1: it is none.
+    /// The candidate index for each slot from `firstSlot` on; -1: not a candidate.
     private var indices: ContiguousArray<Int32> = []
     private var firstSlot = 0
     /// The turn of the last choice.
     var virtualTime: Int64 = 0
     var avoided = 0
-    /// Until then nobody's avoidance ends, and nobody's weight grows.
+    /// No avoidance ends and no weight grows before this time.
     private var dueMs = UInt64.max
-    /// 0: servers have their whole weight at once.
+    /// The slow start period; 0: servers get their full weight at once.
     private(set) var slowStartMs: UInt64 = 0
-    /// Of `hash`: a server may have so much of its share of the requests, in percent; 0: any.
+    /// For `hash`: the most load that a server may have, in percent of its fair share; 0: unbounded.
     var boundPercent = 125
-    /// Only the first backup that can be used is, and only while no other server can: two that take writes at one time would part.
-    /// Holds from the next `update` on.
+    /// Use only the first usable backup, and only while no other server is usable: two backups that accept writes at
+    /// the same time would diverge. Takes effect with the next `update`.
     var usesOneBackup = false
 
     var ring = HashRing()
-    /// Of those in use.
+    /// Sums over the active servers.
     var inFlightSum = 0
     var shareSum = 0
-    /// Of `random`: the sums of the shares up to each candidate; made when they are needed.
+    /// For `random`: the cumulative shares of the candidates, computed on demand.
     var sums: ContiguousArray<Int64> = []
     var areSumsStale = true
     var generator: UInt64
@@ -105,15 +107,15 @@ struct Balancer {
 
     // MARK: the table
 
-    /// Servers that come up take this long to get their whole weight; those on their way start anew with the next update.
+    /// Sets the slow start period. Ramps in progress are recomputed with the next `update`.
     mutating func setSlowStart(ms: UInt64) {
         guard ms != slowStartMs else { return }
         slowStartMs = ms
         for index in candidates.indices { candidates[index].upSinceMs = -1 }
     }
 
-    /// Replaces the servers. Those that stay keep their standing. In the same order on every node.
-    /// - Parameter wallMs: the time of day, milliseconds since 1970, which tells how long a server has been up.
+    /// Replaces the servers, which must be in the same order on every node. Remaining servers keep their state.
+    /// - Parameter wallMs: wall-clock time in milliseconds since 1970, used to compute how long a server has been up.
     mutating func update(_ servers: ContiguousArray<Server>, nowMs: UInt64, wallMs: Int64) {
         collectTurns()
         usesBackups = !servers.contains { $0.isReady && !$0.isBackup }
@@ -142,8 +144,8 @@ struct Balancer {
         ring.update(members)
     }
 
-    /// Takes over what is new of one server that stays as ready as it was, such as its weight, without a look at the others.
-    /// - Returns: false, with nothing changed, when others have to be looked at: then `update` is for it.
+    /// Applies a change to one ready server, such as a new weight, without visiting the others.
+    /// - Returns: false, with nothing changed, if the change affects other servers. Call `update` in that case.
     mutating func reweigh(_ server: Server, nowMs: UInt64, wallMs: Int64) -> Bool {
         guard balance != .hash, server.isReady, let index = index(of: server.slot),
             candidates[index].key == server.key, candidates[index].isBackup == server.isBackup
@@ -179,14 +181,14 @@ struct Balancer {
             fresh.turn = known.turn
             if known.share != fresh.share { fresh.turn = moved(known.turn, from: known.share, to: fresh.share) }
         } else {
-            // Its first turn is anywhere within its stride: servers of one weight don't all have theirs at once.
+            // Spread first turns over the stride, so that servers of equal weight don't all have theirs at once.
             let part = Int64((StableHash.step &* UInt64(number + 1)) >> 44)
             fresh.turn = virtualTime + 1 + ((stride - 1) * part) >> 20
         }
         return fresh
     }
 
-    /// A turn that is still to come stays as near as it was, as seen from the new weight.
+    /// Rescales the distance to a future turn for a new share.
     private func moved(_ turn: Int64, from old: Int32, to new: Int32) -> Int64 {
         turn <= virtualTime ? turn : virtualTime + max((turn - virtualTime) * Int64(old) / Int64(new), 1)
     }
@@ -204,7 +206,7 @@ struct Balancer {
         for index in candidates.indices { indices[Int(candidates[index].slot) - firstSlot] = Int32(index) }
     }
 
-    /// What is counted over all candidates.
+    /// Recomputes the totals over all candidates.
     private mutating func recount(_ nowMs: UInt64) {
         avoided = 0
         inFlightSum = 0
@@ -228,9 +230,9 @@ struct Balancer {
 
     /// The slot of the server for the next request; nil when every one is in `tried`, or full (then `isFull`).
     /// - Parameters:
-    ///   - key: what `hash` goes by; 0: there is none.
-    ///   - preferred: the slot of the server that gets it if that can be chosen at all; -1: none.
-    ///   - concurrency: says which servers have no place left; nil: all have.
+    ///   - key: the key for `hash`; 0: none.
+    ///   - preferred: the slot of the server to use if it is eligible; -1: none.
+    ///   - concurrency: tells which servers are at their limit; nil: no limits.
     mutating func choose(
         nowMs: UInt64, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1,
         concurrency: ConcurrencyLimits? = nil
@@ -242,7 +244,7 @@ struct Balancer {
             return Int(preferred)
         }
         if let found = choose(key, closed) { return Int(slots[found]) }
-        // A full one will have a place sooner than one that fails answers, and than a backup is wanted.
+        // Waiting for a full server is better than trying a failing server or a backup.
         if concurrency != nil, hasFull(closed) {
             isFull = true
             return nil
@@ -265,16 +267,16 @@ struct Balancer {
         }
     }
 
-    /// Who can't be chosen for a request.
+    /// The servers that are excluded for a request.
     struct Closed {
         let tried: TriedServers
-        /// Those whose connection just failed.
+        /// Exclude servers whose connection just failed.
         var avoids: Bool
-        /// Those that are full.
+        /// Exclude servers at their concurrency limit.
         let concurrency: ConcurrencyLimits?
     }
 
-    /// Whether a server, by its slot, is one that gets requests now.
+    /// Whether the server in this slot currently gets requests.
     func serves(_ slot: Int32) -> Bool { index(of: Int(slot)).map { isInUse($0) } ?? false }
 
     @inline(__always) func isInUse(_ index: Int) -> Bool { candidates[index].isBackup == usesBackups }
@@ -286,13 +288,13 @@ struct Balancer {
         return !concurrency.isFull(.server(Int(candidates[index].slot)))
     }
 
-    /// Whether one isn't open only because it is full, where none is open.
+    /// Whether some server is excluded only because it is full. Valid only if no server is eligible.
     private func hasFull(_ closed: Closed) -> Bool {
         let others = Closed(tried: closed.tried, avoids: closed.avoids, concurrency: nil)
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
     }
 
-    /// Whether one has fewer requests in flight per share than another: left/share < right/share without a division.
+    /// Whether `left` has fewer requests in flight per share than `right`. Cross-multiplies to avoid a division.
     @inline(__always) func isLessLoaded(_ left: Int, than right: Int) -> Bool {
         Int(candidates[left].inFlight) * Int(candidates[right].share)
             < Int(candidates[right].inFlight) * Int(candidates[left].share)
@@ -300,7 +302,7 @@ struct Balancer {
 
     // MARK: time
 
-    /// Ends avoidances, and lets weights grow.
+    /// Ends expired avoidances, and advances slow start.
     private mutating func catchUp(_ nowMs: UInt64) {
         var hasGrown = false
         collectTurns()
@@ -329,7 +331,7 @@ struct Balancer {
         return candidate.weight * Int32(SlowStart.percent(leftMs: left, of: slowStartMs))
     }
 
-    // MARK: what became of a choice
+    // MARK: outcomes
 
     /// A request to this server started (+1) or ended (-1).
     mutating func count(_ slot: Int, _ change: Int32) {
@@ -339,7 +341,7 @@ struct Balancer {
         if balance == .leastConnections { reorder(index) }
     }
 
-    /// A connection to this server failed. All that fail while it is avoided anyway are one failure.
+    /// Records a failed connection. Further failures while the server is avoided don't count.
     mutating func failed(_ slot: Int, nowMs: UInt64) {
         guard let index = index(of: slot), candidates[index].avoidUntilMs <= nowMs else { return }
         if candidates[index].avoidUntilMs == 0 { avoided += 1 }

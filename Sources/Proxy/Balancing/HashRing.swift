@@ -1,28 +1,28 @@
-// HashRing: which server a key belongs to, the same on every node (consistent hashing: Karger et al., 1997). Pure.
+// HashRing: maps keys to servers, identically on every node (consistent hashing: Karger et al., 1997). Pure.
 //
-// Each server has points on a ring in proportion to its weight; a key belongs to the server of the first point at or
-// behind it. Points come from the server's id alone, so the order in which a node learned the servers makes no difference.
-// Servers that can't be used keep their points, and whoever walks on from a key passes over them: so only a change of the
-// set or of a weight makes the ring anew, and one that comes back finds its keys.
+// Each server has points on a ring in proportion to its weight, and a key belongs to the server of the first point at
+// or after it. Points depend only on the server's ID, not on the order in which a node learned of the servers. Unusable
+// servers keep their points, and lookups skip them. So the ring is rebuilt only when the set of servers or a weight
+// changes, and a server that recovers gets its keys back.
 
 struct HashRing {
     struct Member: BitwiseCopyable, Equatable {
         let slot: Int32
-        /// The hash of its id.
+        /// The hash of the server's ID.
         let key: UInt64
         /// At least 1.
         let weight: Int32
     }
 
-    /// Points of a weight of 1, as long as the weights' sum allows it: beyond 256 the points are shared out, and a change
-    /// of one weight moves a few keys between the others, too.
+    /// Points per unit of weight. If the weights sum to more than 256, `pointsMax` is divided among the servers, and
+    /// changing one weight then also moves a few keys between other servers.
     static let pointsPerWeight = 256
     static let pointsMax = 65_536
 
     private var members: ContiguousArray<Member> = []
-    /// In order: the place on the ring in the upper bits, the server's slot in the lower ones.
+    /// Sorted. The upper bits hold the position on the ring, the lower bits the server's slot.
     private var points: ContiguousArray<UInt64> = []
-    /// Where the points begin whose upper bits are the index.
+    /// For each value of the upper bits, the index of its first point.
     private var starts: ContiguousArray<Int32> = [0, 0]
     private var shift: UInt64 = 63
 
@@ -30,10 +30,10 @@ struct HashRing {
 
     var count: Int { points.count }
 
-    /// The slot of the point at a place, 0 ..< `count`.
+    /// The server slot of the point at an index in 0 ..< `count`.
     @inline(__always) func slot(_ place: Int) -> Int32 { Int32(points[place] & Self.slotMask) }
 
-    /// The place of a key's point. Only where `count` is above 0.
+    /// The index of the point that owns a key. Requires `count` > 0.
     @inline(__always) func place(of key: UInt64) -> Int {
         let wanted = StableHash.mix(key) & ~Self.slotMask
         var place = Int(starts[Int(wanted >> shift)])
@@ -41,7 +41,7 @@ struct HashRing {
         return place == points.count ? 0 : place
     }
 
-    /// Makes the ring anew if the members aren't the same as before.
+    /// Rebuilds the ring if the members have changed.
     mutating func update(_ fresh: ContiguousArray<Member>) {
         precondition(ProxyLimits.serversMax - 1 <= Int(Self.slotMask))
         guard fresh != members else { return }
@@ -59,7 +59,7 @@ struct HashRing {
         sort(unsorted)
     }
 
-    /// About one point for each value of the upper bits: counted into place, and put in order there.
+    /// Bucket sort by the upper bits, with about one point per bucket and insertion sort within each.
     private mutating func sort(_ unsorted: ContiguousArray<UInt64>) {
         let bits = max(Int.bitWidth - max(unsorted.count - 1, 1).leadingZeroBitCount, 1)
         shift = UInt64(64 - bits)

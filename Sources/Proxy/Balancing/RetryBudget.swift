@@ -1,13 +1,13 @@
-// RetryBudget: lets retries be at most a share of the requests, so that failing servers don't get a storm. Pure.
+// RetryBudget: limits retries to a share of the requests, to prevent a retry storm on failing servers. Pure.
 //
-// A token bucket in hundredths of a retry: each request pays in a share of one (a fifth unless said otherwise), each second
-// some (three), each retry takes one out. What it can hold lets a server die under full load with all its requests in flight.
-// It begins with what ten seconds bring.
+// A token bucket in hundredths of a retry. By default each request adds a fifth of a retry and each second adds three;
+// each retry removes one. The capacity covers all requests in flight on a server that dies under full load. The bucket
+// starts with ten seconds' worth.
 
 struct RetryBudget: BitwiseCopyable {
     private static let most = 100_000
 
-    /// Of a retry: hundredths.
+    /// In hundredths of a retry.
     private var perRequest: Int
     private var perSecond: Int
     private var hundredths: Int
@@ -20,7 +20,7 @@ struct RetryBudget: BitwiseCopyable {
         paidUntilMs = nowMs
     }
 
-    /// Goes on by these settings with what is there.
+    /// Applies new settings, and keeps the current balance.
     mutating func adopt(_ settings: RetrySettings) {
         perRequest = settings.budgetPercent
         perSecond = 100 * settings.perSecondMin
@@ -28,7 +28,7 @@ struct RetryBudget: BitwiseCopyable {
 
     @inline(__always) mutating func request() { hundredths = min(hundredths + perRequest, Self.most) }
 
-    /// Takes a retry out; false when there is none left.
+    /// Spends one retry; false if the budget is exhausted.
     mutating func take(nowMs: UInt64) -> Bool {
         let elapsed = Int(min(nowMs - min(paidUntilMs, nowMs), 60_000))
         hundredths = min(hundredths + elapsed * perSecond / 1_000, Self.most)

@@ -1,4 +1,4 @@
-// SlowStart: how much of its weight a server has that came up a moment ago.
+// SlowStart: the fraction of its weight that a server has shortly after it came up.
 
 public enum SlowStart {
     /// Percent of the weight, from 10 at first to 100.

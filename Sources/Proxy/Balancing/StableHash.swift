@@ -1,7 +1,7 @@
 // StableHash: hashes that are the same on every node and after every restart, for choices that nodes must agree on. Pure.
 //
-// FNV-1a over the bytes, finished with SplitMix64's mixer (Steele, Lea & Flood, 2014), which spreads its result over all
-// 64 bits. Not keyed: a client can find keys that meet on one server, and gains what the bound on a server's load leaves.
+// FNV-1a over the bytes, finished with SplitMix64's mixer (Steele, Lea & Flood, 2014), which spreads the result over
+// all 64 bits. The hash has no key, so a client can find keys that map to one server; the load bound limits the harm.
 
 struct StableHash: BitwiseCopyable {
     private var state: UInt64 = 0xcbf2_9ce4_8422_2325
@@ -17,13 +17,13 @@ struct StableHash: BitwiseCopyable {
         return hash.value
     }
 
-    /// Of an address without its port.
+    /// Hashes an address without its port.
     static func of(_ address: SocketAddress) -> UInt64 {
         let family: UInt64 = address.isIPv6 ? 6 : 4
         return max(mix(mix(address.high ^ family) &+ address.low), 1)
     }
 
-    /// One to one, and every bit of the result depends on every bit of `value`.
+    /// A bijection in which every bit of the result depends on every bit of `value`.
     @inline(__always) static func mix(_ value: UInt64) -> UInt64 {
         var mixed = value &+ step
         mixed = (mixed ^ mixed >> 30) &* 0xbf58_476d_1ce4_e5b9

@@ -1,19 +1,19 @@
-// StickCookie: the cookie that keeps a client with its server: what it says, how it is made and how it is read. Pure.
+// StickCookie: creates and reads the cookie for sticky sessions, which keeps a client on one server. Pure.
 //
-// A value is 16 bytes in base64url (RFC 4648, 5): a nonce, and the server's fingerprint XOR a pad that comes from the nonce.
-// Fingerprint and pad are SipHashes, under keys that all nodes have. So any node reads what any other one made, nobody
-// keeps a table, and two values tell a client nothing, not even whether they mean one server. A value isn't signed:
-// one that was made up means a server with a chance of 2^-64 for each, and means a server that its client may have anyway.
+// A value is 16 bytes in base64url (RFC 4648, 5): a nonce, and the server's fingerprint XOR a pad derived from the
+// nonce. Fingerprint and pad are SipHashes under keys that all nodes share. So any node can read any other node's
+// cookies without a table, and a client can't even tell whether two values name the same server. Values aren't signed:
+// a forged one matches a given server with probability 2^-64, and only reaches a server that the client may use anyway.
 
-/// What a cookie is made or read with.
+/// A key that creates and reads cookie values.
 public struct StickKey: Sendable, Equatable, BitwiseCopyable {
-    /// Bytes of a secret.
+    /// The length of a secret.
     public static let bytes = 32
 
     private let fingerprints: SipHash
     private let pads: SipHash
 
-    /// - Parameter secret: `bytes` of them, that clients don't know and all nodes do.
+    /// - Parameter secret: `bytes` bytes that all nodes share and clients don't know.
     public init(secret: [UInt8]) {
         func word(_ index: Int) -> UInt64 {
             secret.part(8 &* index, count: 8).reduce(0) { $0 << 8 | UInt64(truncatingIfNeeded: $1) }
@@ -22,40 +22,40 @@ public struct StickKey: Sendable, Equatable, BitwiseCopyable {
         pads = SipHash(key0: word(2), key1: word(3))
     }
 
-    /// - Parameter server: the hash of its id.
+    /// - Parameter server: the hash of the server's ID.
     func fingerprint(of server: UInt64) -> UInt64 { fingerprints.hash(server) }
 
-    /// - Parameter nonce: another one for each cookie.
+    /// - Parameter nonce: must differ for each cookie.
     func value(for server: UInt64, nonce: UInt64) -> StickValue {
         StickValue(nonce: nonce, sealed: fingerprint(of: server) ^ pads.hash(nonce))
     }
 
-    /// The fingerprint in a value that was made with this key; some number if it was another one.
+    /// Recovers the fingerprint from a value. The result is arbitrary if another key made the value.
     func fingerprint(in value: StickValue) -> UInt64 { value.sealed ^ pads.hash(value.nonce) }
 }
 
 /// Whether browsers send a cookie with requests that another site's page makes (RFC 6265bis, 4.1.2.7).
 public enum SameSite: String, Sendable, CaseIterable, BitwiseCopyable {
-    /// When somebody follows a link.
+    /// Only when the user follows a link.
     case lax
     case strict
-    /// Always, as in a frame of another site. Browsers want such a cookie to be `Secure`.
+    /// Always, even from a frame in another site. Browsers require such a cookie to be `Secure`.
     case none
 }
 
-/// What a backend's clients get.
+/// The settings of a backend's sticky session cookie.
 public struct StickCookie: Sendable, Equatable {
     /// A token (RFC 9110, 5.6.2) of at most `nameBytesMax`.
     public let name: String
     /// Browsers send the cookie over TLS only.
     public let isSecure: Bool
     public let sameSite: SameSite
-    /// The first makes cookies, all read them. At least one.
+    /// At least one key. The first creates cookies, and all of them read cookies.
     public let keys: [StickKey]
 
     public static let nameBytesMax = 64
 
-    /// nil without a key, or with a name that can't be one.
+    /// Returns nil if there is no key, or if the name is empty or too long.
     public init?(name: String, isSecure: Bool = false, sameSite: SameSite = .lax, keys: [StickKey]) {
         guard 1...Self.nameBytesMax ~= name.utf8.count, !keys.isEmpty else { return nil }
         self.name = name
@@ -69,7 +69,7 @@ struct StickValue: BitwiseCopyable, Equatable {
     let nonce: UInt64
     let sealed: UInt64
 
-    /// 128 bits, six each, the last four of them 0.
+    /// 128 bits at six per character; the last four bits are 0.
     static let characters = 22
 
     init(nonce: UInt64, sealed: UInt64) {
@@ -77,7 +77,7 @@ struct StickValue: BitwiseCopyable, Equatable {
         self.sealed = sealed
     }
 
-    /// Reads `bytes[range]`; nil when that isn't how a value is written.
+    /// Parses `bytes[range]`; nil if it is not a well-formed value.
     init?(_ bytes: Span<UInt8>, _ range: Range<Int>) {
         guard range.count == Self.characters else { return nil }
         var (high, low): (UInt64, UInt64) = (0, 0)
@@ -95,7 +95,7 @@ struct StickValue: BitwiseCopyable, Equatable {
     /// Character `index`, 0 ..< `characters`.
     func character(_ index: Int) -> UInt8 {
         let end = 6 &* (index + 1)
-        // WHY: in Swift a shift by 64 or more leaves nothing, and one by less than 0 goes to the other side.
+        // WHY: in Swift a shift by 64 or more yields 0, and a negative shift goes in the other direction.
         return Base64.digit(nonce >> (64 - end) | sealed >> (128 - end), isURL: true)
     }
 }
@@ -104,14 +104,14 @@ struct StickValue: BitwiseCopyable, Equatable {
 struct StickTable {
     struct Member: BitwiseCopyable, Equatable {
         let slot: Int32
-        /// The hash of its id.
+        /// The hash of the server's ID.
         let key: UInt64
     }
 
-    /// What a value means.
+    /// The server that a cookie value names.
     struct Meaning: BitwiseCopyable, Equatable {
         let slot: Int32
-        /// It was made with the first key.
+        /// The value was made with the first key.
         let isFresh: Bool
     }
 
@@ -122,11 +122,11 @@ struct StickTable {
 
     private var keys: ContiguousArray<StickKey> = []
     private var members: ContiguousArray<Member> = []
-    /// In the order of their fingerprints. Those of all keys together: one of another key than the value's is met as rarely as
-    /// two that are equal.
+    /// The entries of all keys, sorted by fingerprint. A match under the wrong key is as unlikely as any other
+    /// collision.
     private var entries: ContiguousArray<Entry> = []
 
-    /// Made anew only if something is new: verdicts and drains change nothing here.
+    /// Rebuilds the table if keys or servers have changed. Health changes and drains don't affect it.
     mutating func update(_ freshKeys: ContiguousArray<StickKey>, _ freshMembers: ContiguousArray<Member>) {
         guard freshKeys != keys || freshMembers != members else { return }
         (keys, members) = (freshKeys, freshMembers)
@@ -140,7 +140,7 @@ struct StickTable {
         entries.sort { $0.fingerprint < $1.fingerprint }
     }
 
-    /// Whose cookie a value is; nil: nobody's here.
+    /// Looks up the server that a value names; nil if it names none in this backend.
     func meaning(of value: StickValue) -> Meaning? {
         for index in keys.indices {
             if let slot = slot(with: keys[index].fingerprint(in: value)) {

@@ -1,8 +1,8 @@
-// Accept: whether a client would rather read HTML than JSON: for the answers that the data plane gives by itself. Pure.
-// RFC 9110, 12.5.1. Browsers name text/html; programs name JSON, or take anything, and then get JSON.
+// Accept: decides whether a client prefers HTML to JSON, for responses that the proxy generates itself. Pure.
+// RFC 9110, 12.5.1. Browsers list text/html; API clients list JSON or accept anything, and get JSON.
 
 enum Accept {
-    /// Whether a list of media ranges names text/html, and no JSON that it likes better or, liking both, names first.
+    /// Whether the media ranges rank text/html above application/json, or equally and first.
     static func prefersHTML(_ bytes: Span<UInt8>, _ list: Range<Int>) -> Bool {
         var html = 0
         var json = 0
@@ -39,7 +39,7 @@ enum Accept {
         return 1_000
     }
 
-    /// `1`, `0.75`; 0 for what is no quality.
+    /// Parses a quality such as `1` or `0.75`; 0 if it is invalid.
     private static func thousandths(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         var value = 0
         var scale = 1_000

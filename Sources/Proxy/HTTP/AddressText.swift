@@ -2,7 +2,7 @@
 // RFC 4291, 2.2 (IPv6 text), RFC 7239, 6 (brackets and ports). What inet_pton refuses is refused here.
 
 enum AddressText {
-    /// `10.0.0.1`, `10.0.0.1:80`, `2001:db8::1`, `[2001:db8::1]`, `[2001:db8::1]:80`: the address, with port 0.
+    /// Parses `10.0.0.1`, `10.0.0.1:80`, `2001:db8::1`, `[2001:db8::1]` or `[2001:db8::1]:80`. The result has port 0.
     static func parse(_ bytes: Span<UInt8>, _ range: Range<Int>) -> SocketAddress? {
         guard !range.isEmpty else { return nil }
         if bytes[range.lowerBound] == UInt8(ascii: "[") {
@@ -26,7 +26,7 @@ enum AddressText {
         parseIPv4(bytes, range).map { SocketAddress(high: $0 << 32, low: 0, port: 0, isIPv6: false) }
     }
 
-    /// Nothing, or a colon and digits.
+    /// Whether the range is empty, or a colon followed by digits.
     private static func isPort(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Bool {
         if range.isEmpty { return true }
         guard 2...6 ~= range.count, bytes[range.lowerBound] == Bytes.colon else { return false }
@@ -48,7 +48,7 @@ enum AddressText {
                 digits = 0
                 continue
             }
-            // No leading zero: some read it as octal.
+            // Reject leading zeros, which some parsers read as octal.
             guard Bytes.isDigit(bytes[at]), digits == 0 || part > 0 else { return nil }
             part = part &* 10 &+ UInt64(truncatingIfNeeded: bytes[at] - 0x30)
             digits += 1
@@ -57,9 +57,9 @@ enum AddressText {
         return parts == 3 && digits > 0 ? address << 8 | part : nil
     }
 
-    /// One that stands for an IPv4 address is that address.
+    /// Parses an IPv6 address. An IPv4-mapped address is returned as IPv4.
     static func ipv6(_ bytes: Span<UInt8>, _ range: Range<Int>) -> SocketAddress? {
-        // Groups before `::` (all of them when there is none) and behind it.
+        // The groups before `::` (all groups if there is none) and after it.
         var (head, tail) = (Groups(), Groups())
         var isBehind = false
         var at = range.lowerBound
@@ -73,7 +73,7 @@ enum AddressText {
                     if at < range.upperBound, bytes[at] == Bytes.colon { return nil }
                     continue
                 }
-                // A single colon stands between two groups.
+                // A single colon must be between two groups.
                 guard at > range.lowerBound, at + 1 < range.upperBound else { return nil }
                 at += 1
             }
@@ -102,7 +102,7 @@ enum AddressText {
     private static func address(_ head: Groups, _ tail: Groups) -> SocketAddress {
         let (front, back) = (head.shifted(up: 8 - head.count), tail.shifted(up: 0))
         let (high, low) = (front.high | back.high, front.low | back.low)
-        // As for clients of a listener for both families (RFC 4291, 2.5.5.2).
+        // Convert an IPv4-mapped address, as for clients of a dual-stack listener (RFC 4291, 2.5.5.2).
         if high == 0, low >> 32 == 0xffff { return SocketAddress(high: low << 32, low: 0, port: 0, isIPv6: false) }
         return SocketAddress(high: high, low: low, port: 0, isIPv6: true)
     }
@@ -124,7 +124,7 @@ enum AddressText {
         /// - Parameter up: 0 ... 8 groups.
         func shifted(up: Int) -> (high: UInt64, low: UInt64) {
             let bits = 16 &* up
-            // WHY: in Swift a shift by 64 or more leaves nothing, and one by less than 0 goes to the other side.
+            // WHY: in Swift a shift by 64 or more yields 0, and a negative shift goes in the other direction.
             return (high << bits | low << (bits - 64), low << bits)
         }
     }

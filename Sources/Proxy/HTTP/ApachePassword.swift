@@ -1,5 +1,5 @@
-// ApachePassword: passwords as `htpasswd` hashes them unless it is told otherwise (`$apr1$SALT$HASH`, apr_md5_encode), which crypt(5) doesn't
-// know. Pure. It is as weak as its age: whoever can, uses `htpasswd -B`.
+// ApachePassword: verifies the default hash of `htpasswd` (`$apr1$SALT$HASH`, apr_md5_encode), which crypt(5) doesn't
+// support. Pure. The hash is weak: prefer `htpasswd -B`.
 
 import Glibc
 
@@ -13,7 +13,7 @@ struct ApachePassword {
     private let salt: [UInt8]
     private let hash: [UInt8]
 
-    /// nil for another kind.
+    /// Returns nil for any other hash format.
     init?(_ text: String) {
         guard text.hasPrefix(Self.magic) else { return nil }
         let parts = text.dropFirst(Self.magic.count).split(separator: "$", omittingEmptySubsequences: false)
@@ -24,9 +24,9 @@ struct ApachePassword {
     }
 
     func fits(_ password: [UInt8]) -> Bool {
-        // It is hashed a thousand times, and others wait for that.
+        // Limit the length, because the password is hashed a thousand times while other checks wait.
         guard password.count <= Self.passwordBytesMax else { return false }
-        // As long for every password, wherever the first difference is.
+        // Compare in constant time.
         return zip(hashed(password), hash).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
@@ -51,7 +51,7 @@ struct ApachePassword {
         return Self.text(digest)
     }
 
-    /// Six bits in each letter, of three bytes at a time in an order of its own.
+    /// Encodes six bits per character, three bytes at a time, in the byte order that apr1 defines.
     private static func text(_ digest: [UInt8]) -> [UInt8] {
         let groups = [[0, 6, 12], [1, 7, 13], [2, 8, 14], [3, 9, 15], [4, 10, 5], [11]]
         return groups.flatMap { places in
@@ -61,7 +61,7 @@ struct ApachePassword {
     }
 }
 
-/// RFC 1321; for nothing else than these passwords.
+/// MD5 (RFC 1321), used only for these passwords.
 enum MD5 {
     private static let shifts = [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]]
     private static let sines = (1...64).map { UInt32(abs(sin(Double($0))) * 4_294_967_296) }

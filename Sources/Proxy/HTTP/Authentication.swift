@@ -1,11 +1,11 @@
-// Authentication: which credentials sign in a connection instead of a request. Pure.
+// Authentication: recognizes schemes that authenticate a connection rather than a request. Pure.
 //
-// NTLM and Negotiate (RFC 4559) were made for connections: after the handshake the server takes whatever comes on the
-// connection for the same user's, although HTTP's requests stand for themselves (RFC 9110, 11.1). So a connection that such
-// credentials or such a challenge went over serves its client only.
+// After an NTLM or Negotiate (RFC 4559) handshake, the server attributes every request on the connection to the same
+// user, although HTTP requests are independent (RFC 9110, 11.1). So a server connection that carried such credentials
+// or such a challenge is reserved for its client.
 
 enum Authentication {
-    /// Whether a challenge or credentials are of such a scheme; a list of challenges may have it anywhere.
+    /// Whether a challenge or credentials use such a scheme, at any position in a list of challenges.
     static func isOfConnection(_ bytes: Span<UInt8>, _ value: Range<Int>) -> Bool {
         var cursor = value.lowerBound
         while let element = Bytes.nextElement(bytes, &cursor, value.upperBound) {

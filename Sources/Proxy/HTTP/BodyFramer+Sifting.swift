@@ -1,7 +1,7 @@
-// BodyFramer+Sifting: puts a body into the form in which it is forwarded, where it was received. Pure but for the buffer.
+// BodyFramer+Sifting: normalizes a body for forwarding, in place in its receive buffer. Pure except for the buffer.
 //
-// What the peer isn't to get is taken out. A line that ends with LF alone gets its CR, which needs room, and there may be thousands in
-// a buffer. So from the first one on the peer gets chunks of our own, one for each buffer:
+// Bytes that the peer must not get are removed. A bare LF needs an added CR, and a buffer may hold thousands of them.
+// So from the first bare LF on, the body is re-chunked with one chunk per buffer:
 //
 //   asTheyCame ─▶ announced   the size of a chunk was forwarded: it goes on to its end
 //              ─▶ own         each buffer's content is a chunk
@@ -10,14 +10,14 @@
 extension BodyFramer {
     enum Chunks: UInt8 { case asTheyCame, announced, own, ended }
 
-    /// What has to be free before the first byte of a chunked body that is received: what is added stands ahead of what is read.
+    /// The headroom needed before received chunked data, because added bytes are written ahead of the read position.
     static let roomBytes: Int32 = 32
 
-    /// Moves over the rest of the body's bytes, behind the first `from`, which stay.
+    /// Normalizes the body bytes that follow the first `from` bytes, which are kept unchanged.
     /// - Parameters:
-    ///   - range: its start may move.
-    ///   - keepsFraming: false takes the chunked coding off.
-    /// - Returns: how many bytes are kept from the new start on, and how many of those received were looked at.
+    ///   - range: the received bytes. Its start may move.
+    ///   - keepsFraming: false removes the chunked coding.
+    /// - Returns: the number of bytes kept from the new start on, and the number of received bytes consumed.
     mutating func sift(
         _ pool: borrowing BufferPool, _ range: inout BufferRange, from: Int, keepsFraming: Bool
     ) -> (kept: Int, seen: Int) {
@@ -33,7 +33,7 @@ extension BodyFramer {
         let start = Int(truncatingIfNeeded: range.start)
         if start < firstByte { pool.copy(received.buffer, firstByte, to: received.buffer, start, count: from) }
         var writer = HeadWriter(pool, received.buffer, at: start &+ from)
-        /// Where our own chunk begins.
+        /// The offset of the chunk that this call is writing.
         var chunk: Int?
         var seen = from
         while seen < received.count, !isDone, !isBroken {
@@ -67,7 +67,7 @@ extension BodyFramer {
         return (writer.at &- start, seen)
     }
 
-    /// Five digits.
+    /// Writes a chunk size as five hexadecimal digits.
     private static func store(size: Int, _ pool: borrowing BufferPool, _ buffer: Int32, at place: Int) {
         for index in 0..<5 {
             let digit = UInt8(truncatingIfNeeded: size >> (16 &- 4 &* index) & 0xf)

@@ -1,22 +1,24 @@
-// BodyFramer: finds the end of a message body in a stream of bytes, and checks chunked framing on the way. Pure.
+// BodyFramer: finds the end of a message body in a byte stream, and validates chunked framing on the way. Pure.
 //
-// RFC 9112, 6 (message body), 7.1 (chunked), 7.1.2 (trailers). Servers pad the sizes of their chunks with spaces and zeros, and some end
-// lines with LF alone. What can be read in one way only is taken, and its plain form is forwarded (`sift`): without spaces, without extensions,
-// which mean something to this hop only (7.1.1), with CR LF. What lets two parties disagree about where a body ends breaks it: sizes beyond
-// 63 bits, a bare CR, anything but a line's end after a chunk, control bytes in extensions, malformed trailer fields; in requests also a
-// bare LF, unless all lines of the head end so. What carries nothing has limits.
+// RFC 9112, 6 (message body), 7.1 (chunked), 7.1.2 (trailers). Servers pad chunk sizes with spaces and zeros, and some
+// end lines with a bare LF. Unambiguous input is accepted and forwarded in normal form (`sift`): with CR LF, without
+// spaces, and without chunk extensions, which are hop-by-hop (7.1.1). Input that could make two parties disagree about
+// the end of a body is rejected: sizes beyond 63 bits, a bare CR, anything but a line end after a chunk, control bytes
+// in extensions, and malformed trailer fields. In requests a bare LF is also rejected, unless all header lines end that
+// way. Padding and extensions are limited in size.
 //
-// A request's trailers may not say what only a head may (RFC 9110, 6.5.1): a server that puts them with the head's fields would frame,
-// route or attribute the message anew. For the same reason they are left out where rules change what servers get in its head.
+// Request trailers must not contain fields that belong in the header (RFC 9110, 6.5.1): a server that merges them with
+// the headers might frame, route or attribute the message differently. For the same reason trailers are dropped where
+// rules change request headers.
 
-/// What the next bytes of a body are.
+/// A run of body bytes of one kind.
 struct BodyPiece: Equatable {
     enum Kind: UInt8 {
         /// Content.
         case data
         /// Chunk framing or trailers.
         case framing
-        /// Not to be forwarded: needless zeros of a chunk's size, spaces and an extension behind it, trailers that are left out.
+        /// Not forwarded: leading zeros of a chunk size, spaces and extensions after it, and dropped trailers.
         case chunkExtension
         /// LF where CR LF belongs.
         case bareEnd
@@ -55,19 +57,19 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     var trailers = Trailers.ofResponse
     /// Lines may end with LF alone.
     let takesBareEnds: Bool
-    /// Whose chunks the peer gets.
+    /// Whether the peer gets the original chunks or re-chunked ones.
     var chunks = Chunks.asTheyCame
-    /// Of all trailers together.
+    /// The size limit for all trailers together.
     var trailerBytesMax: UInt32 = 16 << 10
     private var trailerBytes: UInt32 = 0
-    /// What was left out, as far as chunks and their content haven't made up for it.
+    /// Dropped bytes that chunk content has not yet offset.
     private var needlessBytes: UInt32 = 0
-    /// Why it is broken; says nothing while it isn't.
+    /// Why the body is invalid. Meaningful only if `isBroken`.
     private(set) var refusal = Refusal.chunkSize
-    /// Bytes left of the body (length) or of the chunk; in a trailer's name, its hash so far.
+    /// The bytes left in the body or chunk. While reading a trailer name: its hash so far.
     private(set) var remaining: UInt64
 
-    /// Of extensions, zeros and spaces, beyond as many as there are bytes of content, and what servers pad each size with.
+    /// The limit on extensions, zeros and spaces, beyond one byte per byte of content and `paddingBytes` per chunk.
     static let needlessBytesMax: UInt32 = 8 << 10
     private static let paddingBytes: UInt64 = 16
 
@@ -79,7 +81,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
 
     static let empty = BodyFramer(kind: .empty)
     static let chunked = BodyFramer(kind: .chunked)
-    /// Its lines may end with LF alone.
+    /// A chunked body whose lines may end with a bare LF.
     static let looselyChunked = BodyFramer(kind: .chunked, takesBareEnds: true)
     static let untilClose = BodyFramer(kind: .untilClose)
     static func length(_ count: UInt64) -> BodyFramer {
@@ -90,9 +92,9 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     var isDone: Bool { kind == .empty }
     var isBroken: Bool { kind == .broken }
 
-    /// Moves over the body's bytes in `bytes[from...]` that can be forwarded as they are: where the body, or what there is of
-    /// it, ends, or something else begins (then there are more bytes, and it is neither done nor broken: `sift`).
-    /// What follows a body belongs to the next message. Look at `isDone` and `isBroken` afterwards.
+    /// Advances over the bytes in `bytes[from...]` that can be forwarded unchanged, and returns where they end. Check
+    /// `isDone` and `isBroken` afterwards. If neither is set and bytes remain, they need `sift`. Bytes after the body
+    /// belong to the next message.
     mutating func advance(_ bytes: Span<UInt8>, from: Int = 0) -> Int {
         guard chunks == .asTheyCame else { return from }
         var at = from
@@ -117,12 +119,12 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         }
     }
 
-    /// Bytes of content that come next without any framing between them, as far as is known.
+    /// The number of content bytes known to follow without any framing.
     var plainBytes: UInt64 {
         kind == .length || kind == .chunked && state == .data && chunks == .asTheyCame ? remaining : 0
     }
 
-    /// Moves over so many of the `plainBytes`, unseen.
+    /// Skips `count` of the `plainBytes` without reading them.
     mutating func skip(_ count: UInt64) {
         remaining = remaining -| count
         guard remaining == 0 else { return }
@@ -131,7 +133,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
 
     private mutating func framing(_ bytes: Span<UInt8>, from: Int) -> BodyPiece {
         if isBareEnd(bytes[from]) {
-            // The end of a trailer that is left out goes with it.
+            // A dropped trailer's line end is dropped too.
             let isLeftOut = state == .trailerValue && trailers == .leftOut
             take(Bytes.cr)
             take(Bytes.lf)
@@ -147,7 +149,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         return BodyPiece(kind: isLeftOut ? .chunkExtension : .framing, end: at)
     }
 
-    /// Whether the next byte isn't forwarded: it is needless in a chunk's first line, or of a trailer that is left out.
+    /// Whether the next byte is dropped: padding or an extension in a chunk-size line, or part of a dropped trailer.
     @inline(__always) private func isLeftOut(_ byte: UInt8) -> Bool {
         guard kind == .chunked else { return false }
         switch state {
@@ -168,7 +170,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         }
     }
 
-    /// Takes in a byte of framing; false when it breaks the body.
+    /// Consumes a byte of framing; false if it makes the body invalid.
     @discardableResult private mutating func take(_ byte: UInt8) -> Bool {
         let before = state
         let isRight = state.rawValue < ChunkState.trailerStart.rawValue ? chunk(byte) : trailer(byte)
@@ -192,7 +194,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         }
     }
 
-    /// One byte of a chunk's head or end; false when it is wrong.
+    /// Consumes a byte of a chunk-size line or chunk terminator; false if it is invalid.
     private mutating func chunk(_ byte: UInt8) -> Bool {
         switch state {
         case .size, .sizeOrEnd:
@@ -224,7 +226,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         }
     }
 
-    /// The line's end, spaces, or an extension.
+    /// Consumes the byte after a chunk size: CR, a space, or the start of an extension.
     private mutating func behindSize(_ byte: UInt8) -> Bool {
         switch byte {
         case Bytes.cr:
@@ -242,14 +244,14 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         return needlessBytes <= Self.needlessBytesMax
     }
 
-    /// One byte of the trailer section.
+    /// Consumes a byte of the trailer section.
     private mutating func trailer(_ byte: UInt8) -> Bool {
         trailerBytes += 1
         guard trailerBytes <= trailerBytesMax else { return false }
         switch state {
         case .trailerStart:
             if Bytes.isSpace(byte) {
-                // A folded line: its beginning may have left, so its rest is left out, and whatever follows.
+                // A folded line. Its beginning may already be forwarded, so drop the rest of it and all later trailers.
                 guard trailers != .ofRequest else { return false }
                 trailers = .leftOut
                 state = .trailerValue
@@ -285,7 +287,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         hash("content-length"), hash("transfer-encoding"), hash("host"), hash("connection"), hash("upgrade"),
         hash("expect"), hash("forwarded"), hash("authorization"), hash("x-request-id"),
     ]
-    /// Names that begin so.
+    /// Hashes of forbidden name prefixes.
     private static let familiesOfHeads: InlineArray<2, UInt64> = [
         hash(ClientFields.forwarded), hash(ClientFields.certificate),
     ]
@@ -297,8 +299,8 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         return false
     }
 
-    /// FNV-1a over a name as programs read it (`ClientFields`). WHY: a name may arrive in pieces and isn't kept; another one with the
-    /// same hash is refused for nothing, and none gets through.
+    /// FNV-1a over a folded name (`ClientFields`). WHY: a name may arrive in pieces and isn't stored. A collision
+    /// rejects a harmless name, but never admits a forbidden one.
     private static let hashStart: UInt64 = 0xcbf2_9ce4_8422_2325
 
     private static func hash(_ byte: UInt8, after hash: UInt64) -> UInt64 {

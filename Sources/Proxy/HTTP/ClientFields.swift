@@ -1,21 +1,22 @@
-// ClientFields: which fields tell servers about a client: its address, its certificate, how it came. Pure.
+// ClientFields: recognizes the headers that tell servers a client's address, certificate and scheme. Pure.
 //
-// Servers believe them, so only triad and the proxies that it trusts may write them, in heads and in trailers. Many programs make a
-// variable of a field's name (CGI, WSGI, PHP), in which `X_Real.IP` is `X-Real-IP`: names are compared as they are there.
+// Servers trust these fields, so only Triad and its trusted proxies may write them, as headers or trailers. Many
+// applications turn a field name into a variable name (CGI, WSGI, PHP), which makes `X_Real.IP` equal to `X-Real-IP`.
+// Names are compared in that folded form.
 
 enum ClientFields {
-    /// Beginnings of such names; `Forwarded` has no family.
+    /// Prefixes of such names. `Forwarded` is a single name, not a prefix.
     static let forwarded: StaticString = "x-forwarded-"
     static let certificate: StaticString = "x-client-cert-"
 
-    /// A letter in lower case, a digit, and `-` for everything else.
+    /// Folds a byte: letters to lower case, digits unchanged, and everything else to `-`.
     @inline(__always) static func folded(_ byte: UInt8) -> UInt8 {
         let lower = byte | 0x20
         if lower >= UInt8(ascii: "a"), lower <= UInt8(ascii: "z") { return lower }
         return Bytes.isDigit(byte) ? byte : UInt8(ascii: "-")
     }
 
-    /// Whether a name is this one, or begins with it, as programs read names.
+    /// Whether a folded name begins with `literal`.
     /// - Parameter literal: in lower case, with `-`.
     static func begins(_ bytes: Span<UInt8>, _ range: Range<Int>, _ literal: StaticString) -> Bool {
         guard range.count >= literal.utf8CodeUnitCount else { return false }
@@ -29,7 +30,7 @@ enum ClientFields {
         }
     }
 
-    /// What a name of these families is; nil for any other.
+    /// Classifies a name that has one of the prefixes; nil for any other name.
     static func name(_ bytes: Span<UInt8>, _ range: Range<Int>) -> FieldName? {
         guard bytes[range.lowerBound] | 0x20 == UInt8(ascii: "x") else { return nil }
         func isName(_ literal: StaticString) -> Bool {
@@ -37,7 +38,7 @@ enum ClientFields {
         }
         let isCertificate = begins(bytes, range, certificate)
         guard isCertificate || begins(bytes, range, forwarded) else { return nil }
-        // One that is written otherwise is nobody's.
+        // A name with another separator than `-` is never forwarded.
         for at in range where bytes[at] != UInt8(ascii: "-") && folded(bytes[at]) == UInt8(ascii: "-") { return .hop }
         if isCertificate {
             return isName("x-client-cert-subject") || isName("x-client-cert-fingerprint") ? .hop : .clientOther

@@ -4,15 +4,15 @@ enum Cookies {
     static let separator = UInt8(ascii: ";")
 
     struct Pair {
-        /// With what stands before it and its separator: from the end of the pair before.
+        /// From the end of the previous pair through this pair's separator.
         var whole: Range<Int>
         var name: Range<Int>
-        /// Without the quotes around it.
+        /// The value without surrounding quotes.
         var value: Range<Int>
     }
 
-    /// The next pair in `bytes[cursor ..< end]`; moves `cursor` past it and its semicolon. What has no `=` is a name
-    /// without a value. Nil at the end.
+    /// Returns the next pair in `bytes[cursor ..< end]` and moves `cursor` past its semicolon; nil at the end. An
+    /// element without `=` is a name without a value.
     static func next(_ bytes: Span<UInt8>, _ cursor: inout Int, _ end: Int) -> Pair? {
         while cursor < end {
             let start = cursor

@@ -1,4 +1,5 @@
-// DateText: a time as HTTP writes it: `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, 5.6.7). Pure but for the buffer's bytes.
+// DateText: formats an HTTP date, such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, 5.6.7). Pure except for the
+// buffer.
 
 enum DateText {
     static let bytes = 29
@@ -6,7 +7,7 @@ enum DateText {
     /// - Parameter seconds: since 1970, UTC, not negative.
     static func write(_ seconds: Int, _ pool: borrowing BufferPool, into range: BufferRange) {
         let (days, second) = seconds.quotientAndRemainder(dividingBy: 86_400)
-        // Days of years that begin in March, so that a leap day comes last.
+        // Count in years that begin in March, so that the leap day comes last.
         let shifted = days + 719_468
         let era = shifted / 146_097
         let dayOfEra = shifted % 146_097

@@ -1,9 +1,9 @@
 // Fields: parses the field lines of a head into a table of offsets. Pure; allocates nothing once the table has grown.
 //
-// RFC 9112, 5. Strict on purpose, because every leniency here is a difference from what a server may see: no bare CR, no
-// obs-fold, no space before the colon, no empty name. Lines that end with LF alone are taken, and forwarded with CR LF. Responses may
-// have control characters in values; in requests some programs take one for the end of a line, behind which a client could write the
-// fields that only triad may.
+// RFC 9112, 5. Parsing is strict, because any leniency could make a server read the request differently: no bare CR, no
+// obs-fold, no space before the colon, no empty name. Lines that end with a bare LF are accepted and forwarded with CR
+// LF. Only responses may have control characters in values. In a request, some servers would treat one as a line end,
+// which would let a client inject headers that only Triad may write.
 
 /// The field names that a proxy acts on.
 enum FieldName: UInt8 {
@@ -11,16 +11,17 @@ enum FieldName: UInt8 {
     case host, connection, contentLength, transferEncoding, expect, upgrade, te, maxForwards, accept, date
     case cookie
     case xForwardedFor, xForwardedProto, xForwardedHost, forwarded
-    /// Others of these families (`ClientFields`), which only a proxy in front may say.
+    /// Other client information headers (`ClientFields`), accepted only from a trusted proxy.
     case clientOther
     /// WWW-Authenticate and Authorization.
     case challenge, credentials
-    /// Never forwarded (RFC 9110, 7.6.1); what a server says there is heeded.
+    /// Never forwarded (RFC 9110, 7.6.1), but a server's timeout in it is honored.
     case keepAlive
-    /// Never forwarded: what only triad says of a client (`ClientFields`), and other spellings of it; Proxy-Connection (RFC 9110, 7.6.1);
-    /// Proxy, which CGI servers take for an environment variable (CVE-2016-5385).
+    /// Never forwarded: client information that only Triad may write (`ClientFields`) and its variant spellings;
+    /// Proxy-Connection (RFC 9110, 7.6.1); and Proxy, which CGI servers turn into an environment variable
+    /// (CVE-2016-5385).
     case hop
-    /// What tells the client who answered.
+    /// Headers that reveal the server's software to the client.
     case server, poweredBy, via
     /// X-Request-Id and traceparent, which name a request in logs.
     case requestID, trace
@@ -31,13 +32,13 @@ enum FieldName: UInt8 {
 /// One field line, as offsets from the head's start.
 struct Field: BitwiseCopyable {
     var name = FieldName.other
-    /// Its line isn't forwarded as it came, but up to the value's end, with CR LF.
+    /// The line needs normalizing: it is forwarded up to the end of its value, followed by CR LF.
     var isOdd = false
     var start: Int32 = 0
     var nameEnd: Int32 = 0
     var valueStart: Int32 = 0
     var valueEnd: Int32 = 0
-    /// After its line's end.
+    /// The offset after the line end.
     var end: Int32 = 0
 
     var nameRange: Range<Int> { Int(truncatingIfNeeded: start)..<Int(truncatingIfNeeded: nameEnd) }
@@ -45,7 +46,7 @@ struct Field: BitwiseCopyable {
 }
 
 struct FieldTable {
-    /// Of which the first `count` are the head's.
+    /// Only the first `count` belong to the current head.
     private var fields: ContiguousArray<Field>
     private(set) var count = 0
     /// Some line of the head ends with LF alone, the first and the empty one included.
@@ -53,7 +54,7 @@ struct FieldTable {
 
     init(max: Int) { fields = ContiguousArray(repeating: Field(), count: max) }
 
-    /// An empty one behind the head's last: what stands there is of another head.
+    /// Returns an empty field beyond `count`, where the array holds stale fields of another head.
     subscript(index: Int) -> Field { index < count ? fields[index] : Field() }
 
     /// Reads the field lines from `from` to the empty line that ends at `bytes.count`.
@@ -62,7 +63,7 @@ struct FieldTable {
         var (at, found) = (from, 0)
         var hasBareEnds = last == bytes.count - 1 || bytes[from - 2] != Bytes.cr
         defer { (count, self.hasBareEnds) = (found, hasBareEnds) }
-        // WHY: one look for all lines whether the array is shared.
+        // WHY: a span checks once for all lines whether the array is uniquely referenced.
         var places = fields.mutableSpan
         while at < last {
             guard found < places.count else { return .fieldCount }
@@ -97,7 +98,7 @@ struct FieldTable {
             valueEnd: Int32(truncatingIfNeeded: valueEnd), end: Int32(truncatingIfNeeded: isBare ? at + 1 : at + 2))
     }
 
-    /// Which known field a name is: by its length first, so that most names are compared with nothing.
+    /// Classifies a field name. Switching on the length first spares most names any comparison.
     private static func name(_ bytes: Span<UInt8>, _ range: Range<Int>) -> FieldName {
         @inline(__always) func isName(_ literal: StaticString) -> Bool { Bytes.equal(bytes, range, literal) }
         if range.count > 12, let name = ClientFields.name(bytes, range) { return name }
@@ -128,15 +129,16 @@ struct FieldTable {
         }
     }
 
-    /// Whether no other field of its name follows: what a proxy adds stands behind what its client sent.
+    /// Whether this is the last field with its name. A proxy appends its own after those that its client sent.
     func isLast(_ index: Int) -> Bool {
         for later in index + 1..<max(count, index + 1) where self[later].name == self[index].name { return false }
         return true
     }
 
     /// Whether all lines of a request's head end with LF alone.
-    /// - Throws: `bareLineFeed` where some do, and a length, a coding or the head's end stands behind one of them: who looks for CR LF takes
-    ///   that for a part of the line before, and what follows for another message.
+    /// - Throws: `bareLineFeed` if line ends are mixed and Content-Length, Transfer-Encoding or the empty line follows
+    ///   a bare LF. A parser that requires CR LF would read that as part of the previous line, and frame the message
+    ///   differently.
     func endsWithLF(_ bytes: Span<UInt8>, from: Int) throws(Refusal) -> Bool {
         guard hasBareEnds else { return false }
         var isBehindBare = bytes[from - 2] != Bytes.cr
@@ -147,14 +149,14 @@ struct FieldTable {
             isBehindBare = self[index].isOdd
             isSame = isSame && isBehindBare
         }
-        // The head's end, too: behind it the next request begins.
+        // The empty line counts too, because the next request begins after it.
         if isHidden || isBehindBare, !isSame { throw .bareLineFeed }
         return isSame
     }
 
-    /// Whether Upgrade names protocols whose bytes can pass as they come: all but those that carry HTTP, in which a client could send
-    /// requests that nobody here has looked at (h2c; TLS as RFC 2817 begins it).
-    /// - Parameter orNothing: it needn't name any.
+    /// Whether Upgrade names only protocols that may be tunneled. Those that carry HTTP (h2c, or TLS as in RFC 2817)
+    /// may not, because a client could send requests through them that bypass the proxy's checks.
+    /// - Parameter orNothing: also return true if Upgrade names no protocol.
     func namesTunnel(_ bytes: Span<UInt8>, orNothing: Bool = false) -> Bool {
         func begins(_ element: Range<Int>, _ name: StaticString) -> Bool {
             let start = element.lowerBound..<min(element.upperBound, element.lowerBound &+ name.utf8CodeUnitCount)
@@ -171,8 +173,8 @@ struct FieldTable {
         return isFound
     }
 
-    /// Leaves one length where a response says the same one several times, in lines or in a list (RFC 9112, 6.3); false when they
-    /// differ or one is none. What is left out isn't forwarded.
+    /// Merges a response's repeated Content-Length values, in several lines or a list, into one (RFC 9112, 6.3). The
+    /// duplicates aren't forwarded. Returns false if the values differ or one is invalid.
     mutating func joinLengths(_ bytes: Span<UInt8>) -> Bool {
         var known: UInt64?
         for index in 0..<count where fields[index].name == .contentLength {
@@ -195,7 +197,7 @@ struct FieldTable {
 
     // MARK: fields that frame the message
 
-    /// What Connection, Content-Length and Transfer-Encoding say, over all their lines.
+    /// A summary of all Connection, Content-Length and Transfer-Encoding lines.
     struct Framing {
         var lengthLines = 0
         var length: UInt64 = 0
@@ -248,7 +250,7 @@ struct FieldTable {
         return framing
     }
 
-    /// Whether a Connection field names this one.
+    /// Whether a Connection header lists this field name.
     func isNominated(_ bytes: Span<UInt8>, _ name: Range<Int>) -> Bool {
         for index in 0..<count where self[index].name == .connection {
             let value = self[index].value

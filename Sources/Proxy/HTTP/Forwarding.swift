@@ -1,9 +1,9 @@
-// Forwarding: who a request came from, as far as proxies in front of us can be believed, and what servers are told of it.
-// Pure. RFC 7239 (Forwarded); X-Forwarded-For, -Proto and -Host by custom.
+// Forwarding: determines a request's client address from trusted proxies, and which forwarding headers servers get.
+// Pure. RFC 7239 (Forwarded); X-Forwarded-For, -Proto and -Host by convention.
 //
-// What a client says of itself is worth nothing, so these fields are removed and written anew, unless a trusted proxy wrote
-// them: then they are kept and added to, and the client is the rightmost address in them that isn't trusted. A proxy that
-// writes one field passes the others on as its own client sent them, so each is believed by itself (`ProxyFields`).
+// A client can forge these headers, so they are removed and rewritten unless a trusted proxy wrote them. In that case
+// they are kept and extended, and the client is the rightmost untrusted address in them. A proxy that writes one of the
+// headers passes the others on as its own client sent them, so each is trusted separately (`ProxyFields`).
 
 /// Which fields tell servers about the client.
 public enum ForwardedStyle: String, Sendable, BitwiseCopyable, CaseIterable {
@@ -18,7 +18,7 @@ public enum ForwardedStyle: String, Sendable, BitwiseCopyable, CaseIterable {
     var writesForwarded: Bool { self == .rfc7239 || self == .both }
 }
 
-/// Fields about the client that proxies in front write themselves. All others come from their clients.
+/// The forwarding headers that a proxy in front writes itself. All others come from its clients.
 public struct ProxyFields: OptionSet, Sendable, BitwiseCopyable {
     public let rawValue: UInt8
 
@@ -31,16 +31,16 @@ public struct ProxyFields: OptionSet, Sendable, BitwiseCopyable {
     /// X-Forwarded-Port and the like.
     public static let others = ProxyFields(rawValue: 16)
 
-    /// Those that a request's proxy wrote, as far as the request shows it.
+    /// Infers from a request which headers its proxy wrote.
     /// - Parameters:
-    ///   - found: of X-Forwarded-For and Forwarded those that it has.
-    ///   - host: Host's value.
+    ///   - found: which of X-Forwarded-For and Forwarded the request has.
+    ///   - host: the value of the Host header.
     init(of found: ProxyFields, style: ForwardedStyle, _ bytes: Span<UInt8>, host: Range<Int>) {
         self = [.xFor, .xProto, .others, .forwarded]
-        // A proxy writes one of both. The one that the frontend reads is the one that the operator knows of.
+        // A proxy writes only one of the two. Assume that it is the one that the frontend is configured to read.
         if found == [.xFor, .forwarded] { remove(style == .rfc7239 ? .xFor : .forwarded) }
-        // A full name in Host is what the client asked for. Otherwise the proxy wrote there how it reaches triad, and may
-        // have kept the client's.
+        // A fully qualified Host is the name that the client requested. Otherwise the proxy replaced it with Triad's
+        // address, and may have saved the original in X-Forwarded-Host.
         if !Self.isFullName(bytes, RouteTable.name(bytes, host)) { insert(.xHost) }
     }
 
@@ -52,7 +52,7 @@ public struct ProxyFields: OptionSet, Sendable, BitwiseCopyable {
     }
 }
 
-/// Response fields that are kept from clients.
+/// Response headers that are hidden from clients.
 public struct HiddenFields: OptionSet, Sendable, BitwiseCopyable {
     public let rawValue: UInt8
 
@@ -64,19 +64,19 @@ public struct HiddenFields: OptionSet, Sendable, BitwiseCopyable {
     public static let all: HiddenFields = [.server, .poweredBy, .via]
 }
 
-/// What is done with the fields that tell of the client, for one client connection.
+/// How forwarding headers are handled on one client connection.
 struct FieldPolicy: BitwiseCopyable {
     var style = ForwardedStyle.x
     /// The connection comes from a trusted proxy.
     var trustsPeer = false
-    /// So does the PROXY header that names the client: what the proxy says of the scheme and host counts, and the client's
-    /// address stands in the header.
+    /// A trusted proxy sent a PROXY header. Its scheme and host headers are trusted, and the client's address comes
+    /// from the PROXY header.
     var trustsSender = false
-    /// What is believed of what either of them says.
+    /// The forwarding headers that are trusted for this request.
     var believed: ProxyFields = []
     /// The client came over TLS, as far as the connection or the configuration says.
     var isSecure = false
-    /// The request has no X-Request-Id that can stay.
+    /// Write a new X-Request-Id, because the request has no acceptable one.
     var writesID = false
 
     /// Sets `believed` for a request from a trusted proxy, and returns the client that the proxy names.
@@ -102,7 +102,7 @@ struct FieldPolicy: BitwiseCopyable {
             written
             ?? ProxyFields(of: found, style: style, bytes, host: head.authority.isEmpty ? head.host : head.authority)
         if trustsPeer { return chain.client ?? peer }
-        // A PROXY header has the address, and its sender adds to no list.
+        // The PROXY header supplies the address, and its sender appends to neither list.
         believed.subtract([.xFor, .forwarded])
         return peer
     }
@@ -122,10 +122,11 @@ struct ForwardedChain {
     /// The rightmost address that isn't trusted; when all are, the leftmost. nil: there is none.
     private(set) var client: SocketAddress?
 
-    /// Somebody whose address can't be read: in no network, and so trusted by nobody.
+    /// Stands for an unparsable address. It is in no network, so it is never trusted.
     static let unknown = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
 
-    /// Takes the next address, nil for something else (`unknown`, an obfuscated name): nothing left of it counts.
+    /// Adds the next address. nil stands for any other value (`unknown`, an obfuscated name), and invalidates all
+    /// addresses to its left.
     private mutating func take(_ address: SocketAddress?, isTrusted: (SocketAddress) -> Bool) {
         guard let address else {
             client = Self.unknown

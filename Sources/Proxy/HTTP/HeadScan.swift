@@ -1,5 +1,5 @@
 // HeadScan: finds the end of a head as its bytes arrive, looking at each byte once. Pure.
-// RFC 9112, 2.2: lines end with CR LF, or with LF alone, as old devices and people's scripts write them.
+// RFC 9112, 2.2: lines end with CR LF, or with a bare LF, as old devices and scripts send them.
 
 struct HeadScan: BitwiseCopyable, Equatable {
     enum Outcome: Equatable {
@@ -10,10 +10,10 @@ struct HeadScan: BitwiseCopyable, Equatable {
 
     /// Where the line being read starts, relative to the head's start.
     private var lineStart: Int32 = 0
-    /// Bytes looked at.
+    /// The number of bytes scanned.
     private var scanned: Int32 = 0
 
-    /// Bytes of a head that was written here, so that nobody has to look for its end; 0: unknown.
+    /// The length of a head that Triad wrote itself, which needs no scan; 0: unknown.
     private var known: Int32 = 0
 
     init() {}
@@ -23,7 +23,7 @@ struct HeadScan: BitwiseCopyable, Equatable {
     /// Whether a whole line was found.
     var hasLine: Bool { lineStart > 0 || known > 0 }
 
-    /// Whether there are bytes that weren't looked at among the first `count`.
+    /// Whether some of the first `count` bytes are not yet scanned.
     func isBehind(_ count: Int) -> Bool { count > scanned }
 
     /// - Parameter range: the head from its first byte on; longer at every call.

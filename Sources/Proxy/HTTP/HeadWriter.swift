@@ -49,19 +49,19 @@ struct HeadWriter {
     }
 
     @inline(__always) mutating func append(_ pool: borrowing BufferPool, _ id: RequestID) {
-        // Whole words, of which the last may go beyond what counts.
+        // Writes whole words, so the last may extend past the ID.
         guard hasRoom((id.count + 7) & ~7) else { return }
         for word in 0..<(id.count + 7) / 8 { pool.store(word: id.words[word], buffer, at + 8 * word) }
         at += id.count
     }
 
-    /// Forgets what was written from `start` on.
+    /// Discards everything written from `start` on.
     mutating func rewind(to start: Int) { at = start }
 
-    /// Takes the head for one that didn't fit.
+    /// Marks the head as too large for the buffer.
     mutating func overflow() { overflowed = true }
 
-    /// Takes the empty line back that ends a complete head, so that fields can follow.
+    /// Removes the empty line that ends a complete head, so that more fields can follow.
     mutating func reopen() { if !overflowed { at -= 2 } }
 
     mutating func append(_ pool: borrowing BufferPool, byte: UInt8) {
@@ -83,7 +83,8 @@ struct HeadWriter {
     /// An address without its port, as in X-Forwarded-For: `10.0.0.1`, `2001:db8::1` (RFC 5952).
     mutating func append(_ pool: borrowing BufferPool, _ address: SocketAddress) {
         if address.isIPv6 { return appendIPv6(pool, address) }
-        // Three digits and a dot are a word, of which the leading zeros are shifted out; the last may go beyond what counts.
+        // Write three digits and a dot as one word, with leading zeros shifted out. The last word may extend past the
+        // text.
         guard hasRoom(3 * 4 + 8) else { return }
         for part in UInt64(0)..<4 {
             let value = address.high >> (56 - 8 * part) & 0xff

@@ -1,17 +1,17 @@
-// LocalAnswer: the responses that the data plane gives by itself: refusals, what it says when servers fail, and answers of rules.
-// Small JSON, or a small HTML page for browsers; they say nothing about servers. A frontend's error pages replace both.
-// Texts are written into pooled buffers once, when a worker learns its settings, and only copied from there.
+// LocalAnswer: the responses that the proxy generates itself: for invalid requests, server failures and rules.
+// The body is a little JSON, or HTML for browsers, and reveals nothing about servers. A frontend's error pages replace
+// both. A worker writes the texts into pooled buffers once, when it gets its settings, and copies them from there.
 
 enum LocalAnswer: Int, CaseIterable {
     case badRequest, requestTimeout, contentTooLarge, targetTooLong, misdirected, tooManyRequests, fieldsTooLarge
     case notImplemented, badGateway, noServer, gatewayTimeout, versionNotSupported
-    /// Without a body; to OPTIONS that may be forwarded no further, too.
+    /// Has no body. Also the response to OPTIONS with Max-Forwards: 0.
     case ok
-    // What only rules say.
+    // Only rules generate these.
     case noContent, movedPermanently, found, seeOther, temporaryRedirect, permanentRedirect
     case unauthorized, forbidden, notFound, methodNotAllowed, gone, legalReasons, serverError
 
-    /// The one with this status; nil when there is none.
+    /// The response with this status; nil if there is none.
     init?(status: Int) {
         guard let answer = Self.allCases.first(where: { $0.status == status }) else { return nil }
         self = answer
@@ -136,10 +136,10 @@ enum LocalAnswer: Int, CaseIterable {
         """
     }
 
-    /// Where this answer stands among a frontend's.
+    /// The index of this response in a frontend's texts.
     @inline(__always) func place(html: Bool) -> Int { 2 * rawValue + (html ? 1 : 0) }
 
-    /// The head up to where `Date` and `Connection` follow, and the body.
+    /// Returns the head, up to where `Date` and `Connection` follow, and the body.
     func texts(html isHTML: Bool, _ page: ErrorPage?) -> (head: ContiguousArray<UInt8>, body: ContiguousArray<UInt8>) {
         let isEmpty = self == .ok || self == .noContent
         let own = isEmpty ? "" : isHTML ? html : json
@@ -149,16 +149,16 @@ enum LocalAnswer: Int, CaseIterable {
         // RFC 9110, 8.6.
         if self != .noContent { head += "Content-Length: \(body.count)\r\n" }
         if !isEmpty { head += "Content-Type: \(type)\r\n" }
-        // RFC 9110, 15.5.6 asks for the field; which methods there are only the rule's author knows.
+        // RFC 9110, 15.5.6 requires Allow, but only the rule's author knows which methods are allowed.
         if self == .methodNotAllowed { head += "Allow: \r\n" }
         if status >= 400 { head += "Cache-Control: no-store\r\n" }
-        // Browsers and crawlers come back by themselves when told when.
+        // Browsers and crawlers retry by themselves if they are told when.
         if self == .noServer || self == .tooManyRequests { head += "Retry-After: 1\r\n" }
         return (ContiguousArray(head.utf8), body)
     }
 }
 
-/// What clients get in place of our own text for a status.
+/// A custom page that replaces the built-in body for a status.
 public struct ErrorPage: Sendable, Equatable {
     public var status: Int
     /// The value of Content-Type.
@@ -176,25 +176,25 @@ public struct ErrorPage: Sendable, Equatable {
     public static var statuses: [Int] { LocalAnswer.allCases.map(\.status).filter { $0 >= 400 }.sorted() }
 }
 
-/// Where an answer's parts stand.
+/// The buffer ranges of a generated response.
 struct AnswerText: BitwiseCopyable {
     var head = BufferRange()
     var body = BufferRange()
 }
 
-/// Makes the answers of all frontends.
+/// Builds the generated responses of all frontends.
 struct AnswerWriter {
     private(set) var texts: ContiguousArray<AnswerText> = []
     private var written: [(pages: [ErrorPage], first: Int)] = []
 
-    /// Answers with these pages; the place of the first in `texts`.
+    /// Adds the responses for a set of error pages, and returns the index of the first in `texts`.
     mutating func add(_ pages: [ErrorPage], _ store: inout TextStore, _ pool: borrowing BufferPool) -> Int {
         if let known = written.first(where: { $0.pages == pages }) { return known.first }
         let first = texts.count
         for answer in LocalAnswer.allCases {
             let page = pages.first { $0.status == answer.status }
             for html in [false, true] {
-                // A page stands for both.
+                // A custom page replaces both the JSON and the HTML body.
                 if html, page != nil, let last = texts.last {
                     texts.append(last)
                     continue

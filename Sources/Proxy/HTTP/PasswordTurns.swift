@@ -1,8 +1,9 @@
-// PasswordTurns: whose password is looked at next, since each takes tens of milliseconds. Pure.
+// PasswordTurns: a fair queue for password checks, each of which takes tens of milliseconds. Pure.
 //
-// Start-time fair queueing (Goyal and others, 1996). Each question gets a place in time: behind the ones that came before it of the
-// same client for the same user, by a whole turn each, and behind all others of the same client, by an eighth. The earliest is next.
-// So whoever guesses waits behind their own guesses, and others wait for a turn or a few.
+// Start-time fair queueing (Goyal et al., 1996). Each check gets a virtual time: one turn after the same client's
+// previous check for the same user, and an eighth of a turn after that client's previous check for any user. The
+// earliest runs next. So a client that guesses passwords delays only itself, and other clients wait a few turns at
+// most.
 
 struct PasswordTurns<Question> {
     private struct Place {
@@ -13,23 +14,23 @@ struct PasswordTurns<Question> {
 
     private struct Asker: Hashable {
         let source: UInt64
-        /// nil: all of them.
+        /// nil: all users of this source.
         let user: [UInt8]?
     }
 
-    /// More of them wait for nothing.
+    /// The capacity of the queue.
     static var waitingMax: Int { 64 }
     private static var turn: UInt64 { 8 }
     private static var knownMax: Int { 1_024 }
 
-    /// In the order in which they came.
+    /// In order of arrival.
     private var places: [Place] = []
-    /// The time of whoever was next last.
+    /// The virtual time of the last dequeued check.
     private var now: UInt64 = 0
-    /// The last place of each that was given one, while that is to come.
+    /// Each asker's latest virtual time. Entries in the past may be removed.
     private var last: [Asker: UInt64] = [:]
 
-    /// - Returns: the one of all that has to give up, if there are too many.
+    /// - Returns: the check that is evicted if the queue is full, which may be the new one.
     mutating func add(_ question: Question, source: UInt64, user: [UInt8]) -> Question? {
         if last.count > Self.knownMax { last = last.filter { $0.value > now } }
         let asker = Asker(source: source, user: user)
@@ -39,7 +40,7 @@ struct PasswordTurns<Question> {
         var latest = 0
         for index in places.indices where places[index].time >= places[latest].time { latest = index }
         let place = places.remove(at: latest)
-        // What wasn't looked at counts for nothing.
+        // An evicted check isn't charged to its client.
         last[place.asker] = last[place.asker].map { $0 -| Self.turn }
         let source = Asker(source: place.asker.source, user: nil)
         last[source] = last[source].map { $0 -| 1 }

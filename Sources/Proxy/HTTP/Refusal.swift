@@ -1,8 +1,7 @@
-// Refusal: why a message isn't forwarded: one case for each rule that it can break. Pure.
+// Refusal: why an HTTP message isn't forwarded, with one case for each rule that it can violate. Pure.
 //
-// A request that breaks one is answered with the rule's status, a response that breaks one becomes 502. Clients aren't
-// told which rule it was; the node's log and status are, because the operator has to find the program that sends such
-// messages.
+// An invalid request gets the rule's status, and an invalid response is replaced by 502. Clients aren't told which rule
+// was violated. The node's log and status name it, because the operator has to find the sender.
 
 enum Refusal: UInt8, Error, CaseIterable {
     // Lines, in requests and responses.
@@ -22,7 +21,7 @@ enum Refusal: UInt8, Error, CaseIterable {
     // Exchanges.
     case interimCount, protocolSwitch
 
-    /// What the client is told.
+    /// The HTTP status that the client gets.
     var status: Int {
         switch self {
         case .lengthSize, .bodySize: 413
@@ -35,7 +34,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         }
     }
 
-    /// For the log: what is wrong, with the section that says so where there is one.
+    /// The log text, with the RFC section where there is one.
     var text: String {
         switch self {
         case .bareLineFeed:

@@ -6,7 +6,7 @@
 enum Method: UInt8 {
     case get, head, post, put, delete, options, trace, patch, other
 
-    /// RFC 9110, 9.2.2: doing it twice has the effect of doing it once.
+    /// Whether repeating the request has the same effect as sending it once (RFC 9110, 9.2.2).
     var isIdempotent: Bool {
         switch self {
         case .get, .head, .put, .delete, .options, .trace: true
@@ -22,18 +22,18 @@ struct RequestHead {
     /// The target is `*` (OPTIONS).
     var isAsterisk = false
     var keepsAlive = true
-    /// It asks to switch protocols.
+    /// The client asks to switch protocols.
     var upgrades = false
     var expectsContinue = false
-    /// It says `TE: trailers`.
+    /// The request has `TE: trailers`.
     var acceptsTrailers = false
     /// An absolute target's scheme is https.
     var isSecure = false
-    /// Its answers of ours should be HTML rather than JSON.
+    /// The client prefers HTML to JSON for error pages.
     var prefersHTML = false
     /// Max-Forwards of OPTIONS and TRACE; -1 for none.
     var maxForwards = -1
-    /// Its credentials are for the connection, not for the request: see `Authentication`.
+    /// The credentials authenticate the connection rather than the request: see `Authentication`.
     var signsIn = false
     /// The value of X-Request-Id, and that of traceparent; empty when there is none.
     var id = 0..<0
@@ -72,8 +72,8 @@ struct RequestHead {
         return head
     }
 
-    /// What is wrong with a request line before the head's end is known; nil when nothing is.
-    /// - Parameter bytes: begin with a whole line.
+    /// Validates the request line before the head is complete; nil if the line is valid.
+    /// - Parameter bytes: must begin with a complete line.
     static func refusal(ofLine bytes: Span<UInt8>) -> Refusal? {
         var head = RequestHead()
         do throws(Refusal) {
@@ -154,7 +154,7 @@ struct RequestHead {
             bytes[start + 6] == UInt8(ascii: "."), Bytes.isDigit(bytes[start + 7]), bytes[lineEnd] == Bytes.lf
         else { throw .version }
         guard bytes[start + 5] == UInt8(ascii: "1") else { throw .versionNumber }
-        // A higher minor version is spoken to as 1.1 (RFC 9110, 2.5).
+        // A higher minor version is treated as 1.1 (RFC 9110, 2.5).
         minorVersion = bytes[start + 7] == UInt8(ascii: "0") ? 0 : 1
         fieldsStart = lineEnd + 1
     }
@@ -168,7 +168,7 @@ struct RequestHead {
             host = table[index].value
         }
         guard count == 1 || count == 0 && minorVersion == 0 else { throw .hostCount }
-        // Empty is what a client sends whose target has no authority (RFC 9112, 3.2).
+        // A client sends an empty Host if its target has no authority (RFC 9112, 3.2).
         guard host.isEmpty || Bytes.isAuthority(bytes, host) else { throw .hostValue }
     }
 
@@ -177,7 +177,7 @@ struct RequestHead {
     ) throws(Refusal) {
         keepsAlive = minorVersion == 1 ? !framing.closes : framing.keepsAlive && !framing.closes
         if framing.codingLines > 0 {
-            // Either alone is unusual enough in HTTP/1.0 or beside a length to be an attack (RFC 9112, 6.1).
+            // Transfer-Encoding in HTTP/1.0 or with Content-Length suggests request smuggling (RFC 9112, 6.1).
             guard framing.lengthLines == 0 else { throw .lengthAndCoding }
             guard framing.codingLines == 1 else { throw .codingCount }
             guard minorVersion == 1 else { throw .codingVersion }

@@ -1,35 +1,35 @@
-// RequestPath: paths in the forms in which rules compare them, so that nobody gets past a rule by writing a path otherwise. Pure.
+// RequestPath: normalizes paths for rule matching, so that a different spelling can't bypass a rule. Pure.
 //
-// Servers don't agree on what a path means (cluster/PATHS.md says which does what). In the usual form encoded bytes are decoded
-// once, `.` and `..` are followed, several slashes are one, a backslash is a slash, and what a segment has behind a semicolon is
-// left out (`/admin;v=1`). Where a path gives occasion for it, rules are asked about each other reading as well; and what no
-// ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) is refused. Requests are forwarded as they came.
+// Servers interpret paths differently (cluster/PATHS.md lists how). The usual form decodes percent-escapes once,
+// resolves `.` and `..`, merges repeated slashes, treats a backslash as a slash, and drops path parameters
+// (`/admin;v=1`). For an ambiguous path, rules are also evaluated against every other interpretation. Paths that no
+// ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. Requests are forwarded unchanged.
 
-/// What servers do with a path, each in its own way.
+/// The ways in which servers differ when they interpret a path.
 struct PathHabits: OptionSet, BitwiseCopyable {
     let rawValue: UInt8
 
-    /// `..` leads up; to others it is a name.
+    /// `..` goes up one level. Other servers treat it as a name.
     static let dots = PathHabits(rawValue: 1)
     /// An encoded slash ends a segment.
     static let slashes = PathHabits(rawValue: 2)
     /// A backslash ends a segment.
     static let backslashes = PathHabits(rawValue: 4)
-    /// What was decoded is read once more, as by a server behind another one.
+    /// The decoded path is parsed again, as by a second server in a chain.
     static let again = PathHabits(rawValue: 8)
-    /// `//a/b` is `/b` at the host a.
+    /// `//a/b` is the path `/b` on host `a`.
     static let hosts = PathHabits(rawValue: 16)
     /// `;…` belongs to the last segment's name, for rules that look at the path's end.
     static let parameters = PathHabits(rawValue: 32)
 
     static let usual: PathHabits = [.dots, .slashes, .backslashes]
 
-    /// So many of them in one path can be told apart, each reading being tried.
+    /// The most ambiguities allowed in one path, because every combination is evaluated.
     static let countMax = 4
 }
 
 public enum RequestPath {
-    /// Whether a path without a query may be anything but its usual form.
+    /// Whether a path (without its query) may differ from its usual form.
     static func isOdd(_ bytes: Span<UInt8>, _ path: Range<Int>) -> Bool {
         var follows = false
         for at in path {
@@ -45,13 +45,13 @@ public enum RequestPath {
         return false
     }
 
-    /// The habits by which servers read a path differently; nil when it has to be refused.
+    /// The ambiguities in a path; nil if the path must be rejected.
     static func doubts(_ bytes: Span<UInt8>) -> PathHabits? {
         var doubts: PathHabits = []
         var at = 0
-        // The segment so far, read as deeply as any server does.
+        // The current segment, decoded as often as any server would.
         var (count, dots, isPlain, hasParameters) = (0, 0, true, false)
-        // The separator before it: as a client writes it, and not the second in a row.
+        // The preceding separator was a single literal slash.
         var isAfterSlash = true
         while true {
             let (start, isEnd) = (at, at == bytes.count)
@@ -72,7 +72,7 @@ public enum RequestPath {
             }
             let isSlash = byte == slash && width == 1
             if count == dots, 1...2 ~= dots {
-                // At the end servers don't agree whether a slash is left.
+                // For a dot segment at the end, servers disagree on whether a trailing slash remains.
                 guard isPlain, isAfterSlash, isSlash, !hasParameters, !isEnd else { return nil }
                 doubts.insert(.dots)
             }
@@ -86,8 +86,8 @@ public enum RequestPath {
         return doubts
     }
 
-    /// Writes a path that begins with a slash as servers of these habits read it, in place.
-    /// - Returns: its new length, and where the parameters begin that belong to it.
+    /// Normalizes a path that begins with a slash, in place, as servers with these habits interpret it.
+    /// - Returns: the new length, and the offset of the path parameters that were kept.
     static func normalize(_ bytes: inout MutableSpan<UInt8>, _ habits: PathHabits = .usual) -> (end: Int, nameEnd: Int)
     {
         let decodes = habits.contains(.again) ? Int.max : 1
@@ -128,7 +128,7 @@ public enum RequestPath {
         return (to, nameEnd)
     }
 
-    /// The same for a text.
+    /// Normalizes a path string to the usual form.
     public static func normalized(_ path: String) -> String {
         var bytes = Array(path.utf8)
         var span = bytes.mutableSpan
@@ -136,13 +136,13 @@ public enum RequestPath {
         return String(decoding: bytes.prefix(count), as: UTF8.self)
     }
 
-    /// A slash in a name: what no rule has.
+    /// Stands for an encoded slash inside a segment. No rule contains this byte.
     private static let nameSlash: UInt8 = 1
 
-    /// Where a path goes on behind this beginning, which ends with its segment; nil when it has another.
-    /// - Parameter start: in usual form.
+    /// The offset after the prefix `start`, matched by whole segments; nil if the path doesn't have that prefix.
+    /// - Parameter start: a prefix in the usual form.
     static func end(of start: Span<UInt8>, in bytes: Span<UInt8>, _ path: Range<Int>) -> Int? {
-        // A slash at its end belongs to what follows.
+        // A trailing slash of the prefix belongs to the remainder.
         let count = start.count > 0 && start[start.count - 1] == slash ? start.count - 1 : start.count
         var at = path.lowerBound
         for place in 0..<count {
@@ -158,8 +158,9 @@ public enum RequestPath {
         return at == path.upperBound || bytes[at] == slash ? at : nil
     }
 
-    /// Whether `..` leads out of what a path has from here on: a server that gets only this would find something else there.
-    /// So it would with a backslash behind its first slash, which begins the name of a host to some.
+    /// Whether `..` escapes from this remainder of a path, so that a server that gets only the remainder would resolve
+    /// it differently. Also true for a backslash after the first slash, which some servers read as the start of a host
+    /// name.
     static func climbs(_ bytes: Span<UInt8>, _ rest: Range<Int>) -> Bool {
         if rest.count > 1, bytes[rest.lowerBound +| 1] == backslash { return true }
         var (depth, start) = (0, rest.lowerBound)
@@ -189,7 +190,7 @@ public enum RequestPath {
         return UInt8(truncatingIfNeeded: high << 4 | low)
     }
 
-    /// The next byte, decoded so many times at most.
+    /// Reads the next byte, percent-decoded at most `decodes` times.
     @inline(__always)
     private static func next(_ bytes: Span<UInt8>, _ at: inout Int, decodes: Int) -> UInt8 {
         var (byte, left) = (bytes[at], decodes)
@@ -214,7 +215,7 @@ public enum RequestPath {
         return end
     }
 
-    /// Behind the host of `//host/path`.
+    /// The offset after the host in `//host/path`.
     private static func hostEnd(_ bytes: Span<UInt8>) -> Int {
         var at = 0
         while at < bytes.count, bytes[at] == slash || bytes[at] == backslash { at += 1 }
@@ -222,7 +223,7 @@ public enum RequestPath {
         return at
     }
 
-    /// Leaves out a last segment that is `.`, and one that is `..` with the one before it.
+    /// Removes a final `.` segment, or a final `..` segment together with the one before it.
     private static func follow(_ bytes: borrowing MutableSpan<UInt8>, _ end: Int) -> Int {
         var start = end
         while start > 0, bytes[start - 1] != slash { start -= 1 }

@@ -1,61 +1,63 @@
-// RequestRule: what a frontend does with the requests that fit, as its settings say. Plain values; workers ask `RuleTable`.
+// RequestRule: a frontend's configured rules for matching requests. Plain values; workers evaluate them through
+// `RuleTable`.
 //
-// Rules are asked in their order, and always about the request as the client sent it. The first that fits and answers or names a
-// backend decides who answers, the first that changes the path settles that, and each one that fits changes header fields.
+// Rules are evaluated in order, always against the request as the client sent it. The first matching rule with a
+// response or a backend decides who responds, and the first with a path change decides the path. All matching rules
+// apply their header changes.
 
 public struct RequestRule: Sendable, Equatable {
-    /// All must hold; none: every request fits.
+    /// All conditions must hold. If there are none, every request matches.
     public var conditions: [RuleCondition] = []
-    /// A request for which all of one of these hold doesn't fit.
+    /// A request doesn't match if all conditions of any one exception hold.
     public var exceptions: [[RuleCondition]] = []
-    /// In place of a server's answer.
+    /// A response that the proxy sends instead of forwarding the request.
     public var answer: RuleAnswer?
-    /// Requests without the password of one of them are answered with 401.
+    /// Requests without the password of one of these users get 401.
     public var users: UserList?
-    /// An index into `ProxySettings.backends`; not with an answer.
+    /// An index into `ProxySettings.backends`. Mutually exclusive with `answer`.
     public var backend: Int?
     public var path: PathChange?
     public var requestFields: [FieldChange] = []
-    /// Also of answers that are ours.
+    /// These also apply to responses that the proxy generates.
     public var responseFields: [FieldChange] = []
 
     public init() {}
 
-    /// It is there to keep clients out. Some servers lead `/Admin` and `/admin/` to what is at `/admin`, so its paths count in any case,
-    /// and whole ones with a slash behind them, too.
+    /// Whether the rule restricts access. Some servers treat `/Admin` and `/admin/` like `/admin`, so its paths match
+    /// in any case, and exact paths also match with a trailing slash.
     var keepsOut: Bool { users != nil || answer == .status(403) }
-    /// It is for every request.
+    /// Whether the rule matches every request.
     var isCommon: Bool { conditions.isEmpty && exceptions.isEmpty }
     public var changesFields: Bool { !requestFields.isEmpty || !responseFields.isEmpty }
 
-    /// Most rules of a frontend, and most of them that change fields: each of those has a bit in a word.
+    /// The maximum rules per frontend, and the maximum that change headers; each of those needs a bit in a word.
     public static let countMax = 256
     public static let changingMax = 64
-    /// Most bytes of a text, and of all texts of a frontend's rules.
+    /// The maximum size of one text, and of all texts in a frontend's rules.
     public static let textBytesMax = 2_048
     public static let textsBytesMax = 64 << 10
-    /// What its rules may add to a response, so that it can be written in front of the body.
+    /// The most bytes that rules may add to a response, so that its head still fits in front of the body.
     public static let responseBytesMax = 2_048
 }
 
 public enum RuleCondition: Sendable, Equatable {
-    /// One of the patterns fits. For a field or a parameter none means that it is there.
+    /// Holds if any pattern matches. For a header or parameter, an empty list only requires that it is present.
     case text(RequestPart, [TextPattern])
-    /// The client's address is in one of them.
+    /// The client's address is in one of the networks.
     case source([Network])
     /// The client came over TLS, here or to a trusted proxy in front.
     case isSecure(Bool)
 }
 
 public enum RequestPart: Sendable, Equatable {
-    /// Without its port, in lower case.
+    /// The host without its port, in lower case.
     case host
-    /// Without its query, as `RequestPath` writes it.
+    /// The path without its query, normalized by `RequestPath`.
     case path
     case method
-    /// A header field's value, in any case.
+    /// A header's value, compared case-insensitively.
     case field(String)
-    /// A parameter's value in the query, as it stands there.
+    /// A query parameter's value, not decoded.
     case parameter(String)
 }
 
@@ -80,7 +82,7 @@ public enum RuleAnswer: Sendable, Equatable {
     case status(Int)
     case redirection(Redirection)
 
-    /// 401 needs to say how: see `RequestRule.users`.
+    /// Excludes 401, which needs a challenge: see `RequestRule.users`.
     public static let statuses = LocalAnswer.allCases.map(\.status).filter { !(300..<400).contains($0) && $0 != 401 }
         .sorted()
 }
@@ -88,7 +90,7 @@ public enum RuleAnswer: Sendable, Equatable {
 public struct Redirection: Sendable, Equatable {
     /// One of `statuses`.
     public var status: Int
-    /// Of the Location field.
+    /// The value of the Location header.
     public var target: RuleText
     /// The request's path and query follow the target.
     public var keepsPath: Bool
@@ -115,10 +117,10 @@ extension RequestRule {
     }
 }
 
-/// Another beginning for paths that have this one, by whole segments.
+/// Replaces a path prefix, matched by whole segments.
 public struct PathChange: Sendable, Equatable {
     public var from: String
-    /// Empty: it is taken off.
+    /// The new prefix; empty: the prefix is stripped.
     public var to: String
 
     public init(from: String, to: String = "") {
@@ -129,7 +131,7 @@ public struct PathChange: Sendable, Equatable {
 
 public struct FieldChange: Sendable, Equatable {
     public enum Kind: Sendable, Equatable, BitwiseCopyable {
-        /// In place of all fields of this name.
+        /// Replaces all fields of this name.
         case set
         case add
         case remove
@@ -146,7 +148,7 @@ public struct FieldChange: Sendable, Equatable {
     }
 }
 
-/// A text with what a request says in it.
+/// A text template with placeholders for values from the request.
 public struct RuleText: Sendable, Equatable {
     public enum Piece: Sendable, Equatable {
         case text(String)
@@ -154,17 +156,17 @@ public struct RuleText: Sendable, Equatable {
     }
 
     public enum Value: String, Sendable, CaseIterable {
-        /// Without its port.
+        /// The host without its port.
         case host
-        /// As the client sent it, and without its query.
+        /// The path as the client sent it, without the query.
         case path
-        /// Without its `?`.
+        /// The query without its `?`.
         case query
         /// The client's address.
         case client
         case requestId
 
-        /// The longest that it can be where a response has it; nil: no response can.
+        /// The value's maximum length in a response header; nil if it isn't allowed there.
         public var responseBytesMax: Int? {
             switch self {
             case .host, .path, .query: nil
@@ -182,7 +184,7 @@ public struct RuleText: Sendable, Equatable {
 // MARK: sizes
 
 extension RequestRule {
-    /// Bytes of all texts in it.
+    /// The total size of the rule's texts.
     public var textBytes: Int {
         let conditions = (conditions + exceptions.joined()).reduce(0) { $0 + $1.textBytes }
         let changes = (requestFields + responseFields).reduce(0) { $0 + $1.name.utf8.count + $1.value.textBytes }
@@ -191,7 +193,7 @@ extension RequestRule {
         return conditions + changes + path + redirection.target.textBytes
     }
 
-    /// What it may add to a response.
+    /// The most bytes that the rule can add to a response.
     public var responseBytes: Int {
         responseFields.reduce(0) { sum, change in
             let values = change.value.pieces.reduce(0) {

@@ -1,27 +1,27 @@
 // ResponseHead: parses a server's complete response head into offsets. Pure.
 //
-// RFC 9112, 4 (status line), 6.3 (framing), 9.3 (persistence). What old devices and odd frameworks say is taken where it can be read in one
-// way, and forwarded in plain form. A server whose head can be read in two ways gets its response replaced by 502, because the next
-// response on that connection couldn't be trusted. With both a length and a coding the coding counts (6.3), the length isn't passed
-// on, and the connection isn't used again.
+// RFC 9112, 4 (status line), 6.3 (framing), 9.3 (persistence). Nonstandard output of old devices and frameworks is
+// accepted if it is unambiguous, and forwarded in normal form. An ambiguous head is replaced by 502, because the next
+// response on that connection couldn't be trusted. With both Content-Length and Transfer-Encoding, the coding wins
+// (6.3), the length isn't forwarded, and the connection isn't reused.
 
 struct ResponseHead: BitwiseCopyable {
     /// 100 ... 999: some servers go beyond 599.
     var status = 0
-    /// Its connection may carry another response afterwards.
+    /// The connection may carry another response afterwards.
     var keepsAlive = true
     var nominates = false
-    /// 101: bytes may go both ways as they come.
+    /// Status 101: the connection becomes a tunnel.
     var opensTunnel = false
     var hasDate = false
-    /// The server signs in the connection, not the request: see `Authentication`.
+    /// The server authenticates the connection rather than the request: see `Authentication`.
     var signsIn = false
-    /// After how many idle seconds the server closes the connection, as `Keep-Alive: timeout=` says; -1: it doesn't say.
+    /// The server's idle timeout in seconds, from `Keep-Alive: timeout=`; -1: not given.
     var idleSeconds: Int32 = -1
-    /// It has a length that doesn't count.
+    /// Content-Length is overridden by Transfer-Encoding, and isn't forwarded.
     var dropsLength = false
     var framing = BodyFramer.empty
-    /// Where the status stands, and its reason ends.
+    /// The offsets of the status code and of the end of the reason phrase.
     var statusStart = 0
     var reasonEnd = 0
     var fieldsStart = 0
@@ -31,13 +31,13 @@ struct ResponseHead: BitwiseCopyable {
 
     /// - Parameters:
     ///   - bytes: the whole head with its empty line.
-    ///   - isHead: it answers a HEAD request, so it has no body.
+    ///   - isHead: this is the response to a HEAD request, so it has no body.
     static func parse(_ bytes: Span<UInt8>, into table: inout FieldTable, isHead: Bool) throws(Refusal) -> ResponseHead
     {
         var head = ResponseHead()
         guard let minorVersion = head.parseLine(bytes) else { throw .statusLine }
         if let refusal = table.parse(bytes, from: head.fieldsStart, ofResponse: true) { throw refusal }
-        // Whatever is done with them, they can't be believed if they differ (RFC 9112, 6.3).
+        // Differing Content-Length values are an error even if they would be ignored (RFC 9112, 6.3).
         let framing = try framing(bytes, &table)
         head.nominates = framing.nominates
         head.keepsAlive = minorVersion == 1 ? !framing.closes : framing.keepsAlive && !framing.closes
@@ -64,7 +64,7 @@ struct ResponseHead: BitwiseCopyable {
         return head
     }
 
-    /// A program and its framework may both have said the length.
+    /// Accepts a repeated Content-Length, which an application and its framework may both have set.
     private static func framing(_ bytes: Span<UInt8>, _ table: inout FieldTable) throws(Refusal) -> FieldTable.Framing {
         var refusal = Refusal.lengthCount
         do throws(Refusal) {
@@ -78,7 +78,7 @@ struct ResponseHead: BitwiseCopyable {
     }
 
     private mutating func takeFields(_ bytes: Span<UInt8>, _ table: FieldTable) {
-        // Some servers don't say to what they switch: it is what they were asked for.
+        // Some servers omit Upgrade, and switch to the protocol that was requested.
         if status == 101 { opensTunnel = table.namesTunnel(bytes, orNothing: true) }
         for index in 0..<table.count {
             switch table[index].name {
@@ -107,7 +107,8 @@ struct ResponseHead: BitwiseCopyable {
         return nil
     }
 
-    /// `HTTP/1.x SSS reason`: the minor version. Servers write other versions, more spaces and anything as a reason.
+    /// Parses `HTTP/1.x SSS reason` and returns the minor version. Tolerates other versions, extra spaces and any
+    /// reason.
     private mutating func parseLine(_ bytes: Span<UInt8>) -> Int? {
         guard Bytes.equalExactly(bytes, 0..<5, "HTTP/"), Bytes.isDigit(bytes[5]), bytes[6] == UInt8(ascii: "."),
             Bytes.isDigit(bytes[7]), bytes[8] == Bytes.space
@@ -119,7 +120,7 @@ struct ResponseHead: BitwiseCopyable {
             status = status *| 10 + Int(clamping: bytes[at] - 0x30)
             at += 1
         }
-        // The space is required even before an empty reason; many servers leave it out and nobody is misled by that.
+        // The RFC requires a space even before an empty reason, but many servers omit it, which is harmless.
         guard 100...999 ~= status, !Bytes.isText(bytes[at]) || bytes[at] == Bytes.space else { return nil }
         while Bytes.isText(bytes[at]) { at += 1 }
         reasonEnd = at

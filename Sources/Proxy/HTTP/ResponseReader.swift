@@ -1,15 +1,16 @@
-// ResponseReader: reads a response into memory, for checks and the commands. Pure. It takes the form that workers take (RFC 9112, 4 and 5),
-// so that no server fails for what its clients never notice, and is indifferent to what most fields say. Interim 1xx responses are read over.
-// The body is read only where it is asked for, up to a limit. (Workers have `ResponseHead`, which copies nothing.)
+// ResponseReader: reads an HTTP response into memory, for health checks and commands. Pure. It accepts the same syntax
+// as workers (RFC 9112, 4 and 5), so that no check fails for a flaw that clients never notice, and it ignores most
+// headers. Interim 1xx responses are skipped. The body is read only on request, up to a limit. Workers use
+// `ResponseHead` instead, which copies nothing.
 //
 //   head --its end--> body (if its status is one of those asked for) --its end, or the limit--> status
 
 public struct ResponseReader: Sendable {
     public enum Outcome: Equatable, Sendable {
         case needMore
-        /// All that was asked for of a well-formed answer with this status.
+        /// A well-formed response with this status was read as far as requested.
         case status(Int)
-        /// Not HTTP/1, or malformed: says how.
+        /// The response is malformed or not HTTP/1, for this reason.
         case refused(String)
     }
 
@@ -19,15 +20,15 @@ public struct ResponseReader: Sendable {
         let value: String
     }
 
-    /// Bytes of all heads of one answer together.
+    /// The size limit for all heads of one response together, including interim ones.
     public static let headBytesMax = 16 << 10
 
-    /// Of a check's body.
+    /// The size limit for the body in a health check.
     public static let checkBodyBytesMax = 256 << 10
 
-    /// The answer's content without its framing, as far as it was asked for and read.
+    /// The body without its framing, as far as it was requested and read.
     public private(set) var body: [UInt8] = []
-    /// There is more of the body than `body`.
+    /// The body was truncated at the limit.
     public private(set) var isCut = false
 
     private let readsBodyOf: StatusRanges?
@@ -35,31 +36,31 @@ public struct ResponseReader: Sendable {
     private let bodyBytesMax: Int
 
     private var heard = IncomingBytes()
-    /// Of all heads so far.
+    /// The size of all heads so far.
     private var headBytes = 0
     /// The status of the head being read; nil before its first line.
     private var status: Int?
-    /// Of that head, and what follows a body in chunks.
+    /// The fields of that head, and the trailers of a chunked body.
     private var fields: [Field] = []
     private var trailers: [Field] = []
     /// How the body is delimited; nil before its first byte.
     private var framer: BodyFramer?
 
     /// - Parameters:
-    ///   - readsBodyOf: the statuses of which the body is wanted; nil: of none.
-    ///   - isHead: the request was HEAD: there is no body, whatever the fields say (RFC 9112, 6.3).
-    ///   - bodyBytesMax: what follows isn't looked at.
+    ///   - readsBodyOf: the statuses for which to read the body; nil: none.
+    ///   - isHead: the request was HEAD, so there is no body, whatever the headers say (RFC 9112, 6.3).
+    ///   - bodyBytesMax: the body is truncated at this size.
     public init(readsBodyOf: StatusRanges? = nil, isHead: Bool = false, bodyBytesMax: Int = checkBodyBytesMax) {
         self.readsBodyOf = readsBodyOf
         self.isHead = isHead
         self.bodyBytesMax = bodyBytesMax
     }
 
-    /// What the final head has in the fields of that name, joined by commas; nil without one.
+    /// The final head's values for this field name, joined by commas; nil if there are none.
     /// - Parameter name: in lower case.
     public func field(_ name: String) -> String? { Self.value(of: name, in: fields) }
 
-    /// The same of what follows the body.
+    /// Like `field`, for trailers.
     func trailer(_ name: String) -> String? { Self.value(of: name, in: trailers) }
 
     private static func value(of name: String, in fields: [Field]) -> String? {
@@ -72,7 +73,7 @@ public struct ResponseReader: Sendable {
         fields.contains { $0.name == "x-triad-state" && $0.value.lowercased() == "drain" }
     }
 
-    /// The server has closed the connection: the end of a body that has no other.
+    /// Handles the end of the connection, which completes a body that has no other framing.
     public mutating func end() -> Outcome {
         if framer?.kind == .untilClose, let status { return .status(status) }
         let hasBegun = headBytes > 0 || !heard.rest.isEmpty
@@ -83,7 +84,7 @@ public struct ResponseReader: Sendable {
         if framer != nil { return readBody(more[...]) }
         heard.append(more)
         while true {
-            // Something that isn't HTTP at all may never send a line's end: its first bytes already tell.
+            // Another protocol may never send a line end, so reject by the first bytes.
             if status == nil, !Self.beginsLikeHTTP(heard.rest) { return .refused("the answer isn't HTTP") }
             let line = heard.line()
             headBytes = headBytes +| (line.map { $0.count + 2 } ?? 0)
@@ -95,7 +96,7 @@ public struct ResponseReader: Sendable {
         }
     }
 
-    /// A line of a head.
+    /// Processes one line of a head.
     private mutating func take(_ line: ArraySlice<UInt8>) -> Outcome? {
         guard let status else {
             self.status = Self.status(line)
@@ -106,7 +107,7 @@ public struct ResponseReader: Sendable {
             fields.append(field)
             return nil
         }
-        // 101 would be a final answer to a request that asked for no upgrade; let `expect` judge it.
+        // 101 is a final response, although the request asked for no upgrade. Let `expect` decide.
         guard status < 200, status != 101 else { return endOfHead(status) }
         self.status = nil
         fields = []
@@ -129,11 +130,11 @@ public struct ResponseReader: Sendable {
         return readBody(heard.takeAll())
     }
 
-    /// How the fields say that the body ends (RFC 9112, 6.3); nil: they don't say it well.
+    /// The body's framing according to the headers (RFC 9112, 6.3); nil if they are invalid.
     private var framing: BodyFramer? {
         if let coding = field("transfer-encoding") { return coding.lowercased() == "chunked" ? .looselyChunked : nil }
         guard let text = field("content-length") else { return .untilClose }
-        // The same length may stand there several times.
+        // The same length may be repeated.
         let lengths = Set(text.split(separator: ",", omittingEmptySubsequences: false).map { $0.drop { $0 == " " } })
         guard lengths.count == 1, let digits = lengths.first, digits.utf8.allSatisfy(Bytes.isDigit),
             let length = UInt64(digits)
@@ -157,7 +158,7 @@ public struct ResponseReader: Sendable {
                     return .status(status)
                 }
             case .framing:
-                // Chunks' sizes, which are no fields, and trailers.
+                // Chunk-size lines, which don't parse as fields, and trailers.
                 heard.append(more.part(at, count: piece.end -| at))
                 while let line = heard.line() { if let field = Self.field(line) { trailers.append(field) } }
             case .chunkExtension, .bareEnd: break
@@ -188,8 +189,8 @@ public struct ResponseReader: Sendable {
         return 100...599 ~= status ? status : nil
     }
 
-    /// `token ":" value`, with no space before the colon and no folded line. Control characters go no further: a value may become part of a
-    /// request or of a log.
+    /// Parses `token ":" value`, with no space before the colon and no folded line. Control characters are replaced,
+    /// because a value may end up in a request or a log.
     private static func field(_ line: ArraySlice<UInt8>) -> Field? {
         let name = line.prefix { $0 != Bytes.colon }
         let value = line.dropFirst(name.count +| 1)

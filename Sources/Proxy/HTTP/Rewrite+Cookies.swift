@@ -1,22 +1,22 @@
-// Rewrite+Cookies: the cookie that keeps a client with its server: clients get it, servers don't see it. Pure.
+// Rewrite+Cookies: adds the sticky session cookie to responses, and removes it from requests. Pure.
 // RFC 6265, 4.1 (Set-Cookie) and 4.2 (Cookie); RFC 6265bis for SameSite; RFC 9111, 5.2.2.7 (Cache-Control: private).
 
-/// What a response says of its backend's cookie.
+/// The sticky session cookie to set in a response.
 struct CookieOrder: BitwiseCopyable {
-    /// In a buffer of its own; without one there is no such cookie.
+    /// The cookie's name in a pooled buffer. No buffer means that the backend has no such cookie.
     var name = BufferRange()
     var isSecure = false
     var sameSite = SameSite.lax
-    /// What the client gets; nil: it has what it needs.
+    /// The value to set; nil if the client's cookie is already right.
     var value: StickValue?
 
-    /// More than it adds to a head.
+    /// An upper bound on the bytes that the cookie adds to a head.
     static let bytesMax = 179
 }
 
 extension Rewrite {
-    /// Writes a Cookie field without the pairs of this name; every other pair stays byte for byte, and nothing is written
-    /// if there is nothing else. False when it has no such pair.
+    /// Writes a Cookie header without the pairs called `name`. Other pairs are copied unchanged, and nothing is written
+    /// if none remain. Returns false if there is no such pair.
     static func appendCookies(
         _ field: Field, without name: BufferRange, _ pool: borrowing BufferPool, _ from: BufferRange,
         _ writer: inout HeadWriter
@@ -39,8 +39,8 @@ extension Rewrite {
         return true
     }
 
-    /// From the first to the last of the other pairs, without what separated them from those at the ends; nil when all are
-    /// others.
+    /// The range from the first to the last pair not called `name`, without outer separators; nil if no pair has that
+    /// name.
     private static func rest(
         of value: Range<Int>, without name: BufferRange, _ bytes: Span<UInt8>, _ pool: borrowing BufferPool
     ) -> Range<Int>? {
@@ -73,8 +73,8 @@ extension Rewrite {
         }
     }
 
-    /// Writes the Set-Cookie that is due, and keeps the response out of caches that are shared, unless it says itself who
-    /// may keep it.
+    /// Writes Set-Cookie if one is due, and keeps the response out of shared caches unless it has its own
+    /// Cache-Control.
     static func appendSetCookie(
         _ order: CookieOrder, _ head: ResponseHead, _ table: FieldTable, _ pool: borrowing BufferPool,
         from: BufferRange,
@@ -93,7 +93,7 @@ extension Rewrite {
         }
         if order.isSecure { writer.append(pool, "; Secure") }
         writer.append(pool, "\r\n")
-        // 101 is no response that anybody could keep.
+        // A 101 response is never cached.
         if !head.isInterim, !hasCacheControl(table, pool, from) { writer.append(pool, "Cache-Control: private\r\n") }
     }
 

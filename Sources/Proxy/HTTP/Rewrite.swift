@@ -1,48 +1,49 @@
 // Rewrite: turns a received head into the one that is forwarded, by copying ranges of its bytes. Pure but for buffers.
 //
-// RFC 9110, 7.6.1: Connection, what it names, Keep-Alive, Proxy-Connection, TE and Upgrade stay on their own hop; TE:
-// trailers is said anew. Requests: an absolute target becomes origin-form with its authority as Host (RFC 9112, 3.2.2);
-// Max-Forwards counts down; X-Forwarded-* and Forwarded as the frontend's policy says; version 1.1.
-// Responses: what the policy hides is left out; Date is added where it is missing (RFC 9110, 6.6.1); version 1.1.
+// Hop-by-hop fields are removed (RFC 9110, 7.6.1): Connection and the fields that it lists, Keep-Alive,
+// Proxy-Connection, TE and Upgrade. `TE: trailers` is added again. Both directions are forwarded as HTTP/1.1.
+// Requests: an absolute target becomes origin-form with its authority as Host (RFC 9112, 3.2.2), Max-Forwards is
+// decremented, and X-Forwarded-* and Forwarded follow the frontend's policy.
+// Responses: hidden headers are removed, and a missing Date is added (RFC 9110, 6.6.1).
 
-/// A request on its way through the phases (`Worker+Phases`): its head as it was received, and what was found out and decided about it.
+/// A request in processing (`Worker+Phases`): its received head, and the findings and decisions about it.
 struct IncomingRequest {
-    /// Its path is the server's: a rule may have changed it.
+    /// The parsed head. Its path is the one to forward, which a rule may have changed.
     var head: RequestHead
-    /// Where the head stands.
+    /// The buffer range of the head.
     let from: BufferRange
-    /// Whose connection it came on, and what is done with fields that name others.
+    /// The connection's remote address, and the policy for forwarding headers.
     let peer: SocketAddress
     var policy = FieldPolicy()
-    /// Comes before what the head has of a path.
+    /// A prefix to write before the head's path.
     var pathStart = BufferRange()
     /// Host for requests that name none.
     var host = BufferRange()
-    /// The name of a cookie that is ours, not the server's; none when it has no buffer.
+    /// The name of the sticky session cookie, which the server must not see; no buffer means none.
     var ownCookie = BufferRange()
-    /// What the frontend's rules were asked, and what they say; nil: it has none.
+    /// The input and result of the frontend's rules; nil if it has no rules.
     var ruled: (asked: RuleRequest, verdict: RuleTable.Verdict)?
 }
 
-/// A response as it was received, and what its client is to get of it.
+/// A received response, and how to rewrite it for the client.
 struct IncomingResponse {
     let head: ResponseHead
-    /// Where the head stands.
+    /// The buffer range of the head.
     let from: BufferRange
     let persistence: Rewrite.Persistence
-    /// For a client that knows no codings (HTTP/1.0).
+    /// Remove the transfer coding, for an HTTP/1.0 client.
     var isPlain = false
     var hides = HiddenFields.all
-    /// A Date for responses without; none when empty.
+    /// The Date to add to responses that lack one; empty: add none.
     var date = BufferRange()
     /// See `FrontendRules`.
     var hstsSeconds = 0
-    /// Of the backend.
+    /// The backend's sticky session cookie.
     var cookie = CookieOrder()
 }
 
 enum Rewrite {
-    /// Copies field lines, joining neighbours that stay into one copy.
+    /// Copies field lines, and merges adjacent ones into a single copy.
     private struct Run {
         private var start = -1
         private var end = -1
@@ -126,13 +127,13 @@ enum Rewrite {
         if head.upgrades {
             writer.append(pool, "Connection: upgrade\r\n")
         } else if head.acceptsTrailers {
-            // Trailers are passed on, so this may be said in our own name (RFC 9110, 10.1.4).
+            // Trailers are forwarded, so the proxy may announce this itself (RFC 9110, 10.1.4).
             writer.append(pool, "TE: trailers\r\nConnection: TE\r\n")
         }
         writer.append(pool, "\r\n")
     }
 
-    /// What the server is told about where the request came from.
+    /// Writes the forwarding headers, which tell the server where the request came from.
     /// - Parameter kept: fields of a trusted proxy that stay as they are.
     private static func appendOrigin(
         _ request: IncomingRequest, _ table: FieldTable, _ pool: borrowing BufferPool, authority: BufferRange,
@@ -158,7 +159,7 @@ enum Rewrite {
         }
     }
 
-    /// The name of a field that gets an element of ours, and what a trusted proxy wrote into it.
+    /// Starts a list header with its name and a trusted proxy's elements. The caller appends Triad's element.
     private static func appendList(
         _ start: StaticString, _ name: FieldName, _ request: IncomingRequest, _ table: FieldTable,
         _ pool: borrowing BufferPool, _ writer: inout HeadWriter
@@ -202,9 +203,9 @@ enum Rewrite {
 
     /// What happens to the client's connection after a response.
     enum Persistence {
-        /// Said by saying nothing (HTTP/1.1).
+        /// Stays open, which HTTP/1.1 needs no header for.
         case stays
-        /// Said aloud, to HTTP/1.0 clients.
+        /// Stays open with `Connection: keep-alive`, for HTTP/1.0 clients.
         case staysAloud
         case closes
         /// 101: the connection changes its protocol.
@@ -219,7 +220,7 @@ enum Rewrite {
         let (head, from, persistence) = (response.head, response.from, response.persistence)
         let (hides, hstsSeconds, cookie) = (response.hides, response.hstsSeconds, response.cookie)
         let hasNoBody = head.isInterim || head.status == 204
-        // 426 means nothing without it (RFC 9110, 15.5.22).
+        // A 426 response requires its Upgrade header (RFC 9110, 15.5.22).
         let demandsUpgrade = head.status == 426
         writer.append(pool, "HTTP/1.1 ")
         writer.append(pool, from, head.statusStart..<head.reasonEnd)
@@ -234,7 +235,8 @@ enum Rewrite {
             case .via where hides.contains(.via): continue
             case .transportSecurity where hstsSeconds > 0: continue
             case .upgrade where persistence != .switches && !demandsUpgrade: continue
-            // RFC 9110, 8.6: neither length nor coding belongs there; a client might believe them.
+            // A response without a body must have neither length nor coding, or a client might expect one (RFC 9110,
+            // 8.6).
             case .contentLength where hasNoBody || head.dropsLength: continue
             case .transferEncoding where hasNoBody || response.isPlain: continue
             case .other where cookie.name.hasBuffer && setsCookie(field, cookie.name, pool, from): continue
@@ -272,7 +274,7 @@ enum Rewrite {
         writer.append(pool, "\r\n")
     }
 
-    /// Bytes that a rewritten response head may be longer than the received one, which had all its CRs.
+    /// The most bytes that rewriting adds to a response head whose lines all ended with CR LF.
     static let responseGrowthMax = 130 + CookieOrder.bytesMax
 
     private static func isNominated(

@@ -1,11 +1,11 @@
-// RouteTable: which backend gets a request, by its host and path, or a connection, by the host that its TLS asks for. Pure, no
-// allocation per look.
+// RouteTable: selects the backend for a request by host and path, or for a TLS connection by its server name (SNI).
+// Pure; lookups don't allocate.
 //
-// A frontend's rules are asked in their order; the first that fits decides. Hosts are compared without case, port and final
-// dot (RFC 9110, 4.2.3); paths byte by byte as they came, by whole segments: `/v1` is `/v1`, `/v1/…` and `/v1?…`, never
-// `/v10`. Nothing is decoded: rules choose servers, they keep nobody out.
+// A frontend's routes are evaluated in order, and the first match wins. Hosts are compared without case, port and
+// trailing dot (RFC 9110, 4.2.3). Paths are compared byte by byte and by whole segments: `/v1` matches `/v1`, `/v1/…`
+// and `/v1?…`, but not `/v10`. Nothing is decoded, because routes select servers and don't control access.
 
-/// Requests of this kind go to another backend than the frontend's own.
+/// Sends matching requests to another backend than the frontend's default.
 public struct RouteRule: Sendable, Equatable {
     /// In lower case, without a port. `*.example.com` stands for every name below `example.com`. nil: any, or none.
     public var host: String?
@@ -24,10 +24,10 @@ public struct RouteRule: Sendable, Equatable {
 /// The rules of all frontends, laid out flat.
 struct RouteTable {
     private struct Entry: BitwiseCopyable {
-        /// In `text`; behind it the path. -1: any host.
+        /// The offset of the host in `text`; the path follows it. A `hostCount` of -1 matches any host.
         var start: Int32
         var hostCount: Int32
-        /// The host is the end of a longer name, with its dot.
+        /// The host is a wildcard's suffix, including its leading dot.
         var isSuffix: Bool
         /// 0: any path.
         var pathCount: Int32
@@ -54,10 +54,10 @@ struct RouteTable {
                 isSuffix: isSuffix, pathCount: Int32(clamping: path.count), backend: Int32(clamping: backend)))
     }
 
-    /// The backend of the first rule among `rules` that fits; nil when none does.
+    /// The backend of the first matching route among `rules`; nil if none matches.
     /// - Parameters:
     ///   - bytes: the request's head, with which `head` was parsed.
-    ///   - rules: places in the table.
+    ///   - rules: indexes into the table.
     func backend(_ bytes: Span<UInt8>, _ head: RequestHead, of rules: Range<Int>) -> Int32? {
         // RFC 9112, 3.2.2: an absolute target's authority is what counts.
         let host = Self.name(bytes, head.authority.isEmpty ? head.host : head.authority)
@@ -69,7 +69,7 @@ struct RouteTable {
         return nil
     }
 
-    /// The same for a connection.
+    /// The backend of the first route that matches a TLS connection's server name.
     /// - Parameter host: in lower case.
     func backend(forHost host: Span<UInt8>, of rules: Range<Int>) -> Int32? {
         for index in rules where entries[index].hostCount < 0 || fitsHost(host, 0..<host.count, entries[index]) {
@@ -78,7 +78,7 @@ struct RouteTable {
         return nil
     }
 
-    /// Without port and final dot.
+    /// The host of an authority, without its port and trailing dot.
     static func name(_ bytes: Span<UInt8>, _ authority: Range<Int>) -> Range<Int> {
         var end = authority.lowerBound
         // The colons of an IPv6 address stand in brackets.

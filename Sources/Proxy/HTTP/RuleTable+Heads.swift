@@ -1,10 +1,11 @@
-// RuleTable+Heads: writes what rules say into heads: changed fields, and where a redirection leads. Pure but for buffers.
+// RuleTable+Heads: writes the results of rules into heads: header changes and redirect targets. Pure except for
+// buffers.
 
 extension RuleTable {
-    /// Writes a head anew with the changes of the rules that fit, in the order of the rules.
+    /// Copies a head, and applies the header changes of the matching rules in rule order.
     /// - Parameters:
-    ///   - head: complete, and written here: each line is well-formed.
-    ///   - part: its frontend's `changes`.
+    ///   - head: a complete head that the proxy wrote, so each line is well-formed.
+    ///   - part: the frontend's range in `changes`.
     ///   - fitting: the bits of the rules whose changes count.
     func write(
         _ head: BufferRange, with part: Range<Int>, of fitting: UInt64, _ request: RuleRequest,
@@ -35,7 +36,7 @@ extension RuleTable {
         writer.append(pool, "\r\n")
     }
 
-    /// Behind the line's CRLF.
+    /// The offset after the line's CR LF.
     private static func lineEnd(_ bytes: Span<UInt8>, from: Int) -> Int {
         (Bytes.find(Bytes.cr, bytes, from..<bytes.count) ?? bytes.count) + 2
     }
@@ -66,7 +67,7 @@ extension RuleTable {
         return false
     }
 
-    /// Writes a text with what the request says in it.
+    /// Writes a text template with the request's values filled in.
     func write(
         _ text: Range<Int>, _ request: RuleRequest, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) {
@@ -82,7 +83,7 @@ extension RuleTable {
         }
     }
 
-    /// Where an answer leads.
+    /// Writes the Location of a redirect.
     func writeTarget(
         _ answer: Answer, _ request: RuleRequest, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) {
@@ -95,7 +96,7 @@ extension RuleTable {
         }
     }
 
-    /// An absolute target may have none, and `*` is the server as a whole.
+    /// Writes the request's path, or `/` for `*` and for an absolute target without a path.
     private static func writePath(
         _ request: RuleRequest, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) {

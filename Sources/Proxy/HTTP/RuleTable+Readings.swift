@@ -1,20 +1,21 @@
-// RuleTable+Readings: asks rules about a request whose path servers read in several ways (`PathHabits`). Pure but for buffers.
+// RuleTable+Readings: evaluates rules for a path that servers interpret in several ways (`PathHabits`). Pure except for
+// buffers.
 //
-// The strictest answer counts: who is kept out in one reading is kept out. So no server gets a request that the rules keep from
-// it as it reads the path itself.
+// The strictest result wins: a request that is denied under one interpretation is denied. So no server gets a request
+// that the rules forbid under its own interpretation of the path.
 
 extension RuleTable {
-    /// What rules say of a request; nil when it has to be refused, since they say different things of it.
+    /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
     /// - Parameters:
-    ///   - rules: all of a frontend.
-    ///   - scratch: a buffer, for paths.
+    ///   - rules: all rules of a frontend.
+    ///   - scratch: a buffer for normalized paths.
     func judge(
         _ rules: Range<Int>, _ request: inout RuleRequest, _ fields: FieldTable, admitted: Int = -1, scratch: Int32,
         _ pool: borrowing BufferPool
     ) -> Verdict? {
         let attention = self.rules[rules.lowerBound].attention
         let target = request.head.part(request.target)
-        // Of an absolute target it may be missing.
+        // An absolute target may have no path.
         if target.isEmpty { pool.store(UInt8(ascii: "/"), scratch, 0) }
         request.path = target.isEmpty ? BufferRange(buffer: scratch, start: 0, end: 1) : target
         guard attention != .none, pool.bytes(target, { RequestPath.isOdd($0, 0..<$0.count) }) else {
@@ -48,7 +49,7 @@ extension RuleTable {
         return rules.filter { fits(self.rules[$0], request, fields, pool) }
     }
 
-    /// Writes the path as servers of these habits read it.
+    /// Normalizes the path into `scratch`, as servers with these habits interpret it.
     private static func read(
         _ request: inout RuleRequest, _ target: BufferRange, _ habits: PathHabits, _ scratch: Int32,
         _ pool: borrowing BufferPool
@@ -62,10 +63,11 @@ extension RuleTable {
 }
 
 extension RuleTable.Verdict {
-    /// Takes over what is stricter in another reading; false when a server would be chosen, or told something, by that reading only.
+    /// Merges in the stricter parts of another interpretation's result. Returns false if only that interpretation would
+    /// choose a backend or change request headers.
     fileprivate mutating func heeds(_ other: RuleTable.Verdict) -> Bool {
         if other.asking >= 0 || asking >= 0 {
-            // The first of them; -1 is none.
+            // Keep the earlier rule; -1 means none.
             if asking < 0 || 0..<asking ~= other.asking { asking = other.asking }
             return true
         }

@@ -1,5 +1,5 @@
-// RuleTable: the rules of all frontends, laid out flat, and which of them a request fits. Pure, no allocation per request.
-// What stands in rules is in pooled buffers; `RuleTable+Heads` writes it into heads.
+// RuleTable: the rules of all frontends in flat arrays, and their evaluation for a request. Pure; no allocation per
+// request. The rules' texts are in pooled buffers, and `RuleTable+Heads` writes them into heads.
 
 struct RuleTable {
     struct Pattern {
@@ -11,38 +11,38 @@ struct RuleTable {
         enum Part: UInt8 { case host, path, method, field, parameter, source, scheme }
 
         var part: Part
-        /// Of a field or a parameter.
+        /// The name of the header or query parameter.
         var name = BufferRange()
-        /// In `patterns`, or in `networks`; one is enough.
+        /// A range in `patterns` or `networks`, of which one must match.
         var choices = 0..<0
         var isSecure = false
-        /// Of a path, whose patterns are in lower case then, and whole ones are there with a slash behind them, too.
+        /// Only for paths. The patterns are then in lower case, and exact ones are also stored with a trailing slash.
         var ignoresCase = false
     }
 
     struct Rule {
-        /// In `conditions`.
+        /// A range in `conditions`.
         var conditions = 0..<0
-        /// In `exceptions`.
+        /// A range in `exceptions`.
         var exceptions = 0..<0
-        /// A slot; -1: it names none.
+        /// The backend's slot; -1: none.
         var backend: Int32 = -1
         var path: PathEdit?
         var answer: Answer?
-        /// Who may pass, in `FrontendTables.userLists`, -1: anybody; and the field by which others are asked.
+        /// An index into `FrontendTables.userLists` (-1: no password needed), and the WWW-Authenticate line to send.
         var users: Int32 = -1
         var challenge = BufferRange()
-        /// Its bit, where it changes fields.
+        /// The rule's bit, if it changes headers.
         var bit: UInt64 = 0
-        /// It changes what servers get.
+        /// The rule changes request headers.
         var changesRequests = false
-        /// Its conditions or changes look at paths.
+        /// The rule's conditions or changes depend on the path.
         var looksAtPaths = false
-        /// Of its frontend's rules, all together.
+        /// The combined value for all rules of the frontend.
         var attention = Attention.none
     }
 
-    /// What rules look at in a path.
+    /// The part of a path that rules examine.
     enum Attention: UInt8 { case none, beginnings, ends }
 
     struct PathEdit {
@@ -52,7 +52,7 @@ struct RuleTable {
 
     struct Answer {
         let answer: LocalAnswer
-        /// Of the Location field, in `pieces`; nil: it has none.
+        /// The Location value, as a range in `pieces`; nil: none.
         var target: Range<Int>?
         /// The target has the request's host in it.
         var needsHost = false
@@ -60,13 +60,13 @@ struct RuleTable {
         var keepsQuery = false
     }
 
-    /// A change of a head.
+    /// A header change.
     struct Change {
         let kind: FieldChange.Kind
         let name: BufferRange
-        /// In `pieces`.
+        /// A range in `pieces`.
         let value: Range<Int>
-        /// Of its rule.
+        /// The bit of the rule that makes the change.
         let bit: UInt64
     }
 
@@ -83,22 +83,22 @@ struct RuleTable {
     private var patterns: ContiguousArray<Pattern> = []
     private var networks: ContiguousArray<Network> = []
 
-    /// Buffers that the texts of all frontends can fill: none is filled by less than what its last text had no room for. Whole paths may
-    /// be there twice.
+    /// An upper bound on the buffers that all frontends' texts need. A buffer wastes less than the text that didn't fit
+    /// into it, and exact paths may be stored twice.
     static let buffersMax = ProxyLimits.frontendsMax &* (2 &* RequestRule.textsBytesMax / 2_048 + 1)
 
-    // MARK: what a request fits
+    // MARK: matching
 
-    /// What rules say of a request.
+    /// The result of evaluating the rules for a request.
     struct Verdict {
-        /// The bits of those that fit and change fields; those of them that change what servers get.
+        /// The bits of the matching rules that change headers, and of those that change request headers.
         var fitting: UInt64 = 0
         var fittingRequests: UInt64 = 0
-        /// One of both at most.
+        /// At most one of `backend` and `answer` is set.
         var backend: Int32 = -1
         var answer: Answer?
         var path: PathEdit?
-        /// The rule that wants to know first who it is; the others weren't asked. -1: none does.
+        /// The rule that requires authentication first; later rules weren't evaluated. -1: none.
         var asking = -1
         /// The rule that chose the backend or the answer; -1: none did.
         var decider: Int32 = -1
@@ -107,8 +107,8 @@ struct RuleTable {
     }
 
     /// - Parameters:
-    ///   - fields: of the request.
-    ///   - admitted: the last of the rules that ask for a password which the request has; -1: none.
+    ///   - fields: the request's header fields.
+    ///   - admitted: the last password rule that the request has already passed; -1: none.
     func judge(
         _ rules: Range<Int>, _ request: RuleRequest, _ fields: FieldTable, admitted: Int = -1,
         _ pool: borrowing BufferPool
@@ -201,7 +201,7 @@ struct RuleTable {
         return range.upperBound
     }
 
-    /// Whether one of the condition's patterns fits, or it has none.
+    /// Whether any of the condition's patterns matches, or it has none.
     private func isChosen(
         _ condition: Condition, _ bytes: Span<UInt8>, _ range: Range<Int>, _ pool: borrowing BufferPool,
         ignoresCase: Bool = false
@@ -234,7 +234,7 @@ struct RuleTable {
         }
     }
 
-    /// - Parameter text: in lower case where case doesn't count.
+    /// - Parameter text: must be in lower case if `ignoresCase` is set.
     private static func isEqual(_ text: Span<UInt8>, _ bytes: Span<UInt8>, _ start: Int, _ ignoresCase: Bool) -> Bool {
         for offset in 0..<text.count {
             let byte = bytes[start &+ offset]
@@ -243,7 +243,7 @@ struct RuleTable {
         return true
     }
 
-    /// Whether it is a field's name, as programs read names (`ClientFields`).
+    /// Whether the range equals a field name, with both folded as in `ClientFields`.
     static func isName(
         _ bytes: Span<UInt8>, _ range: Range<Int>, _ name: BufferRange, _ pool: borrowing BufferPool
     ) -> Bool {
@@ -258,18 +258,18 @@ struct RuleTable {
     }
 }
 
-/// What rules ask of a request, and what their texts may say of it.
+/// The parts of a request that rules match against and insert into texts.
 struct RuleRequest {
     /// The received head; the ranges are offsets in it.
     var head = BufferRange()
     var method = 0..<0
     var host = 0..<0
-    /// Of an absolute target, with its port.
+    /// The authority of an absolute target, with its port.
     var authority = 0..<0
-    /// As the client sent it.
+    /// The path and query as the client sent them.
     var target = 0..<0
     var query = 0..<0
-    /// As `RequestPath` writes it, and where its last segment's parameters begin, if they are there.
+    /// The path as normalized by `RequestPath`, and the offset of its last segment's parameters, if they are kept.
     var path = BufferRange()
     var pathNameEnd = Int.max
     var client: SocketAddress
@@ -297,7 +297,7 @@ extension RuleRequest {
     func rest(behind start: BufferRange, _ pool: borrowing BufferPool) -> Int? {
         pool.bytes(head) { bytes in
             guard var rest = pool.bytes(start, { RequestPath.end(of: $0, in: bytes, target) }) else { return nil }
-            // Two slashes at the start of a target would begin another host for some readers.
+            // Some parsers read two slashes at the start of a target as the start of a host name.
             let slash = UInt8(ascii: "/")
             while rest + 1 < target.upperBound, bytes[rest] == slash, bytes[rest + 1] == slash { rest += 1 }
             return rest
@@ -305,12 +305,12 @@ extension RuleRequest {
     }
 }
 
-// MARK: laying out
+// MARK: building the table
 
 extension RuleTable {
     /// - Parameters:
-    ///   - slots: of the rules' backends, -1 for those that name none.
-    ///   - texts: keeps what stands in them.
+    ///   - slots: each rule's backend slot, or -1 for a rule without a backend.
+    ///   - texts: stores the rules' texts.
     mutating func append(
         _ added: [RequestRule], backends slots: [Int], users: inout ContiguousArray<UserList>,
         _ texts: inout TextStore, _ pool: borrowing BufferPool
@@ -366,7 +366,7 @@ extension RuleTable {
         return attention
     }
 
-    /// Where the changes of a frontend's rules stand, of requests or of responses.
+    /// Adds the request or response header changes of a frontend's rules, and returns their range in `changes`.
     mutating func append(
         _ fields: KeyPath<RequestRule, [FieldChange]>, of rules: [RequestRule], _ texts: inout TextStore,
         _ pool: borrowing BufferPool
@@ -405,7 +405,7 @@ extension RuleTable {
                 }
                 let first = patterns.count
                 for pattern in choices {
-                    // As requests are compared: letters beyond ASCII stay.
+                    // Lower-case only ASCII letters, as request matching does.
                     let text =
                         entry.ignoresCase
                         ? String(decoding: pattern.text.utf8.map(Bytes.lowercased), as: UTF8.self) : pattern.text

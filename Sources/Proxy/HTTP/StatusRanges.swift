@@ -2,7 +2,7 @@
 
 /// Single statuses and ranges. Never empty.
 public struct StatusRanges: Sendable, Equatable, CustomStringConvertible {
-    /// Sorted, apart from each other.
+    /// Sorted, and neither overlapping nor adjacent.
     public let ranges: [ClosedRange<Int>]
 
     /// - Parameter ranges: in any order; those that overlap or touch become one.

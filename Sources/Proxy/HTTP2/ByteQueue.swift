@@ -1,11 +1,12 @@
-// ByteQueue: bytes on their way through HTTP/2, first in, first out; and the memory that they lie in.
+// ByteQueue: a FIFO byte queue for HTTP/2, and the allocator of its memory.
 //
-// A queue has memory only while it holds bytes. A worker keeps what was given back, so that requests allocate nothing.
+// A queue has memory only while it holds bytes. A worker reuses freed blocks, so that requests allocate nothing.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 
-/// Blocks of 1 KiB, 4 KiB, 16 KiB and so on. Those of up to 1 MiB are kept. One thread only.
+/// Allocates blocks in size classes of 1 KiB, 4 KiB, 16 KiB and so on, and caches those of up to 1 MiB. One thread
+/// only.
 struct BlockStore: BitwiseCopyable {
     private struct State {
         /// Free blocks by size, each of which begins with the address of the next.
@@ -13,10 +14,10 @@ struct BlockStore: BitwiseCopyable {
         var counts: InlineArray<6, Int> = .init(repeating: 0)
     }
 
-    /// The largest size that is kept.
+    /// The largest size class that is cached.
     static let keptSizeMax = 5
 
-    /// Of one size. What a peak needed beyond it is given back to the system at once.
+    /// The cache limit per size class. Blocks beyond it are freed at once.
     private static let keptBytesMax = 4 << 20
 
     private let state: UnsafeMutablePointer<State>
@@ -35,7 +36,7 @@ struct BlockStore: BitwiseCopyable {
 
     @inline(__always) static func bytes(_ size: Int) -> Int { 1_024 << (2 * size) }
 
-    /// The smallest size that has so many bytes.
+    /// The smallest size class that holds `count` bytes.
     static func size(for count: Int) -> Int {
         var size = 0
         while bytes(size) < count { size += 1 }
@@ -63,7 +64,7 @@ struct BlockStore: BitwiseCopyable {
     }
 }
 
-/// It takes whatever is appended: whoever lets a peer fill one has a limit (`HTTP2Limits`).
+/// The queue is unbounded: code that lets a peer fill one must enforce a limit (`HTTP2Limits`).
 struct ByteQueue: BitwiseCopyable {
     private var memory: UnsafeMutableRawPointer?
     private var size: Int32 = 0
@@ -73,12 +74,12 @@ struct ByteQueue: BitwiseCopyable {
     var count: Int { Int(end - start) }
     var isEmpty: Bool { start == end }
 
-    /// What is in it; good until it changes.
+    /// The contents; valid until the queue changes.
     var bytes: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: memory.map { $0 + Int(start) }, count: count)
     }
 
-    /// Memory for `count` bytes behind the last one: write there, and say how many with `wrote`.
+    /// Reserves `count` bytes at the end. Write there, then call `wrote`.
     @inline(__always) mutating func room(_ count: Int, _ store: BlockStore) -> UnsafeMutableRawPointer {
         if let memory, Int(end) + count <= BlockStore.bytes(Int(size)) { return memory + Int(end) }
         return makeRoom(count, store)
@@ -87,7 +88,7 @@ struct ByteQueue: BitwiseCopyable {
     private mutating func makeRoom(_ more: Int, _ store: BlockStore) -> UnsafeMutableRawPointer {
         let held = count
         let needed = BlockStore.size(for: held + more)
-        // Moved to the front where that is worth it: when more has left than stays, or larger blocks aren't kept.
+        // Compact in place if more bytes were consumed than remain, or if a larger block wouldn't be cached.
         if let memory, needed <= Int(size), Int(start) >= held || Int(size) >= BlockStore.keptSizeMax {
             memmove(memory, memory + Int(start), held)
             (start, end) = (0, Int32(held))
@@ -116,7 +117,7 @@ struct ByteQueue: BitwiseCopyable {
         wrote(text.utf8CodeUnitCount)
     }
 
-    /// Forgets the first bytes. The memory goes with the last of them.
+    /// Discards the first `count` bytes, and releases the memory if the queue becomes empty.
     @inline(__always) mutating func drop(_ count: Int, _ store: BlockStore) {
         start += Int32(count)
         precondition(start <= end)
@@ -134,7 +135,7 @@ struct ByteQueue: BitwiseCopyable {
         return moved
     }
 
-    /// Changes a byte that was written already, counted from the end.
+    /// Sets bits in a byte that is already queued, `distance` bytes before the end.
     mutating func set(_ bits: UInt8, beforeEnd distance: Int) {
         guard let memory, distance > 0, distance <= count else { return }
         let place = memory + Int(end) - distance
@@ -158,7 +159,7 @@ extension ByteQueue {
         bytes.withUnsafeBytes { append(UnsafeRawBufferPointer(rebasing: $0[range]), store) }
     }
 
-    /// Appends the lowest bytes of a word, and then others. Needs room for all eight.
+    /// Appends the lowest `count` bytes of a word, then a range of bytes. Reserves room for the whole word.
     /// - Parameter count: at most 8.
     mutating func append(
         _ word: UInt64, count: Int, then bytes: Span<UInt8>, _ range: Range<Int>, _ store: BlockStore
@@ -172,7 +173,7 @@ extension ByteQueue {
         wrote(count + range.count)
     }
 
-    /// Appends a line of a head.
+    /// Appends an HTTP/1.1 header line.
     mutating func append(field bytes: Span<UInt8>, name: Range<Int>, value: Range<Int>, _ store: BlockStore) {
         precondition(name.lowerBound >= 0 && name.upperBound <= bytes.count)
         precondition(value.lowerBound >= 0 && value.upperBound <= bytes.count)

@@ -1,4 +1,4 @@
-// Frame: what stands before the payload of each frame of HTTP/2, and the codes that say why a stream or connection ends. Pure.
+// Frame: the HTTP/2 frame header, and the error codes for streams and connections. Pure.
 // RFC 9113, 4.1 (layout), 6 (kinds), 7 (codes).
 
 enum FrameKind: UInt8 {
@@ -6,7 +6,7 @@ enum FrameKind: UInt8 {
 }
 
 enum FrameFlags {
-    /// Of DATA and HEADERS; what SETTINGS and PING call ACK.
+    /// For DATA and HEADERS. The same bit is ACK in SETTINGS and PING.
     static let endStream: UInt8 = 0x1
     static let acknowledges: UInt8 = 0x1
     static let endHeaders: UInt8 = 0x4
@@ -17,9 +17,9 @@ enum FrameFlags {
 struct FrameHeader: BitwiseCopyable, Equatable {
     static let bytes = 9
 
-    /// Of the payload.
+    /// The length of the payload.
     var length = 0
-    /// nil for one that nobody knows: it is ignored (5.5).
+    /// nil for an unknown frame type, which is ignored (5.5).
     var kind: FrameKind?
     var flags: UInt8 = 0
     /// 0: the connection as a whole.
@@ -32,12 +32,12 @@ struct FrameHeader: BitwiseCopyable, Equatable {
         self.stream = stream
     }
 
-    /// - Parameter at: where nine bytes begin.
+    /// - Parameter at: the offset of the nine header bytes.
     init(_ bytes: Span<UInt8>, at: Int) {
         length = Int(truncatingIfNeeded: Self.number(bytes, at: at) >> 8)
         kind = FrameKind(rawValue: bytes[at + 3])
         flags = bytes[at + 4]
-        // The first bit means nothing.
+        // The first bit is reserved.
         stream = Self.number(bytes, at: at + 5) & 0x7fff_ffff
     }
 
@@ -45,20 +45,20 @@ struct FrameHeader: BitwiseCopyable, Equatable {
 
     @inline(__always) func has(_ flag: UInt8) -> Bool { flags & flag != 0 }
 
-    /// Four bytes, the highest first.
+    /// Reads a big-endian 32-bit number.
     static func number(_ bytes: Span<UInt8>, at: Int) -> UInt32 {
         func part(_ place: Int) -> UInt32 { UInt32(truncatingIfNeeded: bytes[at &+ place]) }
         return part(0) << 24 | part(1) << 16 | part(2) << 8 | part(3)
     }
 }
 
-/// RFC 9113, 7.
+/// Error codes (RFC 9113, 7).
 enum HTTP2Code: UInt32 {
     case none, protocolError, internalError, flowControl, settingsTimeout, streamClosed, frameSize, refusedStream
     case cancel, compression, connect, enhanceYourCalm, inadequateSecurity, http11Required
 }
 
-/// What a SETTINGS frame can say (6.5.2; RFC 8441, 3).
+/// The identifiers in a SETTINGS frame (6.5.2; RFC 8441, 3).
 enum HTTP2Setting {
     static let tableSize: UInt16 = 1
     static let push: UInt16 = 2

@@ -1,11 +1,11 @@
-// HPACKTables: what RFC 7541 fixes: the headers that both sides know (appendix A), and the code of letters (appendix B). Made once,
-// in flat memory that is never changed.
+// HPACKTables: HPACK's static table and Huffman code (RFC 7541, appendices A and B). Built once, in flat memory that
+// never changes.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 
 struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
-    /// A known header's name and value, behind each other.
+    /// A static table entry: the location of its name, which its value follows.
     struct Known: BitwiseCopyable {
         var start: UInt16 = 0
         var nameBytes: UInt8 = 0
@@ -14,19 +14,20 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
 
     static let shared = HPACKTables()
 
-    /// From 1 on.
+    /// The number of static table entries. Indexes start at 1.
     static let knownCount = 61
 
-    /// By eight bits of code: a letter and its bits; 0 bits for a longer one.
+    /// Indexed by the next eight bits: the symbol and its code length, or length 0 if the code is longer.
     private let short: UnsafeMutablePointer<(letter: UInt8, bits: UInt8)>
-    /// By length: the first code beyond it, shifted to the left of 32 bits, and what makes a letter's place of a code.
+    /// Indexed by code length: the first code beyond that length, left-aligned in 32 bits, and the offset from a code
+    /// to its index in `letters`.
     private let limits: UnsafeMutablePointer<UInt64>
     private let offsets: UnsafeMutablePointer<Int64>
-    /// In the order of their codes.
+    /// The symbols in the order of their codes.
     private let letters: UnsafeMutablePointer<UInt8>
     private let known: UnsafeMutablePointer<Known>
     private let texts: UnsafeMutablePointer<UInt8>
-    /// Numbers of known names, by their hash and the places behind it.
+    /// A hash table with linear probing from names to static table indexes.
     private let names: UnsafeMutablePointer<UInt8>
 
     private init() {
@@ -47,9 +48,9 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         makeKnown()
     }
 
-    // MARK: letters
+    // MARK: Huffman code
 
-    /// The bits of each letter's code, `a` for 5. The codes follow: they count up, first by their length, then by letter.
+    /// Each symbol's code length, with `a` for 5. The code is canonical: codes count up by length, then by symbol.
     private static let bits: StaticString =
         """
         isxxxxxxxtzxxzxxxxxxxxzxxxxxxxxxbffhibdgffdgdbbbaaabbbbbbbcdkbhfibccccccccccccccccccccccdcdioijb\
@@ -76,9 +77,9 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         }
     }
 
-    /// The first letter of a code.
-    /// - Parameter window: its bits from the left, and whatever follows.
-    /// - Returns: nil for the one code that stands for no letter.
+    /// Decodes one Huffman symbol.
+    /// - Parameter window: the next 32 bits, left-aligned.
+    /// - Returns: nil for the EOS code.
     @inline(__always) func letter(_ window: UInt32) -> (letter: UInt8, bits: Int)? {
         let entry = short[Int(window >> 24)]
         if entry.bits > 0 { return (entry.letter, Int(entry.bits)) }
@@ -88,7 +89,7 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         return nil
     }
 
-    // MARK: known headers
+    // MARK: static table
 
     private static let headers: StaticString =
         """
@@ -122,18 +123,18 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         for number in (1...Self.knownCount).reversed() {
             let name = name(number)
             var place = Self.hash(name.count, name[0], name[name.count - 1])
-            // The first of those that have the same name.
+            // Of entries with the same name, the lowest index wins.
             while names[place] != 0, !name.elementsEqual(self.name(Int(names[place]))) { place = (place + 1) & 255 }
             names[place] = UInt8(number)
         }
     }
 
-    /// - Precondition: 1 ... `knownCount`, for this and the next.
+    /// - Precondition: `number` is in 1 ... `knownCount`, here and in `text`.
     func name(_ number: Int) -> UnsafeBufferPointer<UInt8> {
         UnsafeBufferPointer(start: texts + Int(known[number].start), count: Int(known[number].nameBytes))
     }
 
-    /// The name, and the value behind it.
+    /// An entry's name followed by its value.
     func text(_ number: Int) -> UnsafeBufferPointer<UInt8> {
         UnsafeBufferPointer(
             start: texts + Int(known[number].start), count: Int(known[number].nameBytes) + Int(known[number].valueBytes)
@@ -144,7 +145,7 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         (count &* 37 &+ Int(first) &* 11 &+ Int(last) &* 5) & 255
     }
 
-    /// The number of the first known header with this name, whatever its case; 0: none has it.
+    /// The index of the first static table entry with this name, ignoring case; 0 if there is none.
     @inline(__always) func number(ofName bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         guard !range.isEmpty else { return 0 }
         var place = Self.hash(

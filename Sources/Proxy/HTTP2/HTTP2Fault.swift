@@ -1,22 +1,23 @@
-// HTTP2Fault: why a peer's stream or connection of HTTP/2 is ended: one case for each rule that it can break. Pure.
-// Sections are those of RFC 9113 where no other is named.
+// HTTP2Fault: why an HTTP/2 stream or connection is terminated, with one case for each rule that a peer can violate.
+// Pure. Section numbers refer to RFC 9113 unless another RFC is named.
 
 enum HTTP2Fault: UInt8, Error, CaseIterable {
-    // The connection can't go on.
+    // Connection errors.
     case preface, frameSize, frameStream, frameOrder, streamNumber, idleStream, headerCode, settings, push
     case connectionWindow
-    // It costs more than a peer may.
+    // Connection errors for exceeding a resource limit.
     case headBytes, continuations, controlFrames, resets
-    // The stream can't go on; others can.
+    // Stream errors; other streams continue.
     case closedStream, streamWindow, dependency, windowUpdate
     case fieldName, fieldValue, hopField, pseudoField, authority, contentLength, trailers
     case interims
-    /// There are as many streams as may be on the connection, or as many connections and requests as on the node. The request can be sent again.
+    /// The connection's stream limit, or the node's limit on connections and requests, is reached. The request can be
+    /// retried.
     case streamCount, places
 
     var endsConnection: Bool { rawValue < Self.closedStream.rawValue }
 
-    /// What the peer is told.
+    /// The error code sent to the peer.
     var code: HTTP2Code {
         switch self {
         case .preface, .frameStream, .frameOrder, .streamNumber, .idleStream, .settings, .push, .dependency:
@@ -32,7 +33,7 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
         }
     }
 
-    /// For the log: what is wrong, with the section that says so.
+    /// The log text, with the RFC section.
     var text: String {
         switch self {
         case .preface: "the connection doesn't begin with HTTP/2's preface (RFC 9113, 3.4)"
@@ -69,39 +70,41 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
     }
 }
 
-/// The size of everything that a peer can make grow, and how much it may ask for.
+/// Limits on the memory and work that a peer can cause.
 enum HTTP2Limits {
-    /// Requests at a time on a connection.
+    /// Concurrent requests per connection.
     static let streamsMax = 100
-    /// With so many of them under way answers gather (`Worker.gathers`).
+    /// With this many requests in flight, responses are batched (`Worker.gathers`).
     static let gatheringStreams = 4
-    /// Of a frame that is received or sent: what every peer must take.
+    /// The largest frame payload, received or sent: the size that every peer must accept.
     static let frameBytesMax = 16_384
-    /// Data that a stream can have waiting here. A body that its server takes in time gets more, up to the second number.
+    /// A stream's initial and maximum receive window. The window grows if the body is consumed promptly.
     static let windowBytes = 65_535
     static let windowBytesMax = 1 << 20
-    /// What the streams of a connection can have beyond the first number, all together.
+    /// The total by which a connection's streams may grow beyond `windowBytes`.
     static let extraWindowBytesMax = 4 << 20
-    /// Data on its way for a whole connection. It never holds up a stream, since it is renewed as soon as something comes.
+    /// The connection's receive window. It is replenished on receipt, so it never blocks a stream.
     static let connectionWindowBytes = 16 << 20
-    /// What is taken in of a request that has its response.
+    /// The most request body that is read and discarded after the response was sent.
     static let forgottenBytesMax = 64 << 20
-    /// What is remembered of a peer's headers (RFC 7541, 4.2).
+    /// The size of the HPACK dynamic table for a peer's headers (RFC 7541, 4.2).
     static let tableBytes = 4_096
     static let continuationsMax = 8
     static let fieldsMax = 1_024
-    /// Frames that are neither header nor data: so many at once, and so many a second. Each frame of data that is sent allows
-    /// for more: gRPC's clients answer one with two windows and a PING.
+    /// The burst and rate limit for frames other than headers and data. Each DATA frame sent raises the budget, because
+    /// gRPC clients answer it with two WINDOW_UPDATEs and a PING.
     static let controlFramesMax = 1_000
     static let controlFramesPerSecond = 100
-    /// Streams that a peer cancels before they end, and so few milliseconds after they began: so many at once, and so many a second.
+    /// Rapid reset protection: the burst and rate limit for streams that a peer cancels within `rapidMs` of opening
+    /// them.
     static let rapidMs: UInt64 = 100
     static let resetsMax = 200
     static let resetsPerSecond = 50
     static let controlFramesPerData = 4
-    /// A window that grows by less counts among those frames, and so does empty data.
+    /// A smaller WINDOW_UPDATE is charged as a control frame, as is an empty DATA frame.
     static let tinyBytes = 256
-    /// What waits for a peer that doesn't read. Beyond the first number streams wait, beyond the second the peer isn't read either.
+    /// Limits on output for a peer that doesn't read. Above the first, streams wait; above the second, reading stops
+    /// too.
     static let outputBytesMax = 64 << 10
     static let outputBytesLast = 512 << 10
 }

@@ -1,9 +1,10 @@
-// HTTP2Session+Reading: takes in frames (RFC 9113, 4 to 6). Bytes may end anywhere; no frame has to be there whole, and none is kept, but
-// for headers that come in pieces.
+// HTTP2Session+Reading: parses incoming frames (RFC 9113, 4 to 6). Input may end anywhere. Frames needn't arrive whole
+// and aren't buffered, except for fragmented header blocks.
 //
-// A rule that is broken ends the connection, or one stream where others can go on (`HTTP2Fault.endsConnection`).
+// A protocol violation ends the connection, or only one stream if the others can continue
+// (`HTTP2Fault.endsConnection`).
 
-/// What came of some bytes.
+/// The result of parsing some input.
 enum HTTP2Event: Equatable {
     /// More bytes are needed.
     case none
@@ -13,18 +14,18 @@ enum HTTP2Event: Equatable {
     case readable(HTTP2Stream)
     /// The stream is over: the peer cancelled it or broke a rule.
     case broken(HTTP2Stream)
-    /// A rule was broken by a stream that isn't there (any more), or that couldn't begin.
+    /// A violation on a stream that no longer exists or couldn't be opened.
     case refused(HTTP2Fault)
-    /// Streams that waited may go on: `takeWaiting`.
+    /// Blocked streams may continue: call `takeWaiting`.
     case writable
-    /// The server takes no more requests here; those that it didn't look at are over.
+    /// The server sent GOAWAY. Requests that it didn't process are cancelled.
     case left
-    /// The connection is over: see `fault`. The peer was told.
+    /// The connection failed and the peer was sent GOAWAY: see `fault`.
     case failed
 }
 
 extension HTTP2Session {
-    /// Reads on in what came. Call it again with what is left until it gives `none`.
+    /// Parses input. Call it again with the remaining bytes until it returns `none`.
     func read(_ bytes: Span<UInt8>, nowMs: UInt64) -> (count: Int, event: HTTP2Event) {
         var at = 0
         do throws(HTTP2Fault) {
@@ -96,7 +97,7 @@ extension HTTP2Session {
 
     // MARK: frames
 
-    /// Judges a frame by what stands before its payload.
+    /// Validates a frame's header.
     private func beginFrame(_ nowMs: UInt64) throws(HTTP2Fault) {
         let frame = state.pointee.frame
         state.pointee.left = frame.length
@@ -114,7 +115,7 @@ extension HTTP2Session {
         case .data: return try beginData(frame, nowMs)
         case .headers:
             guard frame.stream != 0 else { throw .frameStream }
-            // A stream knows by that when it began.
+            // Update `filledMs`, from which a new stream takes its start time.
             refill(nowMs)
             return
         case .continuation: throw .frameOrder
@@ -142,7 +143,7 @@ extension HTTP2Session {
         try spend(nowMs)
     }
 
-    /// Reads on in a payload. `none` and `left` at 0 or above: the bytes have come to an end.
+    /// Continues reading a payload. If it returns `none` and `left` is not negative, more input is needed.
     private func readPayload(_ bytes: Span<UInt8>, _ at: inout Int, _ nowMs: UInt64) throws(HTTP2Fault)
         -> HTTP2Event
     {
@@ -153,12 +154,12 @@ extension HTTP2Session {
         case .headers: return try readHeader(bytes, &at)
         case .settings: return try readSettings(bytes, &at)
         case .ping, .goAway, .reset, .windowUpdate, .priority:
-            // Short ones are waited for; what a GOAWAY says to people isn't read.
+            // Wait until a short frame's fixed part is complete. The debug data of GOAWAY is ignored.
             let needed = frame.kind == .goAway || frame.kind == .ping ? 8 : frame.kind == .priority ? 5 : 4
             if !state.pointee.isInside {
                 guard frame.length >= needed, frame.kind != .priority || frame.length == 5 else {
                     skip(bytes, &at)
-                    // The one frame whose wrong length ends its stream only (6.3).
+                    // PRIORITY is the only frame whose wrong length is just a stream error (6.3).
                     guard state.pointee.left < 0 else { return .none }
                     reset(frame.stream, .frameSize)
                     return .none
@@ -176,22 +177,22 @@ extension HTTP2Session {
         return .none
     }
 
-    /// So many bytes of a payload were read, all of which are here.
+    /// Consumes `count` payload bytes, which must all be available.
     @inline(__always) private func advance(_ at: inout Int, by count: Int) {
         at &+= count
         state.pointee.left &-= count
     }
 
-    /// Passes over the rest of a payload, as far as it is here.
+    /// Skips the available part of the remaining payload.
     private func skip(_ bytes: Span<UInt8>, _ at: inout Int) {
         let count = min(state.pointee.left, bytes.count &- at)
         advance(&at, by: count)
-        // Of padding, there is no more than that to come.
+        // The remaining padding can't exceed the remaining payload.
         state.pointee.padding = min(state.pointee.padding, state.pointee.left)
         if state.pointee.left == 0 { state.pointee.left = -1 }
     }
 
-    /// A short frame, whose content begins at `at`.
+    /// Handles a fixed-size control frame whose payload begins at `at`.
     private func take(_ frame: FrameHeader, _ bytes: Span<UInt8>, _ at: Int, _ nowMs: UInt64) throws(HTTP2Fault)
         -> HTTP2Event
     {
@@ -203,7 +204,7 @@ extension HTTP2Session {
             append(FrameHeader.number(bytes, at: at + 4))
         case .goAway:
             state.pointee.peerIsLeaving = true
-            // Streams beyond the last one were not looked at, and can be sent again (6.8).
+            // Streams above the last ID were not processed, and can be retried (6.8).
             return takeGoAway(last: FrameHeader.number(bytes, at: at) & 0x7fff_ffff)
         case .reset: return try takeReset(frame.stream, FrameHeader.number(bytes, at: at))
         case .priority:
@@ -229,17 +230,18 @@ extension HTTP2Session {
     private func takeReset(_ number: UInt32, _ code: UInt32) throws(HTTP2Fault) -> HTTP2Event {
         guard !isIdle(number) else { throw .idleStream }
         guard let stream = state.pointee.streams.find(number) else { return .none }
-        // A server may take no more of a request that it has answered: its response is whole (8.1).
+        // A server may stop the rest of a request with NO_ERROR after sending a complete response (8.1).
         if !state.pointee.isServer, stream.state.pointee.isReceived, code == HTTP2Code.none.rawValue { return .none }
         stream.state.pointee.isCancelled = true
         stream.state.pointee.isUntouched = code == HTTP2Code.refusedStream.rawValue
         if state.pointee.isServer, !stream.state.pointee.isSent {
             if state.pointee.filledMs &- stream.state.pointee.openedMs < HTTP2Limits.rapidMs {
-                // Each costs a request that was begun. One that has its whole response may be left so: gRPC's clients do.
+                // Each rapid reset wastes a started request. Resets after a complete response are free, because gRPC
+                // clients send them.
                 state.pointee.resets -= 1_000
                 guard state.pointee.resets >= 0 else { throw .resets }
             } else {
-                // A call whose deadline is over had one of a few places until now, which is limit enough.
+                // A late reset, as after a deadline, held one of few stream slots until now, which is limit enough.
                 state.pointee.controlFrames += 1_000
             }
         }
@@ -308,7 +310,7 @@ extension HTTP2Session {
     private func beginData(_ frame: FrameHeader, _ nowMs: UInt64) throws(HTTP2Fault) {
         guard frame.stream != 0 else { throw .frameStream }
         if frame.length == 0, !frame.has(FrameFlags.endStream) { try spend(nowMs) }
-        // What is on its way never waits for a stream: that has a window of its own.
+        // Replenish the connection window on receipt; each stream has its own window for backpressure.
         state.pointee.owed &+= frame.length
         guard state.pointee.owed <= HTTP2Limits.connectionWindowBytes else { throw .connectionWindow }
         if state.pointee.owed >= HTTP2Limits.connectionWindowBytes / 4 {
@@ -327,7 +329,7 @@ extension HTTP2Session {
 
     private func readData(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault) -> HTTP2Event {
         let frame = state.pointee.frame
-        // It may have ended since the frame began.
+        // The stream may have ended since the frame began.
         guard let stream = state.pointee.streams.find(frame.stream), !stream.isOver else {
             skip(bytes, &at)
             return .none
@@ -363,7 +365,7 @@ extension HTTP2Session {
         return count > 0 ? .readable(stream) : .none
     }
 
-    /// Reads how much padding there is; false when that isn't here yet.
+    /// Reads the pad length; false if it hasn't arrived yet.
     private func readPadding(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault) -> Bool {
         if state.pointee.frame.has(FrameFlags.padded) {
             guard state.pointee.left > 0 else { throw .frameSize }
@@ -378,7 +380,7 @@ extension HTTP2Session {
 
     // MARK: headers
 
-    /// Reads HEADERS and the CONTINUATIONs behind it. A header that is here whole is read where it stands.
+    /// Reads HEADERS and its CONTINUATION frames. A header block that is available whole is decoded in place.
     private func readHeader(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault)
         -> HTTP2Event
     {
@@ -424,15 +426,15 @@ extension HTTP2Session {
         guard state.pointee.left &- state.pointee.padding >= 5 else { throw .frameStream }
         let dependency = FrameHeader.number(bytes, at: at) & 0x7fff_ffff
         advance(&at, by: 5)
-        // The header has to be read all the same.
+        // Report this later, because the header block must still be decoded.
         state.pointee.dependsOnItself = dependency == state.pointee.frame.stream
     }
 
-    /// A whole header block is here.
+    /// Handles a complete header block.
     private func takeHeader(_ block: Span<UInt8>) throws(HTTP2Fault) -> HTTP2Event {
         state.pointee.headerStream = 0
         let shared = state.pointee.shared
-        // Whatever becomes of the stream: what the peer has us remember counts for all that follow.
+        // Decode whatever happens to the stream, because the dynamic table affects all later blocks.
         shared.state.pointee.list.clear()
         try state.pointee.decoder.decode(block, into: &shared.state.pointee.list)
         let number = state.pointee.frame.stream
@@ -466,7 +468,7 @@ extension HTTP2Session {
         return .opened(stream)
     }
 
-    // MARK: numbers of streams
+    // MARK: stream IDs
 
     func note(_ number: UInt32) {
         let step = steps(from: state.pointee.lastStream, to: number)
@@ -475,7 +477,7 @@ extension HTTP2Session {
         state.pointee.lastStream = number
     }
 
-    /// How many streams a later one comes behind another, or behind none (0).
+    /// The distance between two stream IDs, counted in streams. `earlier` is 0 if there was no stream.
     private func steps(from earlier: UInt32, to later: UInt32) -> UInt64 {
         UInt64(truncatingIfNeeded: (later &- earlier &+ 1) / 2)
     }
@@ -486,7 +488,7 @@ extension HTTP2Session {
         return step >= 64 || streams >> step & 1 == 1
     }
 
-    /// Whatever comes for this stream was sent before its peer heard that it is over.
+    /// Marks a stream as reset, so that frames that the peer sent before it saw the reset are ignored.
     func drop(_ number: UInt32) {
         guard !isIdle(number) else { return }
         state.pointee.dropped |= 1 << steps(from: number, to: state.pointee.lastStream)

@@ -1,10 +1,11 @@
-// HTTP2Session: one connection of HTTP/2, either side of it: bytes of the peer's go in, events and bytes for the peer come out. It has no
-// socket and no clock.
+// HTTP2Session: one HTTP/2 connection, as client or server. It consumes the peer's bytes and produces events and
+// output. It has no socket and no clock.
 //
 //     read(bytes) ─▶ .opened(stream), .readable(stream), … ─▶ the stream is used like a connection of its own (HTTP2Stream)
 //     output      ─▶ bytes for the peer; `sent` says how many have left
 //
-// A session is a pointer to a small block, without reference counts; whoever opens it frees it, after its streams. One thread only.
+// A session is a pointer to a small block, without reference counting. Its creator frees it, after its streams. One
+// thread only.
 // Unsafe code is allowed in this file (see TidyTests).
 
 struct HTTP2Session: BitwiseCopyable, Equatable {
@@ -13,63 +14,64 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         /// The peer opens streams.
         let isServer: Bool
         let isSecure: Bool
-        /// By which whoever has the session knows it.
+        /// A token by which the session's owner finds its connection.
         let owner: UInt64
 
-        // What comes.
-        /// Of the client's first bytes.
+        // Input.
+        /// The bytes of the client preface that are still expected.
         var prefaceLeft: Int
         var frame = FrameHeader()
-        /// Bytes of its payload that are still to come; -1 between frames.
+        /// The bytes of the frame's payload that are still expected; -1 between frames.
         var left = -1
-        /// What stands before the payload's content was read, and how much padding stands behind it.
+        /// Whether the payload's leading fields have been read, and how much padding follows its content.
         var isInside = false
         var padding = 0
-        /// A header that comes in pieces: its stream (0: there is none), and whether it ends that.
+        /// For a fragmented header block: its stream (0: none), and whether it ends that stream.
         var headerStream: UInt32 = 0
         var headerEnds = false
         var dependsOnItself = false
         var header = ByteQueue()
         var continuations = 0
         var decoder: HeaderDecoder
-        /// The highest stream so far, and which of the 64 up to it there were.
+        /// The highest stream ID so far, and a bitmap of which of the latest 64 streams were opened.
         var lastStream: UInt32 = 0
         var known: UInt64 = 0
-        /// Which of them were reset by us: what the peer sent before it heard of that is dropped (RFC 9113, 5.1).
+        /// A bitmap of those that we reset. Frames that the peer sent before it saw the reset are ignored (RFC 9113,
+        /// 5.1).
         var dropped: UInt64 = 0
-        /// Data that came and for which the peer hasn't got new room.
+        /// Received data that no WINDOW_UPDATE has yet returned to the connection window.
         var owed = 0
-        /// Room that streams have beyond `HTTP2Limits.windowBytes`.
+        /// The total by which stream windows exceed `HTTP2Limits.windowBytes`.
         var extraWindow = 0
 
-        // What goes.
+        // Output.
         var output = ByteQueue()
         /// All bytes that were ever put into `output`.
         var written: UInt64 = 0
         var hasEncoded = false
-        /// Data that the peer takes now, and what a new stream takes.
+        /// The connection's send window, and the initial send window of a new stream.
         var window = 65_535
         var streamWindow = 65_535
 
         var streams = StreamTable()
-        /// Of those, the ones that nobody uses any more.
+        /// The number of streams that their user has closed, but whose remaining data is still being discarded.
         var forgottenStreams = 0
-        /// Where to look first for a stream that waits: each gets its turn.
+        /// Where the round-robin search for a blocked stream starts.
         var turn = 0
         var isListed = false
         var nextUnsent: HTTP2Session?
 
-        /// Why the connection ended. Nothing that comes is looked at any more.
+        /// Why the connection failed. All further input is ignored.
         var fault: HTTP2Fault?
-        /// The peer was told to open no more streams; or said so.
+        /// Whether GOAWAY was sent, and whether it was received.
         var isLeaving = false
         var peerIsLeaving = false
-        /// How many streams the peer takes.
+        /// The peer's limit on concurrent streams.
         var streamsMax = HTTP2Limits.streamsMax
-        /// Whether the peer takes WebSockets on streams (RFC 8441, 3); nil until it has said its settings.
+        /// Whether the peer supports WebSockets over streams (RFC 8441, 3); nil until its SETTINGS arrive.
         var takesTunnels: Bool?
 
-        // What the peer may still ask for, in thousandths, and when that was filled up.
+        // The peer's remaining flood budgets, in thousandths, and when they were last refilled.
         var controlFrames = HTTP2Limits.controlFramesMax * 1_000
         var resets = HTTP2Limits.resetsMax * 1_000
         var filledMs: UInt64 = 0
@@ -81,7 +83,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
 
     /// - Parameters:
     ///   - isServer: the peer is a client.
-    ///   - owner: whatever helps to find the connection again.
+    ///   - owner: a token by which the caller finds the connection.
     init(_ shared: HTTP2Shared, isServer: Bool, isSecure: Bool, owner: UInt64) {
         state = .allocate(capacity: 1)
         state.initialize(
@@ -93,7 +95,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         writeSettings()
     }
 
-    /// - Precondition: it has no streams.
+    /// - Precondition: the session has no streams.
     func free() {
         precondition(streamCount == 0)
         let store = state.pointee.shared.store
@@ -107,7 +109,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     /// RFC 9113, 3.4.
     static let preface: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-    /// Whether what a client sent first is the beginning of the preface, and whether it is all of it.
+    /// Whether a client's first bytes match the preface so far, and whether the preface is complete.
     static func beginsWithPreface(_ bytes: Span<UInt8>) -> (isEqual: Bool, isWhole: Bool) {
         let count = min(bytes.count, preface.utf8CodeUnitCount)
         for at in 0..<count where bytes[at] != preface.utf8Start[at] { return (false, false) }
@@ -118,7 +120,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
 
     var owner: UInt64 { state.pointee.owner }
     var streamCount: Int { state.pointee.streams.count }
-    /// Streams that somebody uses.
+    /// The number of streams that their user hasn't closed.
     var usedCount: Int { streamCount - state.pointee.forgottenStreams }
     var fault: HTTP2Fault? { state.pointee.fault }
     var isLeaving: Bool { state.pointee.isLeaving }
@@ -126,13 +128,13 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     /// Nothing is to be sent.
     var isQuiet: Bool { state.pointee.output.isEmpty }
 
-    /// So much waits for a peer that doesn't read that nothing of its own may be looked at: each answer would add to it.
+    /// So much output is pending that input must not be read, because each reply would add to it.
     var isCongested: Bool { state.pointee.output.count >= HTTP2Limits.outputBytesLast }
 
-    /// One that hasn't ended; nil when there is none.
+    /// Any open stream; nil if there is none.
     var anyStream: HTTP2Stream? { streamCount > 0 ? state.pointee.streams[0] : nil }
 
-    /// The next stream that waited for room and may go on now; nil when none does.
+    /// The next blocked stream that can send again; nil if there is none.
     func takeWaiting() -> HTTP2Stream? {
         guard hasRoom, state.pointee.window > 0 else { return nil }
         for step in 0..<streamCount {
@@ -148,23 +150,23 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
 
     // MARK: output
 
-    /// What the peer is to get; good until the next call.
+    /// The bytes to send to the peer; valid until the next call.
     var output: UnsafeRawBufferPointer { state.pointee.output.bytes }
 
-    /// The same, which counts as sent.
+    /// Returns the output and marks it as sent.
     func takeOutput() -> [UInt8] {
         let bytes = Array(output)
         if !bytes.isEmpty { sent(bytes.count) }
         return bytes
     }
 
-    /// So much of `output` has left.
+    /// Marks the first `count` bytes of `output` as sent.
     func sent(_ count: Int) { state.pointee.output.drop(count, state.pointee.shared.store) }
 
     /// Streams may add data.
     var hasRoom: Bool { state.pointee.output.count < HTTP2Limits.outputBytesMax }
 
-    /// The memory for so many more bytes, which must be written now.
+    /// Appends `count` bytes to the output, and returns their memory, which the caller must fill at once.
     func room(_ count: Int) -> UnsafeMutableRawPointer {
         let memory = state.pointee.output.room(count, state.pointee.shared.store)
         state.pointee.output.wrote(count)
@@ -173,7 +175,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         return memory
     }
 
-    /// Writes what stands before a frame's payload, which has to follow.
+    /// Writes a frame header. The payload must follow.
     func begin(_ frame: FrameHeader) {
         let memory = room(FrameHeader.bytes)
         let length = UInt32(frame.length) << 8 | UInt32(frame.kind?.rawValue ?? 0)
@@ -212,7 +214,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         grow(0, by: HTTP2Limits.connectionWindowBytes - 65_535)
     }
 
-    /// Gives the peer room for more data. Stream 0 is the connection.
+    /// Sends WINDOW_UPDATE. Stream 0 is the connection.
     func grow(_ stream: UInt32, by bytes: Int) {
         begin(FrameHeader(length: 4, kind: .windowUpdate, stream: stream))
         append(UInt32(bytes))
@@ -241,7 +243,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
 
     // MARK: our requests
 
-    /// A stream for a request to a server; nil when that takes no more of them now.
+    /// Opens a stream for a request to a server; nil if the connection accepts no more now.
     func open() -> HTTP2Stream? {
         guard !state.pointee.isServer, fault == nil, !state.pointee.isLeaving, !state.pointee.peerIsLeaving,
             streamCount < state.pointee.streamsMax, state.pointee.lastStream < 0x7fff_ff00
@@ -249,7 +251,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         return HTTP2Stream(self, number: 0)
     }
 
-    /// Its request is being sent.
+    /// Assigns the next ID to a stream whose request is being sent.
     func number(_ stream: HTTP2Stream) {
         let number = state.pointee.lastStream == 0 ? 1 : state.pointee.lastStream + 2
         note(number)
@@ -257,17 +259,17 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         state.pointee.streams.number(stream, number)
     }
 
-    /// The connection broke: nothing more comes for any stream.
+    /// Cancels all streams that still expect input, because the connection broke.
     func lose() {
         for index in 0..<streamCount where !state.pointee.streams[index].state.pointee.isReceived {
             state.pointee.streams[index].state.pointee.isCancelled = true
         }
     }
 
-    /// One of its streams, in no order.
+    /// The stream at an index. The order is arbitrary.
     func stream(_ index: Int) -> HTTP2Stream { state.pointee.streams[index] }
 
-    // MARK: ends
+    // MARK: shutdown
 
     /// Asks the peer to open no more streams here (GOAWAY). Those that are on their way are still served (6.8).
     func leave() {
@@ -276,7 +278,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         writeGoAway(0x7fff_ffff, .none)
     }
 
-    /// Says which streams were served, as the last word.
+    /// Sends the final GOAWAY, with the last stream that was processed.
     func sayGoodbye() {
         state.pointee.isLeaving = true
         writeGoAway(state.pointee.isServer ? state.pointee.lastStream : 0, state.pointee.fault?.code ?? .none)

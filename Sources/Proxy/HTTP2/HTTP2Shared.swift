@@ -1,23 +1,23 @@
-// HTTP2Shared: what the HTTP/2 connections of one thread share: memory, the tables of HPACK, and the list of those that have something to
-// send. Whoever makes it frees it, after its last session.
+// HTTP2Shared: the state that one thread's HTTP/2 connections share: memory, the HPACK tables, and the list of sessions
+// with pending output. Its creator frees it, after its last session.
 // Unsafe code is allowed in this file (see TidyTests).
 
 struct HTTP2Shared: BitwiseCopyable {
     struct State {
         let tables = HPACKTables.shared
         let store = BlockStore()
-        /// Of the header that is being read.
+        /// The fields of the header block that is being decoded.
         var list: HeaderList
-        /// What a header may have, written out as HTTP/1.1. Beyond several times that the connection ends.
+        /// The size limit of a head in HTTP/1.1 form. At four times this size the connection is terminated.
         let headBytesMax: Int
         var firstUnsent: HTTP2Session?
-        /// For the keys of WebSockets.
+        /// The generator state for WebSocket keys.
         var nonce: UInt64
     }
 
     let state: UnsafeMutablePointer<State>
 
-    /// - Parameter nonce: where the keys of WebSockets begin; nil: nobody knows.
+    /// - Parameter nonce: the seed for WebSocket keys; nil: random.
     init(headBytesMax: Int, nonce: UInt64? = nil) {
         var generator = SystemRandomNumberGenerator()
         state = .allocate(capacity: 1)
@@ -35,15 +35,15 @@ struct HTTP2Shared: BitwiseCopyable {
 
     var store: BlockStore { state.pointee.store }
 
-    /// Headers in one piece have at most so many bytes, in HPACK's code, too.
+    /// The size limit of a header block, both encoded and decoded.
     var blockBytesMax: Int { state.pointee.list.capacity }
 
     var hasUnsent: Bool { state.pointee.firstUnsent != nil }
 
-    /// Whether the session that had something to send last has several requests under way.
+    /// Whether the session that most recently got pending output has several requests in flight.
     var expectsMore: Bool { (state.pointee.firstUnsent?.usedCount ?? 0) >= HTTP2Limits.gatheringStreams }
 
-    /// The next session that has something to send: it leaves the list.
+    /// Removes and returns the next session with pending output.
     func takeUnsent() -> HTTP2Session? {
         guard let first = state.pointee.firstUnsent else { return nil }
         state.pointee.firstUnsent = first.state.pointee.nextUnsent
@@ -52,7 +52,7 @@ struct HTTP2Shared: BitwiseCopyable {
         return first
     }
 
-    /// For a session whose output isn't empty any more.
+    /// Adds a session to the list of those with pending output.
     @inline(__always) func list(_ session: HTTP2Session) {
         guard !session.state.pointee.isListed else { return }
         session.state.pointee.isListed = true

@@ -1,5 +1,5 @@
-// HTTP2Stream+Sending: makes frames of a message of HTTP/1.1 that is good already: everything that is sent was read and checked, or
-// written, by us.
+// HTTP2Stream+Sending: converts an HTTP/1.1 message into frames. The message is known to be valid, because the proxy
+// has either validated or written it.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -7,8 +7,8 @@ import Glibc
 extension HTTP2Stream {
     private var session: HTTP2Session { state.pointee.session }
 
-    /// Sends bytes of a message, a head always whole. What isn't taken has to be offered again, when the session's `takeWaiting` names the
-    /// stream.
+    /// Sends bytes of a message. A head must be passed whole. Offer unaccepted bytes again when the session's
+    /// `takeWaiting` returns this stream.
     func send(_ bytes: UnsafeRawBufferPointer) -> Transfer {
         if isOver || state.pointee.isSent { return .failed(EPIPE) }
         var at = 0
@@ -23,7 +23,7 @@ extension HTTP2Stream {
 
     func send(_ bytes: [UInt8]) -> Transfer { bytes.withUnsafeBytes { send($0) } }
 
-    /// How many of the bytes were used; 0: it waits. nil: they aren't what has to follow.
+    /// Sends the next part. Returns the bytes consumed, 0 if the stream is blocked, or nil for unexpected input.
     private func take(_ bytes: UnsafeRawBufferPointer) -> Int? {
         switch state.pointee.part {
         case .head: return sendHead(bytes)
@@ -50,7 +50,7 @@ extension HTTP2Stream {
         let isServer = session.state.pointee.isServer
         var isTunnel = false
         if state.pointee.upgrades, let key = HeaderEncoder.webSocketKey(text) {
-            // Servers that don't take one this way answer an ordinary request.
+            // A server without RFC 8441 support gets an ordinary request.
             guard let takesTunnels = session.state.pointee.takesTunnels else { return wait() }
             isTunnel = takesTunnels
             if isTunnel { keepAccept(of: key.map { text[$0] }) }
@@ -84,7 +84,7 @@ extension HTTP2Stream {
         return head.count
     }
 
-    /// RFC 6455, 4.2.2.
+    /// Stores the Sec-WebSocket-Accept value for the client (RFC 6455, 4.2.2).
     private func keepAccept(of key: [UInt8]) {
         let text = Array(SHA1.webSocketAccept(key).utf8)
         state.pointee.accept.append(text.span, text.indices, session.state.pointee.shared.store)
@@ -97,7 +97,7 @@ extension HTTP2Stream {
         return 0
     }
 
-    /// Sends a frame of data, as large as the peer and the session's output have room for; 0: there is none now.
+    /// Sends one DATA frame, as large as the windows and the output buffer allow. Returns 0 if there is no room.
     private func sendData(_ bytes: UnsafeRawBufferPointer) -> Int {
         let window = min(state.pointee.sendWindow, session.state.pointee.window)
         guard session.hasRoom, window > 0 else { return wait() }
@@ -108,14 +108,14 @@ extension HTTP2Stream {
         state.pointee.frameEnd = session.state.pointee.written
         state.pointee.sendWindow -= count
         session.state.pointee.window -= count
-        // Who gets data has reason to ask for things.
+        // A peer that receives data has reason to send control frames, so raise its budget.
         session.state.pointee.controlFrames = min(
             session.state.pointee.controlFrames + HTTP2Limits.controlFramesPerData * 1_000,
             HTTP2Limits.controlFramesMax * 1_000)
         return count
     }
 
-    /// Ends our part: the last frame says so if it is still here, otherwise an empty one.
+    /// Sets END_STREAM on the last DATA frame if it is still buffered, or else sends an empty one.
     private func end() {
         guard !state.pointee.isSent else { return }
         state.pointee.isSent = true
@@ -130,14 +130,14 @@ extension HTTP2Stream {
             FrameHeader(length: 0, kind: .data, flags: FrameFlags.endStream, stream: state.pointee.number))
     }
 
-    /// Nothing more is sent. For a message that has an end of its own it comes too early, which only `close` can tell the peer.
+    /// Ends a body that has no framing. A framed message that is cut short must be aborted with `close`.
     func endSending() {
         if state.pointee.part == .open, !isOver { end() }
     }
 
     // MARK: chunks
 
-    /// A byte of the lines around a chunk's data.
+    /// Consumes the framing lines around a chunk's data.
     private func takeFraming(_ bytes: UnsafeRawBufferPointer) -> Int? {
         for (at, byte) in bytes.enumerated() {
             if state.pointee.part == .chunkEnd {
@@ -154,7 +154,7 @@ extension HTTP2Stream {
         return bytes.count
     }
 
-    /// Lines up to an empty one.
+    /// Collects trailer lines up to the empty line.
     private func takeTrailers(_ bytes: UnsafeRawBufferPointer) -> Int? {
         let store = session.state.pointee.shared.store
         for (at, byte) in bytes.enumerated() {

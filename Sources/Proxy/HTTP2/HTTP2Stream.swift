@@ -1,81 +1,83 @@
-// HTTP2Stream: one request and its response within an HTTP2Session, used like a connection of HTTP/1.1 that carries just them. What is
-// read from it and written to it are heads of text, then lengths, chunks and trailers; frames are made of them here.
+// HTTP2Stream: one request and its response in an HTTP2Session, used like an HTTP/1.1 connection that carries only
+// them. Callers read and write HTTP/1.1 heads, bodies, chunks and trailers, which are converted from and to frames
+// here.
 //
 //     read      the peer's head, and its body as it comes: by its length, or in chunks when it has none
 //     send      our head and body; the end of the body ends the stream
 //     close     resets the stream unless both sides are through
 //
-// The other side of a `session` with a server works alike: there we send a request and read a response.
+// A stream to a backend server works the same way, but sends a request and reads a response.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 
 struct HTTP2Stream: BitwiseCopyable, Equatable {
-    /// What the bytes are that are sent next.
+    /// The part of the message that is sent next.
     enum Part: UInt8 {
         case head
-        /// So many bytes of body.
+        /// A body of known length.
         case length
         case chunkSize, chunkData, chunkEnd
         case trailers
-        /// Whatever comes, until the end is told.
+        /// Unframed bytes, until `endSending` is called.
         case open
         case done
     }
 
     struct State {
         let session: HTTP2Session
-        /// 0 until its request is sent, on our side: numbers have to go up as requests are sent, not as they are made (RFC 9113, 5.1.1).
+        /// The stream ID. For our own requests it is 0 until they are sent, because IDs must increase in sending order
+        /// (RFC 9113, 5.1.1).
         var number: UInt32
-        /// When a client began it.
+        /// When the client opened the stream.
         let openedMs: UInt64
-        /// By which whoever uses the stream knows it.
+        /// A token that identifies the stream's user.
         var owner: UInt64 = 0
 
         // From the peer.
-        /// Text: first `ahead` bytes that come before any data, then what follows the last.
+        /// HTTP/1.1 text. Its first `ahead` bytes precede the data, and the rest follows it.
         var text = ByteQueue()
         var ahead = 0
         var data = ByteQueue()
         var isChunked = false
         var isTunnel = false
         var hasHead = false
-        /// Of its body, as its head says; -1: it doesn't.
+        /// The body bytes still expected according to Content-Length; -1: unknown.
         var lengthLeft: Int64 = -1
-        /// Its end was received.
+        /// END_STREAM was received.
         var isReceived = false
-        /// The peer cancelled the stream; or it broke a rule.
+        /// The peer cancelled the stream, or the connection broke.
         var isCancelled = false
-        /// The peer looked at nothing: what was sent may be sent again (RFC 9113, 8.7).
+        /// The peer didn't process the request, so it can be retried (RFC 9113, 8.7).
         var isUntouched = false
         var fault: HTTP2Fault?
-        /// Data that the peer may still send, and what it may at once.
+        /// The remaining receive window, and its full size.
         var receiveWindow = HTTP2Limits.windowBytes
         var windowBytes = HTTP2Limits.windowBytes
-        /// Data that was read here, for which the peer hasn't got new room; and all of it.
+        /// Consumed data that no WINDOW_UPDATE has returned yet, and the total consumed.
         var owed = 0
         var read = 0
-        /// Nobody uses it any more: so much of its data was forgotten. -1: somebody does.
+        /// The bytes discarded since the user closed the stream; -1 while it is in use.
         var forgotten = -1
 
         // To the peer.
         var part = Part.head
-        /// Bytes of the body or of the chunk.
+        /// The bytes left in the body or chunk.
         var left: UInt64 = 0
         var sendWindow: Int
-        /// It answers HEAD, or asked for it: no body whatever the head says.
+        /// The request is HEAD, so the response has no body, whatever its headers say.
         var isHead = false
-        /// Its request asks for another protocol. And what the client has to hear when the server agrees to a WebSocket.
+        /// Whether the request may ask for an upgrade, and the Sec-WebSocket-Accept value for the client.
         var upgrades = false
         var accept = ByteQueue()
-        /// Our end was sent.
+        /// END_STREAM was sent.
         var isSent = false
-        /// It wants to send data and can't.
+        /// Sending is blocked.
         var isWaiting = false
-        /// Where its last frame of data stands among all that the session ever wrote.
+        /// The position of the stream's last DATA frame in the session's total output.
         var frameStart: UInt64 = 0
         var frameEnd: UInt64 = 0
-        /// Lines of trailers, the last of which isn't complete.
+        /// The trailer lines collected so far.
         var trailers = ByteQueue()
     }
 
@@ -99,7 +101,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     private var session: HTTP2Session { state.pointee.session }
     private var store: BlockStore { session.state.pointee.shared.store }
 
-    /// Gives back everything without a word to the peer.
+    /// Frees the stream without notifying the peer.
     func free() {
         let (session, store) = (session, store)
         session.state.pointee.streams.remove(self, store)
@@ -112,7 +114,8 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         store.give(state, Self.blockSize)
     }
 
-    /// Ends the stream: with a word to the peer unless it knows. A message that isn't whole must not pass for one.
+    /// Closes the stream, with a reset unless it is complete or already reset. A partial message must not look
+    /// complete.
     func close() {
         let number = state.pointee.number
         if number != 0, !state.pointee.isCancelled, !(state.pointee.isSent && state.pointee.isReceived),
@@ -125,8 +128,8 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         free()
     }
 
-    /// A whole response came before the request's end (RFC 9113, 8.1). The rest is taken in and forgotten: many clients read no answer
-    /// before they have sent everything, and take a reset for a failure.
+    /// Discards the rest of a request whose response is already complete (RFC 9113, 8.1). Many clients read no response
+    /// until they have sent everything, and treat a reset as a failure.
     private func forget() {
         let count = state.pointee.data.count
         state.pointee.text.free(store)
@@ -137,7 +140,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         forget(count)
     }
 
-    /// More of its data has come.
+    /// Accounts for discarded data, and resets the stream if there is too much.
     func forget(_ count: Int) {
         state.pointee.forgotten += count
         guard state.pointee.forgotten > HTTP2Limits.forgottenBytesMax else { return returnRoom(count) }
@@ -145,8 +148,9 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         free()
     }
 
-    /// The peer broke a rule: the stream is closed next. A client that is still at its request, and has heard nothing, gets 400 before the
-    /// reset: most people see the status of an answer, and few the code of a reset (RFC 9113, 8.1.1).
+    /// Records the peer's protocol violation; the stream is closed next. A client that is still sending and has no
+    /// response yet gets 400 before the reset, because users see a status more often than a reset code (RFC 9113,
+    /// 8.1.1).
     func fail(_ fault: HTTP2Fault) {
         if session.state.pointee.isServer, state.pointee.part == .head, !state.pointee.isReceived {
             _ = send(Array("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".utf8))
@@ -154,7 +158,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         state.pointee.fault = fault
     }
 
-    /// Ends a stream that nobody has looked at, since there is no place for it: its request can be sent again.
+    /// Refuses an unprocessed stream because the node is at its limit. The request can be retried.
     func refuse() {
         state.pointee.fault = .places
         close()
@@ -164,24 +168,24 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     var fault: HTTP2Fault? { state.pointee.fault }
     var isUntouched: Bool { state.pointee.isUntouched }
-    /// Of a message that has just begun: what `receive` gives before any data.
+    /// For a message that has just begun: the bytes that `receive` returns before any data.
     var headBytes: Int { state.pointee.ahead }
-    /// The peer's part has come whole.
+    /// The peer's message is complete.
     var isReceived: Bool { state.pointee.isReceived }
 
-    /// Its request may ask for another protocol. Said before it is sent.
+    /// Allows the request to ask for an upgrade. Call it before sending.
     func mayUpgrade() { state.pointee.upgrades = true }
 
-    /// Whoever uses it: named by a token.
+    /// A token that identifies the stream's user.
     var owner: UInt64 {
         get { state.pointee.owner }
         nonmutating set { state.pointee.owner = newValue }
     }
 
-    /// Its user has closed it, and its end is still to come.
+    /// The user has closed the stream, but the peer is still sending.
     var isForgotten: Bool { state.pointee.forgotten >= 0 }
 
-    /// Nothing more comes or goes.
+    /// The stream was cancelled or has failed.
     var isOver: Bool { state.pointee.isCancelled || state.pointee.fault != nil }
 
     /// There is something to read now.
@@ -192,7 +196,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     // MARK: from the session
 
-    /// A header was read: the message's own, or its trailers.
+    /// Handles a decoded header block: the message's headers or its trailers.
     func takeHeader(ends: Bool) throws(HTTP2Fault) {
         let shared = session.state.pointee.shared
         if state.pointee.hasHead {
@@ -208,7 +212,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
                 nonce: shared.state.pointee.nonce)
             state.pointee.isHead = body.isHead
         } else {
-            // Interim responses gather while our own client takes nothing.
+            // Interim responses accumulate while our own client reads nothing.
             guard state.pointee.text.count <= shared.blockBytesMax else { throw .interims }
             body = try HeaderText.response(
                 shared.state.pointee.list, to: &state.pointee.text, store, isWhole: ends,
@@ -224,7 +228,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         if ends { state.pointee.isReceived = true }
     }
 
-    /// Keeps data until it is read.
+    /// Buffers data until it is read.
     func take(_ bytes: Span<UInt8>, _ range: Range<Int>) throws(HTTP2Fault) {
         guard state.pointee.hasHead else { throw .trailers }
         if state.pointee.lengthLeft >= 0 {
@@ -234,7 +238,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         state.pointee.data.append(bytes, range, store)
     }
 
-    /// The peer's part is complete.
+    /// Handles the end of the peer's message.
     func takeEnd(withTrailers: Bool = false) throws(HTTP2Fault) {
         guard state.pointee.lengthLeft <= 0 else { throw .contentLength }
         state.pointee.isReceived = true
@@ -250,9 +254,9 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     // MARK: reading
 
-    /// Reads what has come, as much as fits.
+    /// Reads as much available data as fits.
     func receive(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
-        // What came before a reset can still be read, as from a socket.
+        // As with a socket, data that arrived before a reset can still be read.
         let isEmpty = state.pointee.text.isEmpty && state.pointee.data.isEmpty
         if state.pointee.fault != nil || state.pointee.isCancelled && isEmpty { return .failed(ECONNRESET) }
         var count = 0
@@ -271,7 +275,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         return state.pointee.isTunnel && state.pointee.isReceived ? .ended : .wouldBlock
     }
 
-    /// All that is there, for small messages.
+    /// Reads all available bytes. For small messages.
     func readAll() -> [UInt8] {
         var all: [UInt8] = []
         while true {
@@ -290,7 +294,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
             returnRoom(count)
             return count
         }
-        // `SIZE CR LF … CR LF`, as large as there is room for.
+        // Write one chunk, `SIZE CR LF … CR LF`, as large as the buffer allows.
         let digits = buffer.count >= 0x1000 ? 5 : 3
         let count = min(state.pointee.data.count, buffer.count - digits - 4, digits == 5 ? 0xf_ffff : 0xfff)
         guard count > 0 else { return 0 }
@@ -311,7 +315,8 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     private static let lineEnd = UInt16(0x0d0a).bigEndian
 
-    /// Data has been read, or was none: the peer may send as much again. Whoever sends much that is read soon may send more at once.
+    /// Returns consumed data or padding to the receive window. The window grows for a large body that is consumed
+    /// promptly.
     func returnRoom(_ count: Int) {
         state.pointee.owed += count
         state.pointee.read += count

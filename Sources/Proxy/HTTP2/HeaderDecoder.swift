@@ -1,7 +1,7 @@
 // HeaderDecoder: turns a header block into fields (RFC 7541). Pure but for its list's memory.
 //
-// What is broken ends the connection, since nothing after it could be understood; so does what has no room, since skipping it would
-// cost as much as reading it.
+// An invalid block ends the connection, because no later block could be decoded. So does an oversized block, because
+// skipping it would cost as much as decoding it.
 
 struct HeaderDecoder: BitwiseCopyable {
     private var table = HeaderTable()
@@ -19,7 +19,7 @@ struct HeaderDecoder: BitwiseCopyable {
             if first & 0x80 != 0 {
                 try copy(try Self.number(block, &at, bits: 7), &list)
             } else if first & 0xe0 == 0x20 {
-                // A new size stands before the first field only (4.2).
+                // A dynamic table size update is allowed only before the first field (4.2).
                 let bytes = try Self.number(block, &at, bits: 5)
                 guard list.count == 0, table.resize(bytes) else { throw .headerCode }
             } else {
@@ -29,7 +29,7 @@ struct HeaderDecoder: BitwiseCopyable {
         }
     }
 
-    /// A field that both sides know.
+    /// Decodes an indexed field.
     private func copy(_ number: Int, _ list: inout HeaderList) throws(HTTP2Fault) {
         let start = list.end
         let nameBytes = try copyName(number, withValue: true, &list)
@@ -48,8 +48,8 @@ struct HeaderDecoder: BitwiseCopyable {
         return count
     }
 
-    /// A field whose value, and maybe its name, is written out.
-    /// - Parameter isKept: it can be named by a number from now on.
+    /// Decodes a literal field, whose name may be indexed.
+    /// - Parameter isKept: add the field to the dynamic table.
     private mutating func read(
         _ block: Span<UInt8>, _ at: inout Int, bits: Int, isKept: Bool, _ list: inout HeaderList
     ) throws(HTTP2Fault) {
@@ -66,7 +66,7 @@ struct HeaderDecoder: BitwiseCopyable {
         if isKept { table.add(list.bytes(of: list[list.count - 1]), nameBytes: nameEnd &- start) }
     }
 
-    /// A number that begins in the last `bits` of a byte (5.1).
+    /// Decodes an integer with a prefix of `bits` bits (5.1).
     private static func number(_ block: Span<UInt8>, _ at: inout Int, bits: Int) throws(HTTP2Fault) -> Int {
         let most = 1 << bits - 1
         var value = Int(truncatingIfNeeded: block[at]) & most
@@ -96,10 +96,10 @@ struct HeaderDecoder: BitwiseCopyable {
         try decode(block, text, &list)
     }
 
-    /// Letters of five to thirty bits each (5.2).
+    /// Decodes a Huffman string, with codes of 5 to 30 bits (5.2).
     private func decode(_ block: Span<UInt8>, _ text: Range<Int>, _ list: inout HeaderList) throws(HTTP2Fault) {
         var at = text.lowerBound
-        /// The next bits are the first of `window`; `held` of them are the text's, the rest is zero.
+        /// The next input bits, left-aligned. The first `held` are valid and the rest are zero.
         var window: UInt64 = 0
         var held = 0
         while true {
@@ -108,10 +108,10 @@ struct HeaderDecoder: BitwiseCopyable {
                 held += 8
                 at += 1
             }
-            // Behind the text there are only ones, as its end is filled up.
+            // Extend the input with ones, like the padding at its end.
             let filled = held >= 32 ? window : window | UInt64.max >> UInt64(truncatingIfNeeded: held)
             guard let (letter, bits) = tables.letter(UInt32(truncatingIfNeeded: filled >> 32)), bits <= held else {
-                // Up to seven ones fill the last byte; anything else is a letter that was cut, or the code for the end.
+                // Valid padding is up to seven ones. Anything else is a truncated code or EOS.
                 guard held < 8, at == text.upperBound, filled == .max else { throw .headerCode }
                 return
             }

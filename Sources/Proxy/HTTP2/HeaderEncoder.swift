@@ -1,22 +1,23 @@
-// HeaderEncoder: turns a head of HTTP/1.1 that is complete and good into a header block (RFC 7541). Pure but for its memory.
+// HeaderEncoder: converts a complete, valid HTTP/1.1 head into an HPACK header block (RFC 7541). Pure except for its
+// memory.
 //
-// Names that both sides know are numbers, everything else is written out: what the peer would have to remember costs it memory and us a
-// search, and haproxy does without, too. Fields for one connection stay here (RFC 9113, 8.2.2).
+// Names in the static table are indexed, and everything else is literal. The dynamic table isn't used, as in haproxy:
+// it would cost the peer memory and us a search. Connection-specific fields are dropped (RFC 9113, 8.2.2).
 
 struct HeaderEncoder: BitwiseCopyable {
-    /// What a head says of its message.
+    /// A summary of an encoded head.
     struct Head: BitwiseCopyable, Equatable {
         enum Framing: BitwiseCopyable, Equatable {
             case length(UInt64)
             case chunked
-            /// To the end of the connection; of a request: none.
+            /// A response body that ends with the connection, or a request without a body.
             case open
         }
 
-        /// Of a response.
+        /// Only for responses.
         var status = 0
         var framing = Framing.open
-        /// Bytes of it, the empty line included.
+        /// The length of the HTTP/1.1 head, including the empty line.
         var count = 0
     }
 
@@ -30,7 +31,8 @@ struct HeaderEncoder: BitwiseCopyable {
         self.block = block
     }
 
-    /// Says that nothing will have to be remembered, whatever the peer allows (RFC 7541, 6.3). Comes first in a connection's first block.
+    /// Sets the dynamic table size to 0, whatever the peer allows (RFC 7541, 6.3). Must start a connection's first
+    /// block.
     mutating func forget() { block.append(0x20, store) }
 
     // MARK: heads
@@ -40,21 +42,21 @@ struct HeaderEncoder: BitwiseCopyable {
         guard bytes.count > 14 else { return nil }
         var head = Head()
         for at in 9..<12 { head.status = 10 * head.status + Int(bytes[at] &- 0x30) }
-        // Neither is a status of HTTP/2: the tunnel begins with 200 (RFC 8441, 5).
+        // HTTP/2 has no status 101: a tunnel begins with 200 (RFC 8441, 5).
         writeStatus(head.status == 101 ? 200 : head.status, bytes)
         guard let start = Self.lineEnd(bytes, from: 12) else { return nil }
         return writeFields(bytes, from: start, &head) ? head : nil
     }
 
     /// Writes a request's head; nil when `bytes` don't begin with a whole one.
-    /// - Parameter isTunnel: it asks for a WebSocket (RFC 8441, 5).
+    /// - Parameter isTunnel: the request opens a WebSocket (RFC 8441, 5).
     mutating func request(_ bytes: Span<UInt8>, isSecure: Bool, isTunnel: Bool = false) -> Head? {
         var head = Head()
         guard let start = Self.lineEnd(bytes, from: 0), let methodEnd = Bytes.find(Bytes.space, bytes, 0..<start),
             let pathEnd = Bytes.find(Bytes.space, bytes, methodEnd + 1..<start)
         else { return nil }
         if isTunnel {
-            // Names and lengths as in `write`.
+            // Pre-encoded `:method: CONNECT` and `:protocol: websocket`, in the format of `write`.
             block.append("\u{2}\u{7}CONNECT\0\u{9}:protocol\u{9}websocket", store)
         } else {
             write(name: 2, bytes, 0..<methodEnd)
@@ -65,12 +67,12 @@ struct HeaderEncoder: BitwiseCopyable {
         return writeFields(bytes, from: start, &head) ? head : nil
     }
 
-    /// Host, which stands before all other fields here (RFC 9113, 8.3).
+    /// Writes Host as `:authority`, which must precede all regular fields (RFC 9113, 8.3).
     private mutating func writeAuthority(_ bytes: Span<UInt8>, from start: Int) {
         if let host = Self.value(of: "host:", bytes, from: start), !host.isEmpty { write(name: 1, bytes, host) }
     }
 
-    /// Of a request that asks for a WebSocket.
+    /// The Sec-WebSocket-Key of a WebSocket upgrade request; nil for other requests.
     static func webSocketKey(_ bytes: Span<UInt8>) -> Range<Int>? {
         guard let start = lineEnd(bytes, from: 0), let upgrade = value(of: "upgrade:", bytes, from: start),
             Bytes.equal(bytes, upgrade, "websocket")
@@ -78,7 +80,7 @@ struct HeaderEncoder: BitwiseCopyable {
         return value(of: "sec-websocket-key:", bytes, from: start)
     }
 
-    /// What stands behind a name, which ends with a colon.
+    /// Finds a header's value. `name` includes the colon.
     private static func value(of name: StaticString, _ bytes: Span<UInt8>, from start: Int) -> Range<Int>? {
         var at = start
         while at < bytes.count, bytes[at] != Bytes.cr, let next = lineEnd(bytes, from: at) {
@@ -89,7 +91,7 @@ struct HeaderEncoder: BitwiseCopyable {
         return nil
     }
 
-    /// Writes trailers: lines without anything before or behind them.
+    /// Encodes trailers, given as field lines without a first line or a final empty line.
     mutating func trailers(_ bytes: Span<UInt8>) {
         var head = Head()
         _ = writeFields(bytes, from: 0, &head)
@@ -110,7 +112,7 @@ struct HeaderEncoder: BitwiseCopyable {
 
     // MARK: fields
 
-    /// False when the head has no end.
+    /// Returns false if the head is incomplete.
     private mutating func writeFields(_ bytes: Span<UInt8>, from start: Int, _ head: inout Head) -> Bool {
         var at = start
         while at < bytes.count, bytes[at] != Bytes.cr {
@@ -159,14 +161,15 @@ struct HeaderEncoder: BitwiseCopyable {
 
     private mutating func write(number: Int) { block.append(UInt8(0x80 | number), store) }
 
-    /// A field by a known name or a new one.
+    /// Writes a literal field with an indexed name, or with `newName`.
     private mutating func write(
         name: Int, _ bytes: Span<UInt8>, _ value: Range<Int>, newName: Range<Int>? = nil
     ) {
-        // Secrets are marked, so that nobody on the way remembers them either (7.1.3): authorization, cookie and set-cookie.
+        // Mark authorization, cookie and set-cookie as never indexed, so that intermediaries don't store them either
+        // (7.1.3).
         let isSecret = name == 23 || name == 32 || name == 55
         if newName == nil, value.count < 127 {
-            // As a rule number and length are two or three bytes, which go with the value.
+            // Fast path: index and length take two or three bytes, and are appended together with the value.
             let (start, count) = name < 15 ? (name, 1) : (15 | (name - 15) << 8, 2)
             let word = start | (isSecret ? 0x10 : 0) | value.count << (8 * count)
             return block.append(UInt64(word), count: count + 1, then: bytes, value, store)
@@ -180,7 +183,7 @@ struct HeaderEncoder: BitwiseCopyable {
         block.append(bytes, value, store)
     }
 
-    /// RFC 7541, 5.1.
+    /// Encodes a prefixed integer (RFC 7541, 5.1).
     private mutating func write(int value: Int, bits: Int, _ pattern: UInt8) {
         let most = 1 << bits - 1
         if value < most { return block.append(pattern | UInt8(value), store) }
@@ -195,7 +198,7 @@ struct HeaderEncoder: BitwiseCopyable {
 
     // MARK: reading
 
-    /// Where the line that goes on at `from` ends, behind its LF.
+    /// The offset after the next LF at or after `from`.
     private static func lineEnd(_ bytes: Span<UInt8>, from: Int) -> Int? {
         Bytes.find(Bytes.lf, bytes, from..<bytes.count).map { $0 + 1 }
     }

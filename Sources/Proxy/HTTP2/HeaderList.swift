@@ -1,5 +1,5 @@
-// HeaderList: the fields of one header, as HPACK has them: names and values behind each other in one piece of memory, without
-// anything between. One for each worker; what is in it is good until the next header is read.
+// HeaderList: the decoded fields of one header block, with names and values packed into one piece of memory. Each
+// worker has one list, whose contents are valid until the next block is decoded.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -18,7 +18,7 @@ struct HeaderList: BitwiseCopyable {
     private let fields: UnsafeMutablePointer<Field>
     let capacity: Int
     private(set) var count = 0
-    /// Bytes of all fields, and of the one that is being written.
+    /// The bytes used by all fields, including the one that is being written.
     private(set) var end = 0
 
     /// - Parameter capacity: bytes of all names and values.
@@ -48,7 +48,7 @@ struct HeaderList: BitwiseCopyable {
         try body(UnsafeBufferPointer(start: memory, count: end).span)
     }
 
-    /// False where it has no room, for this and the next two.
+    /// Like the other `append` functions, returns false if there is no room.
     @inline(__always) mutating func append(_ byte: UInt8) -> Bool {
         guard end < capacity else { return false }
         memory[end] = byte
@@ -70,7 +70,7 @@ struct HeaderList: BitwiseCopyable {
         return bytes.withUnsafeBytes { append(UnsafeRawBufferPointer(rebasing: $0[range])) }
     }
 
-    /// Completes a field of what was written since the last one. False where there are too many.
+    /// Completes a field from the bytes appended since the last one. Returns false if there are too many fields.
     mutating func close(start: Int, nameEnd: Int) -> Bool {
         guard count < HTTP2Limits.fieldsMax else { return false }
         fields[count] = Field(start: Int32(start), nameEnd: Int32(nameEnd), end: Int32(end))

@@ -1,6 +1,7 @@
-// HeaderTable: the headers that a peer has sent before and may name by a number (RFC 7541, 2.3.2): the newest first, the oldest leave.
+// HeaderTable: HPACK's dynamic table, of fields that a peer has sent and may refer to by index (RFC 7541, 2.3.2). The
+// newest entry comes first, and the oldest are evicted.
 //
-// Texts lie in a ring, so that nothing moves when entries come and go. Memory is taken with the first entry.
+// Texts are stored in a ring buffer, so entries never move. Memory is allocated with the first entry.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -9,23 +10,23 @@ struct HeaderTable: BitwiseCopyable {
     private struct Entry: BitwiseCopyable {
         var start: UInt16
         var nameBytes: UInt16
-        /// Of name and value.
+        /// The length of name and value together.
         var bytes: UInt16
     }
 
-    /// What an entry counts besides its texts (RFC 7541, 4.1).
+    /// The size charged per entry in addition to its name and value (RFC 7541, 4.1).
     private static let overhead = 32
     private static let entriesMax = HTTP2Limits.tableBytes / overhead
 
     private var texts: UnsafeMutableRawPointer?
     private var entries: UnsafeMutablePointer<Entry>?
-    /// Places in their rings: where the next text and the next entry go.
+    /// The ring positions of the next text and the next entry.
     private var end = 0
     private var next = 0
     private(set) var count = 0
-    /// Of all entries, with what each counts besides.
+    /// The size of all entries, including their overhead.
     private var size = 0
-    /// What the peer says that it uses.
+    /// The table size that the peer has set.
     private var sizeMax = HTTP2Limits.tableBytes
 
     func free() {
@@ -33,7 +34,7 @@ struct HeaderTable: BitwiseCopyable {
         entries?.deallocate()
     }
 
-    /// False for more than was allowed.
+    /// Applies a size update; false if it exceeds the allowed size.
     mutating func resize(_ bytes: Int) -> Bool {
         guard bytes <= HTTP2Limits.tableBytes else { return false }
         sizeMax = bytes
@@ -48,13 +49,13 @@ struct HeaderTable: BitwiseCopyable {
         }
     }
 
-    /// Where the entry lies that came so many before the next one: 1 for the newest, `count` for the oldest.
+    /// The ring position of an entry by age: 1 for the newest, `count` for the oldest.
     private func place(_ age: Int) -> Int { (next &- age &+ Self.entriesMax) % Self.entriesMax }
 
-    /// - Parameter text: name and value, which lie nowhere in this table.
+    /// - Parameter text: the name and value, which must not point into this table.
     mutating func add(_ text: UnsafeRawBufferPointer, nameBytes: Int) {
         let added = text.count &+ Self.overhead
-        // One that is larger than the table empties it (4.4).
+        // An entry that is larger than the table empties it (4.4).
         evict(until: max(sizeMax &- added, 0))
         guard added <= sizeMax, let first = text.baseAddress else { return }
         let texts = self.texts ?? .allocate(byteCount: HTTP2Limits.tableBytes, alignment: 16)
@@ -63,7 +64,7 @@ struct HeaderTable: BitwiseCopyable {
         let straight = min(text.count, HTTP2Limits.tableBytes &- end)
         memcpy(texts.advanced(by: end), first, straight)
         memcpy(texts, first.advanced(by: straight), text.count &- straight)
-        // All three fit: no text is longer than the table.
+        // All three fit into 16 bits, because no text is longer than the table.
         entries[next] = Entry(
             start: UInt16(truncatingIfNeeded: end), nameBytes: UInt16(truncatingIfNeeded: nameBytes),
             bytes: UInt16(truncatingIfNeeded: text.count))
@@ -73,7 +74,7 @@ struct HeaderTable: BitwiseCopyable {
         size &+= added
     }
 
-    /// Writes an entry's name, and its value too where asked, to the end of a list; how many bytes the name has, or nil where there is no
+    /// Appends an entry's name, and optionally its value, to a list. Returns the name's length, or nil if there is no
     /// such entry or no room.
     /// - Parameter index: 0 for the newest.
     func copy(_ index: Int, withValue: Bool, to list: inout HeaderList) -> Int? {

@@ -1,27 +1,29 @@
-// HeaderText: writes the fields of HTTP/2 as a head of HTTP/1.1, which everything behind this folder understands. Pure but for memory.
+// HeaderText: converts HTTP/2 fields into an HTTP/1.1 head, which the rest of the proxy processes. Pure except for
+// memory.
 //
-// What only HTTP/2 can break is refused here (RFC 9113, 8.2 and 8.3); all other rules are those for HTTP/1.1's own heads, which look at the
-// result again. So nothing may get into it that a line of HTTP/1.1 would take for something else: no line end, no colon in a name.
+// Only violations specific to HTTP/2 are rejected here (RFC 9113, 8.2 and 8.3); the HTTP/1.1 parser then applies all
+// other rules to the result. So the output must contain nothing that would change its meaning in HTTP/1.1: no line end
+// in a field, and no colon in a name.
 
 struct HeaderText: BitwiseCopyable {
-    /// Where it is written to.
+    /// The output.
     private var text: ByteQueue
     private let store: BlockStore
 
-    /// What a head says of its message's body.
+    /// The body framing that a head declares.
     struct Body: BitwiseCopyable, Equatable {
-        /// Content-Length; -1: it doesn't say.
+        /// Content-Length; -1 if absent.
         var length: Int64 = -1
         var isChunked = false
-        /// CONNECT for a WebSocket (RFC 8441): bytes both ways as they come.
+        /// CONNECT for a WebSocket (RFC 8441): unframed bytes in both directions.
         var isTunnel = false
         /// HEAD: its response has no body.
         var isHead = false
-        /// Of a response.
+        /// Only for responses.
         var status = 0
     }
 
-    /// The fields that begin with a colon.
+    /// The pseudo-header fields.
     private struct Pseudo {
         var method = 0..<0
         var scheme = 0..<0
@@ -67,7 +69,7 @@ struct HeaderText: BitwiseCopyable {
             guard isConnect, Bytes.equal(bytes, pseudo.proto, "websocket"), !isWhole else { throw .pseudoField }
         }
         if !isConnect || body.isTunnel {
-            // Anything else could pass for a whole address, which names a host of its own.
+            // Any other path could be parsed as an absolute URL with its own host.
             guard !pseudo.scheme.isEmpty, !pseudo.path.isEmpty,
                 bytes[pseudo.path.lowerBound] == UInt8(ascii: "/") || Bytes.equalExactly(bytes, pseudo.path, "*")
             else { throw .pseudoField }
@@ -89,7 +91,7 @@ struct HeaderText: BitwiseCopyable {
             write("\r\n")
         } else if isWhole {
             guard body.length <= 0 else { throw .contentLength }
-            // RFC 9110, 8.6: a method that has a body says that this one is empty.
+            // A method that normally has a body must declare an empty one (RFC 9110, 8.6).
             if body.length < 0, Self.hasBody(bytes, pseudo.method) { write("content-length: 0\r\n") }
         } else if body.length < 0 {
             body.isChunked = true
@@ -112,10 +114,10 @@ struct HeaderText: BitwiseCopyable {
         if isConnect && !body.isTunnel {
             write(bytes, pseudo.authority)
         } else {
-            // https may come in clear text, from something in front that ends TLS. Another scheme is for the rules of absolute
-            // targets to judge.
+            // https may arrive in cleartext from a proxy that terminates TLS. Any other scheme is written as an
+            // absolute target, for the HTTP/1.1 parser to judge.
             if !Bytes.equal(bytes, pseudo.scheme, "http"), !Bytes.equal(bytes, pseudo.scheme, "https") {
-                // Nothing but a scheme: what stands behind it must not pass for the host.
+                // Allow only scheme characters, so that nothing in it can be parsed as the host.
                 let end = Bytes.skipPlain(bytes, pseudo.scheme)
                 guard end == pseudo.scheme.upperBound else { throw .pseudoField }
                 write(bytes, pseudo.scheme)
@@ -127,8 +129,7 @@ struct HeaderText: BitwiseCopyable {
         write(" HTTP/1.1\r\n")
     }
 
-    /// The authority, or the Host field of a request without one; both have to be the same, whether they say the scheme's own port or not
-    /// (8.3.1).
+    /// Returns `:authority`, or else Host. If both are present they must be equal, apart from the default port (8.3.1).
     private static func host(
         _ list: HeaderList, _ bytes: Span<UInt8>, from first: Int, _ pseudo: Pseudo
     ) throws(HTTP2Fault) -> Range<Int> {
@@ -144,7 +145,7 @@ struct HeaderText: BitwiseCopyable {
             if host.isEmpty { host = value }
             guard Bytes.equal(bytes, name(host), name(value)) else { throw .authority }
         }
-        // It goes into a line of its own, and maybe into the first one.
+        // The host is written into a header line, and possibly into the request line.
         guard Bytes.skipVisible(bytes, host) == host.upperBound else { throw .fieldValue }
         return host
     }
@@ -154,8 +155,8 @@ struct HeaderText: BitwiseCopyable {
     /// Appends a response's head to `text`.
     /// - Parameters:
     ///   - isWhole: no body follows.
-    ///   - hasNoBody: it answers HEAD.
-    ///   - accept: it answers the wish for a WebSocket: what a server says that agrees. Otherwise empty.
+    ///   - hasNoBody: this is the response to HEAD.
+    ///   - accept: the Sec-WebSocket-Accept value if the request opened a WebSocket; otherwise empty.
     static func response(
         _ list: HeaderList, to text: inout ByteQueue, _ store: BlockStore, isWhole: Bool, hasNoBody: Bool,
         accept: ByteQueue = ByteQueue()
@@ -194,11 +195,11 @@ struct HeaderText: BitwiseCopyable {
         write(bytes, pseudo.status)
         write(" \r\n")
         let isEmpty = hasNoBody || body.status < 200 || body.status == 204 || body.status == 304
-        // In HTTP/1.1's form nothing can follow a body with a length.
+        // In HTTP/1.1, trailers can't follow a body with Content-Length.
         body.isChunked = !isWhole && !isEmpty && Self.mayHaveTrailers(list, bytes, from: first)
         try writeFields(list, bytes, from: first, &body, ofResponse: true)
         if !isEmpty, body.length < 0 || body.isChunked {
-            // Unless the length is known, the end of the stream is the end of the last chunk.
+            // Without a known length the body is chunked, and the end of the stream becomes the last chunk.
             body.isChunked = !isWhole
             write(isWhole ? "content-length: 0\r\n" : "transfer-encoding: chunked\r\n")
         }
@@ -209,7 +210,7 @@ struct HeaderText: BitwiseCopyable {
 
     // MARK: trailers
 
-    /// Whether a response says that fields will follow its body; gRPC's always have some.
+    /// Whether a response announces trailers. gRPC responses always have them.
     private static func mayHaveTrailers(_ list: HeaderList, _ bytes: Span<UInt8>, from first: Int) -> Bool {
         for index in first..<list.count {
             let (name, value) = (list[index].name, list[index].value)
@@ -223,7 +224,7 @@ struct HeaderText: BitwiseCopyable {
         return false
     }
 
-    /// Appends fields behind a body, as a chunked one ends.
+    /// Appends fields as the trailer section of a chunked body.
     static func trailers(
         _ list: HeaderList, to text: inout ByteQueue, _ store: BlockStore, ofResponse: Bool
     ) throws(HTTP2Fault) {
@@ -239,7 +240,7 @@ struct HeaderText: BitwiseCopyable {
 
     private static let statusBit: UInt8 = 0x20
 
-    /// Reads the fields that begin with a colon, which stand before all others; returns where those begin.
+    /// Reads the pseudo-header fields, which come first, and returns the index of the first regular field.
     private static func readPseudo(
         _ list: HeaderList, _ bytes: Span<UInt8>, _ pseudo: inout Pseudo
     ) throws(HTTP2Fault) -> Int {
@@ -248,7 +249,8 @@ struct HeaderText: BitwiseCopyable {
             let field = list[index]
             guard !field.name.isEmpty else { throw .fieldName }
             guard bytes[field.name.lowerBound] == Bytes.colon else { break }
-            // Letters beyond ASCII in a path are as ordinary as over HTTP/1.1. Elsewhere the rules for what they become refuse them.
+            // Non-ASCII bytes are allowed in a path, as in HTTP/1.1. In other pseudo-headers the HTTP/1.1 parser
+            // rejects them.
             var end = Bytes.skipVisible(bytes, field.value)
             while end < field.value.upperBound, bytes[end] >= 0x80 {
                 end = Bytes.skipVisible(bytes, end + 1..<field.value.upperBound)
@@ -295,7 +297,7 @@ struct HeaderText: BitwiseCopyable {
                 17 where Bytes.equalExactly(bytes, field.name, "transfer-encoding"):
                 throw .hopField
             case 14 where Bytes.equalExactly(bytes, field.name, "content-length"):
-                // What is no length is for the rules of HTTP/1.1 to refuse.
+                // An invalid length is left for the HTTP/1.1 parser to reject.
                 let length = isTrailer ? nil : Bytes.number(bytes, value, digitsMax: 18)
                 body.length = length.map(Int64.init) ?? body.length
                 if body.isChunked, length != nil { continue }
@@ -306,7 +308,8 @@ struct HeaderText: BitwiseCopyable {
         if cookies > 0 { writeCookies(list, bytes, from: first) }
     }
 
-    /// The value without spaces at its ends: as ordinary as over HTTP/1.1, though RFC 9113, 8.2.1, forbids them.
+    /// Validates a field and trims its value. Surrounding spaces are tolerated as in HTTP/1.1, although RFC 9113, 8.2.1
+    /// forbids them.
     private static func checkedValue(
         _ field: HeaderList.Field, _ bytes: Span<UInt8>, _ ofResponse: Bool
     ) throws(HTTP2Fault) -> Range<Int> {
@@ -322,7 +325,7 @@ struct HeaderText: BitwiseCopyable {
         return Bytes.trimmed(bytes, field.value)
     }
 
-    /// HTTP/2 may cut a cookie field into several, which belong together (8.2.3).
+    /// Joins the cookie fields, which HTTP/2 may split (8.2.3).
     private mutating func writeCookies(_ list: HeaderList, _ bytes: Span<UInt8>, from first: Int) {
         var isFirst = true
         for index in first..<list.count where Bytes.equalExactly(bytes, list[index].name, "cookie") {

@@ -1,9 +1,9 @@
 // StreamTable: finds a connection's streams by their numbers.
 // Unsafe code is allowed in this file (see TidyTests).
 
-/// The streams of a connection that haven't ended, in no order. It has memory only while there are some.
+/// A connection's open streams, in no order. The table has memory only while it is not empty.
 struct StreamTable: BitwiseCopyable {
-    /// More than there ever are at a time.
+    /// Exceeds the limit on concurrent streams.
     static let capacity = 128
     private static let blockSize = 1
 
@@ -41,7 +41,7 @@ struct StreamTable: BitwiseCopyable {
         count += 1
     }
 
-    /// Gives a stream its number, which it had none of.
+    /// Sets the ID of a stream that was added without one.
     func number(_ stream: HTTP2Stream, _ number: UInt32) {
         guard let memory else { return }
         for index in 0..<count where streams(memory)[index] == stream { numbers(memory)[index] = number }
