@@ -16,7 +16,8 @@ struct ACMEProblem: Error, Equatable, CustomStringConvertible {
     var isPassing = false
 
     /// Another node leads, and does the rest.
-    static let overtaken = ACMEProblem(description: "another node goes on with it", kind: "overtaken", isPassing: true)
+    static let overtaken = ACMEProblem(
+        description: "another node continues the order", kind: "overtaken", isPassing: true)
 }
 
 struct ACMEAnswer {
@@ -51,7 +52,8 @@ struct ACMEAnswer {
         let json = JSONValue(JSON5.parse(answer.body).value)
         let kind = json["type"].text?.split(separator: ":").last.map(String.init) ?? ""
         return ACMEProblem(
-            description: text(json) ?? "\(url) answered \(answer.status)", kind: kind, retryAfter: patience(answer),
+            description: text(json) ?? "\(url) returned status \(answer.status)", kind: kind,
+            retryAfter: patience(answer),
             isPassing: answer.status >= 500)
     }
 

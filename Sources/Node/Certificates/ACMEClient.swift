@@ -56,7 +56,7 @@ struct ACMEClient {
             if error.isPassing || error.kind == "rateLimited" { throw error }
             answer = try register(url, emails, external)
         }
-        guard let found = answer.url else { throw ACMEProblem(description: "\(url) names no account") }
+        guard let found = answer.url else { throw ACMEProblem(description: "\(url) returned no account URL") }
         account = found
         orders = answer.json["orders"].text
         let known = answer.json["contact"]
@@ -80,7 +80,7 @@ struct ACMEClient {
         if external == nil, directory["meta"]["externalAccountRequired"].flag {
             throw ACMEProblem(
                 description:
-                    "\(directoryURL) wants an account that you have there: add acme: { account: { id, keyFile } }")
+                    "\(directoryURL) requires external account binding (EAB): add acme: { account: { id, keyFile } }")
         }
         let binding = external.map { self.binding($0, url) }
         var writer = JSONWriter()
@@ -128,7 +128,7 @@ struct ACMEClient {
 
     /// - Parameter payload: JSON; nil: the resource is only read.
     mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> ACMEAnswer {
-        var last = ACMEProblem(description: "\(url) accepts no nonce")
+        var last = ACMEProblem(description: "\(url) rejected every nonce")
         for _ in 0..<Limit.nonceAttempts {
             let answer = try request(url, try signed(url, payload))
             if (200..<300).contains(answer.status) { return ACMEAnswer(answer) }
@@ -151,7 +151,7 @@ struct ACMEClient {
             _ = try request(directory["newNonce"].text ?? "", nil)
         }
         guard let nonce = nonce.take() else {
-            throw ACMEProblem(description: "\(directoryURL) gives no nonce")
+            throw ACMEProblem(description: "\(directoryURL) returned no nonce")
         }
         var head = JSONWriter()
         head.object { writer in
@@ -180,13 +180,13 @@ struct ACMEClient {
     private mutating func request(_ text: String, _ body: [UInt8]?) throws(ACMEProblem) -> HTTPAnswer {
         guard let url = WebAddress(text) else {
             throw ACMEProblem(
-                description: "\(directoryURL) names something that isn't an https address: \(text.printable)")
+                description: "\(directoryURL) returned a URL that isn't a valid https URL: \(text.printable)")
         }
         var head = "\(body == nil ? "GET" : "POST") \(url.path) HTTP/1.1\r\nHost: \(url.authority)\r\n"
         head += "User-Agent: triad/\(Version.text)\r\nAccept: application/json, application/pem-certificate-chain\r\n"
         if let body { head += "Content-Type: application/jose+json\r\nContent-Length: \(body.count)\r\n" }
         head += "Connection: close\r\n\r\n"
-        var last = "it has no address"
+        var last = "its name has no IP address"
         do throws(LookupProblem) {
             let client = try connection(to: url.host)
             for address in try NameLookup.servers(of: HostName(name: url.host, port: url.port)) {
@@ -198,11 +198,11 @@ struct ACMEClient {
                     if let fresh = answer.field("replay-nonce") { nonce = fresh }
                     return answer
                 } catch {
-                    last = error.isTrust ? "\(error); acme.caFile can name its authority" : error.description
+                    last = error.isTrust ? "\(error); to trust a private CA, set acme.caFile" : error.description
                 }
             }
         } catch { last = error.description }
-        throw ACMEProblem(description: "\(url.authority) can't be asked: \(last)", isPassing: true)
+        throw ACMEProblem(description: "request to \(url.authority) failed: \(last)", isPassing: true)
     }
 
     private mutating func connection(to host: String) throws(LookupProblem) -> TLSClient {

@@ -87,7 +87,7 @@ struct ACMEOrder {
         if answer.json["status"].text == "ready" { try finalize(answer.json["finalize"].text ?? "", by: &client) }
         answer = try wait(url, by: &client) { !["ready", "processing"].contains($0["status"].text) }
         guard answer.json["status"].text == "valid", let place = answer.json["certificate"].text else {
-            throw ACMEProblem(description: ACMEAnswer.text(answer.json["error"]) ?? "the authority refused the order")
+            throw ACMEProblem(description: ACMEAnswer.text(answer.json["error"]) ?? "the CA rejected the order")
         }
         return try install(try client.get(place).body)
     }
@@ -155,7 +155,7 @@ struct ACMEOrder {
         }
         let url = client.resource("newOrder") ?? ""
         guard let place = try client.post(url, writer.bytes).url else {
-            throw ACMEProblem(description: "\(url) names no order")
+            throw ACMEProblem(description: "\(url) returned no order URL")
         }
         return place
     }
@@ -188,7 +188,8 @@ struct ACMEOrder {
     private mutating func prove(_ authorizations: [String], by client: inout ACMEClient) throws(ACMEProblem) {
         guard authorizations.count <= Limit.proofs else {
             throw ACMEProblem(
-                description: "the authority wants \(authorizations.count) names shown; at most \(Limit.proofs) can be")
+                description:
+                    "the CA requires \(authorizations.count) authorizations; the limit per order is \(Limit.proofs)")
         }
         var open: [String] = []
         var proofs: [ACMEProof] = []
@@ -215,8 +216,8 @@ struct ACMEOrder {
             let answer = try verdict(on: url, open, by: &client)
             guard answer.json["status"].text == "valid" else {
                 throw ACMEProblem(
-                    description: "\(answer.json["identifier"]["value"].text ?? "the name") isn't shown to lead here: "
-                        + (Self.error(of: answer.json) ?? "the authority doesn't say why"))
+                    description: "validation of \(answer.json["identifier"]["value"].text ?? "the name") failed: "
+                        + (Self.error(of: answer.json) ?? "the CA gave no reason"))
             }
         }
     }
@@ -267,9 +268,9 @@ struct ACMEOrder {
         }
         let types = offered.compactMap { $0["type"].text }.joined(separator: ", ")
         throw ACMEProblem(
-            description: "the authority wants \(name) shown by \(types.printable); "
+            description: "no usable ACME challenge for \(name): the CA offers \(types.printable); "
                 + (ways.isEmpty
-                    ? "no frontend can: it takes one with TLS, or port 80" : "add acme: { dns: { command: [\"…\"] } }"))
+                    ? "add a frontend with TLS or one on port 80" : "add acme: { dns: { command: [\"…\"] } }"))
     }
 
     /// Letters, digits, `-` and `_` (RFC 8555, 8.1): it becomes part of a path, a text and a certificate.
@@ -291,7 +292,8 @@ struct ACMEOrder {
             case .done: break
             case .failed(let problem): throw ACMEProblem(description: "acme.dns: \(problem)")
             case .killed(let path):
-                throw ACMEProblem(description: "acme.dns: \(path) was killed after \(Limit.dnsTimeoutMs / 1_000) s")
+                let limit = Quantity.text(.milliseconds(Limit.dnsTimeoutMs))
+                throw ACMEProblem(description: "acme.dns: \(path) timed out after \(limit) and was killed")
             }
         }
     }
@@ -299,7 +301,9 @@ struct ACMEOrder {
     // MARK: the certificate
 
     private func key() throws(ACMEProblem) -> SigningKey {
-        guard let key = SigningKey(order.key) else { throw ACMEProblem(description: "the order's key is damaged") }
+        guard let key = SigningKey(order.key) else {
+            throw ACMEProblem(description: "the order's private key is corrupt")
+        }
         return key
     }
 
@@ -315,7 +319,7 @@ struct ACMEOrder {
     private mutating func install(_ chain: [UInt8]) throws(ACMEProblem) -> TLSCertificate {
         let pem = String(decoding: chain, as: UTF8.self).trimmed + "\n" + (try key().pem)
         let certificate = try Self.own { () throws(TLSError) in
-            try TLSCertificate("the authority's answer", pem: Array(pem.utf8))
+            try TLSCertificate("the CA's response", pem: Array(pem.utf8))
         }
         // Else it was written by the leader before, which didn't come to the next line.
         if store.state.certificate(plan.id)?.certificate != certificate {
@@ -339,7 +343,8 @@ struct ACMEOrder {
             if isOver(answer.json) { return answer }
             guard System.bootNanoseconds() < deadline else {
                 throw ACMEProblem(
-                    description: "the authority isn't done after \(Limit.patienceNanoseconds / 1_000_000_000) s",
+                    description:
+                        "the CA did not finish within \(Quantity.text(.nanoseconds(Limit.patienceNanoseconds)))",
                     isPassing: true)
             }
             let asked = UInt32(clamping: (answer.retryAfter ?? .zero).nanoseconds / 1_000)

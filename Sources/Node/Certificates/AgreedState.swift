@@ -61,7 +61,7 @@ package struct AgreedState: Sendable {
         let parts = document.name.split(separator: ".", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return nil }
         let (kind, id) = (parts[0], parts[1])
-        let unreadable = "a later version of triad wrote it"
+        let unreadable = "a later version of Triad wrote it; upgrade this node"
         switch kind {
         case "certificate":
             if let known = former.certificates.first(where: { $0.id == id && $0.revision == document.revision }) {

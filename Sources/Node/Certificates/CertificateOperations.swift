@@ -91,8 +91,8 @@ extension CertificateOperation {
         let agreed = AgreedCertificate(names: certificate.names, directory: "", pem: certificate.pem)
         let written = try store.write(AgreedCertificate.name(of: id), agreed.bytes)
         let names = certificate.names.joined(separator: ", ")
-        let who = written.isEverywhere ? "all live nodes have" : "the cluster has, but not yet every live node,"
-        return (200, "done: \(who) the certificate for \(names) until \(certificate.lastDay)")
+        let holders = written.isEverywhere ? "all live nodes have" : "a quorum, but not yet every live node, has"
+        return (200, "done: \(holders) the certificate for \(names), valid until \(certificate.lastDay)")
     }
 
     private static func remove(
@@ -100,7 +100,7 @@ extension CertificateOperation {
     ) throws(DocumentProblem) -> (Int, String) {
         if store.state.unreadable.contains(name) {
             try store.write(name, nil)
-            return (200, "done: the document is gone")
+            return (200, "done: the unreadable document was removed")
         }
         let found = store.state.certificates.filter { $0.certificate.names.contains(name) }
         let free = found.filter { entry in !plans.contains { $0.id == entry.id } }
@@ -110,24 +110,24 @@ extension CertificateOperation {
         if free.isEmpty {
             return (
                 409,
-                "the file has the cluster order the certificate for \(name); take it out of certificates there first"
+                "the certificate for \(name) is managed by ACME; remove it from `certificates` in the configuration first"
             )
         }
         for entry in free { try store.write(AgreedCertificate.name(of: entry.id), nil, replacing: entry.revision) }
-        return (200, "done: no node has it any more")
+        return (200, "done: the certificate was removed from the cluster")
     }
 
     private static func renew(
         _ name: String, _ store: CertificateStore, _ plans: [SitePlan]
     ) throws(DocumentProblem) -> (Int, String) {
         guard let plan = plans.first(where: { $0.site.names.contains(name) }) else {
-            return (404, "the file doesn't have the cluster order a certificate for \(name)")
+            return (404, "the configuration has no ACME certificate for \(name)")
         }
         var order = plan.order?.order ?? AgreedOrder(names: plan.site.names, directory: plan.directory)
         let isAtWork = !order.key.isEmpty && order.failures == 0
-        if isAtWork { return (409, "a certificate for \(name) is being ordered now") }
+        if isAtWork { return (409, "a certificate for \(name) is already being ordered") }
         (order.notBeforeMs, order.isWanted) = (0, true)
         try store.write(AgreedOrder.name(of: plan.id), order.bytes, replacing: plan.orderRevision)
-        return (200, "the leader orders a new certificate for \(name); `triad certificates` shows what comes of it")
+        return (200, "the leader will order a new certificate for \(name); run `triad certificates` to see the result")
     }
 }

@@ -114,7 +114,8 @@ package final class CertificateOrders: Sendable {
         var order = ACMEOrder(plan, duty.acme, emails: emails, ways: duty.ways, store) { [self] in leads }
         do {
             let certificate = try order.run()
-            tell("\(name): \(certificate.issuer) issued a certificate until \(certificate.lastDay)", isGood: true)
+            tell(
+                "\(name): \(certificate.issuer) issued a certificate, valid until \(certificate.lastDay)", isGood: true)
         } catch {
             guard error.kind != ACMEProblem.overtaken.kind, leads else {
                 // What the others have changed is here in a moment.

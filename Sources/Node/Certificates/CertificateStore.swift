@@ -77,7 +77,7 @@ package final class CertificateStore: Sendable {
             sealed = vault.seal(bytes, as: name)
             if sealed == nil {
                 throw DocumentProblem(
-                    description: "what the nodes share is encrypted with the gossip key, and there is none")
+                    description: "shared certificates are encrypted with the gossip key, but none is configured")
             }
         }
         let written = try desk.change(name, to: sealed, replacing: replaced ?? known)
@@ -86,7 +86,7 @@ package final class CertificateStore: Sendable {
             if bytes == nil ? seen == nil : seen ?? 0 >= written.revision { return written }
             usleep(2_000)
         }
-        throw DocumentProblem(description: "this node doesn't see its own change of \(name)")
+        throw DocumentProblem(description: "timed out waiting for this node to apply its change to \(name)")
     }
 
     private static func shown(_ proofs: [ACMEProof]) -> [String: TLSCertificate] {

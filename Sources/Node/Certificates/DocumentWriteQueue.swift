@@ -44,7 +44,7 @@ package struct DocumentChange: Sendable, Equatable {
 }
 
 package final class DocumentWriteQueue: Sendable {
-    /// Longer than it takes the control thread to say that the cluster doesn't answer.
+    /// Longer than it takes the control thread to say that timed out waiting for the cluster to commit the change.
     private static let patienceMs = 60_000
 
     private struct State {
@@ -75,7 +75,7 @@ package final class DocumentWriteQueue: Sendable {
             if let result = state.withLock({ $0.results.removeValue(forKey: number) }) { return try result.get() }
             usleep(2_000)
         }
-        throw DocumentProblem(description: "the cluster doesn't answer")
+        throw DocumentProblem(description: "timed out waiting for the cluster to commit the change")
     }
 
     /// Takes the news in; `next` has them.

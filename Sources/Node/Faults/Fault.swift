@@ -39,7 +39,7 @@ struct Fault {
         case SIGABRT: "SIGABRT"
         case SIGBUS: "SIGBUS"
         case SIGFPE: "SIGFPE"
-        case SIGVTALRM: "SIGVTALRM (it computed without end)"
+        case SIGVTALRM: "SIGVTALRM (CPU time limit exceeded)"
         default: "SIGSEGV"
         }
     }

@@ -46,7 +46,8 @@ struct PreviousRun {
                 frontends.indices.contains(request.frontend) ? " at frontend \(frontends[request.frontend])" : ""
             return "; it worked on \(request.text)\(frontend)"
         }
-        return "this process met a fault and started itself again, \(away) ms later: \(fault.cause)\(work ?? ""); "
+        return
+            "this process crashed and restarted itself after \(Quantity.text(.milliseconds(away))): \(fault.cause)\(work ?? ""); "
             + "please report it with this line and the backtrace that follows it"
     }
 }

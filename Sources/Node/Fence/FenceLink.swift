@@ -287,12 +287,12 @@ package struct FenceLink: ~Copyable {
         let how =
             switch end {
             case .signalled(SIGKILL):
-                "the fence was killed (signal 9): by the kernel, because it stood still past its lease or memory ran out, or by "
-                    + "somebody"
+                "the fence was killed (signal 9): it stalled past its lease, the machine ran out of memory, or "
+                    + "another process killed it"
             case let end?: "the fence ended (\(end))"
             case nil: "the fence ended"
             }
-        return how + (words.isEmpty ? "" : "; its last words: \(words)") + "; a new one is started"
+        return how + (words.isEmpty ? "" : "; its last error: \(words)") + "; starting a new fence"
     }
 
     private mutating func end() {

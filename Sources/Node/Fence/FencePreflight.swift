@@ -27,7 +27,7 @@ package enum FencePreflight {
             problems.append(
                 Problem(
                     text:
-                        "no ip on PATH, which moves the VIP: install iproute2, or add its directory (often /usr/sbin) "
+                        "no ip on PATH, and Triad needs it to move the VIP: install iproute2, or add its directory (often /usr/sbin) "
                         + "to PATH",
                     isFatal: true))
         }
@@ -35,7 +35,7 @@ package enum FencePreflight {
             let text =
                 gate == .required
                 ? "no nft on PATH, which fencing \"gate\" needs: install nftables"
-                : "no nft on PATH: the VIP of a node that crashes moves about 1.3 s later than with it: install nftables"
+                : "no nft on PATH: without it, failover after a node crash takes about 1.3s longer: install nftables"
             problems.append(Problem(text: text, isFatal: gate == .required))
         }
         return problems + permissions() + self.problems(of: vips)
@@ -58,14 +58,15 @@ package enum FencePreflight {
             }
         } catch {
             problems.append(
-                Problem(text: "the kernel's addresses can't be watched: \(error); AF_NETLINK is needed", isFatal: true))
+                Problem(
+                    text: "IP address changes can't be monitored: \(error); allow AF_NETLINK sockets", isFatal: true))
         }
         if (try? Announcer()) == nil {
             problems.append(
                 Problem(
                     text:
                         "the VIP can't be announced to neighbours without CAP_NET_RAW, so they may take up to a minute "
-                        + "to follow it: add it to the process's capabilities",
+                        + "to follow a failover: add it to the process's capabilities",
                     isFatal: false))
         }
         return problems
@@ -83,7 +84,7 @@ package enum FencePreflight {
             return [
                 Problem(
                     text: "vip \(vip.text): there is no interface \"\(vip.interface)\"; this machine has \(names). "
-                        + "Where machines differ, nodes[].interface names each one's",
+                        + "If interface names differ between machines, set nodes[].interface",
                     isFatal: true)
             ]
         }

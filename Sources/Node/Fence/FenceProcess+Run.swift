@@ -15,7 +15,7 @@ extension FenceProcess {
         _ = clinux_pass_on_capability(12)
         _ = clinux_set_nonblocking(STDIN_FILENO)
         guard let settings = firstCommand() else {
-            Console.error("triad fence: for `triad run` only, which starts it and talks to it on standard input")
+            Console.error("triad fence: this is an internal command that only `triad run` starts")
             return 2
         }
         do throws(SystemError) {
@@ -24,7 +24,7 @@ extension FenceProcess {
             process.localClients.finish()
             return 0
         } catch {
-            _ = Subprocess.write(STDIN_FILENO, FenceAnswer.failed("the fence can't work: \(error)").encoded())
+            _ = Subprocess.write(STDIN_FILENO, FenceAnswer.failed("the fence failed to initialize: \(error)").encoded())
             return 1
         }
     }

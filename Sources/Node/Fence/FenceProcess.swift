@@ -57,7 +57,8 @@ package struct FenceProcess: ~Copyable {
     private var exiting = false
 
     package static let command = Subcommand(
-        name: "fence", summary: "owns the VIP for `triad run`, which starts it", hidden: true, run: { _ in run() })
+        name: "fence", summary: "add and remove the VIP (internal, started by `triad run`)", hidden: true,
+        run: { _ in run() })
 
     init(_ settings: FenceSettings) throws(SystemError) {
         let reactor = try Reactor(eventsMax: 8)
@@ -86,7 +87,7 @@ package struct FenceProcess: ~Copyable {
         announcer = try? Announcer()
         conflicts = ConflictWatch(settings.vips)
         if announcer == nil {
-            warn("the VIP can't be announced to neighbours, who may take longer to follow it: CAP_NET_RAW is missing")
+            warn("the VIP can't be announced to neighbours without CAP_NET_RAW, so failover may be slow")
         }
     }
 
@@ -312,7 +313,7 @@ package struct FenceProcess: ~Copyable {
             && lines.after.allSatisfy { tool.write($0, id: Self.routeLine) }
         if !areTaken {
             tool.stop()
-            step(.toolEnded(reason: "ip takes no more lines"))
+            step(.toolEnded(reason: "ip accepts no more input"))
         }
     }
 
@@ -371,7 +372,7 @@ package struct FenceProcess: ~Copyable {
     private func routeRefused(_ reason: String) {
         // It is there already, or can't be for a reason that is said.
         if reason.hasSuffix("File exists") || isObstructed { return }
-        report(.hindered("a route that clients of the VIP are answered by can't be set: \(reason)"))
+        report(.hindered("a route for replies from the VIP can't be added: \(reason)"))
     }
 
     /// Others may change a thousand interfaces at once.
@@ -468,8 +469,8 @@ package struct FenceProcess: ~Copyable {
             taken = claims.first.map { vip, station in
                 Obstacle(
                     reason: "\(settings.vips[vip].address.host) is the address of another machine on "
-                        + "\(settings.vips[vip].interface), which keeps it: \(station.stationText) answers for it, and "
-                        + "this cluster has never had it. Choose a spare address as the VIP, or take it away there",
+                        + "\(settings.vips[vip].interface), so it was not added: \(station.stationText) answers for it, and "
+                        + "this cluster has never owned it. Choose a spare address as the VIP, or remove it from that machine",
                     impossible: claims.map(\.0))
             }
             if taken != nil { inquiry.beginAgain(now: Self.now) }
@@ -526,7 +527,7 @@ package struct FenceProcess: ~Copyable {
             step(.looked(present: present, strays: strays))
         } catch {
             // Without the kernel's word nothing can be promised: the address's lifetime is what remains.
-            report(.failed("the kernel's addresses can't be read: \(error)"))
+            report(.failed("this machine's IP addresses can't be listed: \(error)"))
             exiting = true
         }
     }
@@ -537,7 +538,7 @@ package struct FenceProcess: ~Copyable {
         if let other = conflicts.takeClaim(index), isSettled {
             report(
                 .contested(
-                    "\(vip.address.host) on \(vip.interface) is the address of \(other.stationText), too"))
+                    "\(vip.address.host) on \(vip.interface) is also in use by \(other.stationText)"))
         }
         guard let code = announcer?.announce(vip) else { return }
         warn("\(vip.text) can't be announced on \(vip.interface): \(System.explain(code))")

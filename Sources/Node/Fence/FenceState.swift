@@ -32,6 +32,7 @@
 //    line can be left, or the gate is closed and no opening line can be left.
 
 import Gossip
+import NodeBase
 
 struct FenceState: Sendable {
     private var gate: GateState
@@ -452,7 +453,8 @@ struct FenceState: Sendable {
     /// A line that `ip` may hold on to must never be executed later: the `ip` that has it dies first.
     private mutating func unstick(_ now: Instant) {
         effects.append(.stopTool)
-        effects.append(.report(.warning("ip gave no answer within \(Int(stuckAfter.milliseconds)) ms: restarted")))
+        let limit = Quantity.text(.milliseconds(Int(stuckAfter.milliseconds)))
+        effects.append(.report(.warning("ip did not respond within \(limit) and was restarted")))
         // The next one gets twice as long.
         answerTime = max(answerTime, stuckAfter * 2 / 3)
         inFlight = []

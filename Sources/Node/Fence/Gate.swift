@@ -128,7 +128,7 @@ struct Gate: ~Copyable {
     /// What went wrong, if it could not be started.
     mutating func start(keep: Int32) -> String? {
         guard watchDescriptor != nil else {
-            return "the kernel's tables can't be reached: \(watchProblem)"
+            return "nftables can't be accessed: \(watchProblem)"
         }
         return tool.start(keep: keep)
     }
@@ -167,7 +167,7 @@ struct Gate: ~Copyable {
         case .keep: text = table.keep(line: number)
         case .remove: text = table.remove(line: number, over: elements?.families() ?? [])
         }
-        return tool.write(text, id: id) ? nil : .ended(reason: "nft takes no more lines")
+        return tool.write(text, id: id) ? nil : .ended(reason: "nft accepts no more input")
     }
 
     /// In force when the call returns, so that nobody has to wait for the kernel's announcement: this process may have to stand
@@ -176,7 +176,7 @@ struct Gate: ~Copyable {
         owns: Bool, serves: Bool, _ milliseconds: Int, _ number: UInt32, _ id: UInt64
     ) -> GateState.Event? {
         let problem = elements?.set(owns: owns, serves: serves, milliseconds: milliseconds, line: number)
-        if let problem { return .refused(line: id, reason: "the gate can't be set: \(problem)") }
+        if let problem { return .refused(line: id, reason: "the gate's nftables sets can't be updated: \(problem)") }
         known.append(number)
         return .committed(line: id)
     }
@@ -279,6 +279,7 @@ struct Gate: ~Copyable {
 
     private mutating func complain(_ vip: FenceAddress, _ member: MemberID) {
         let name = host(member)?.host ?? "a node"
-        complaints.append("connections to \(vip.text) break in a move: \(name) isn't a neighbour on \(vip.interface)")
+        complaints.append(
+            "connections to \(vip.text) will break when the VIP moves: \(name) isn't a neighbour on \(vip.interface)")
     }
 }

@@ -39,7 +39,7 @@ struct GateElements: ~Copyable {
         switch Subprocess.write(socket, batch) {
         case .moved: break
         case .failed(let code): return System.explain(code)
-        case .wouldBlock, .ended: return "the kernel accepts no message"
+        case .wouldBlock, .ended: return "the netlink socket accepts no more messages"
         }
         // It has been carried out when the call returns, and a refusal is there.
         guard case .bytes(let answer) = Subprocess.read(socket, max: 4096) else { return nil }

@@ -21,6 +21,7 @@
 // Whoever serves without owning may own again soon, so it remembers its flows all the while (`Forwarding.to(nil)`).
 
 import Gossip
+import NodeBase
 
 /// A line for `nft`.
 enum GateLine: Equatable, Sendable {
@@ -253,7 +254,7 @@ struct GateState: Sendable {
         case .disturbed:
             if phase == .usable, isInstalled, wish != .gone {
                 effects.append(
-                    .report(.warning("another program changed the gate's nftables table; it is installed again")))
+                    .report(.warning("another program changed the gate's nftables table; reinstalling it")))
             }
             isInstalled = false
         case .outdated: isOutdated = true
@@ -464,7 +465,7 @@ struct GateState: Sendable {
     private mutating func undecided(_ now: Instant) {
         if phase == .deciding {
             phase = .retrying
-            effects.append(.report(.gate(isUsable: false, reason: "nft gave no answer within a second")))
+            effects.append(.report(.gate(isUsable: false, reason: "nft did not respond within 1s")))
         }
         isDecided = true
         if wish == .gone { isGone = true }
@@ -481,8 +482,8 @@ struct GateState: Sendable {
     /// A line that `nft` may hold on to must never be executed later: the `nft` that has it dies first.
     private mutating func giveUp(_ sent: Sent, _ now: Instant) {
         if phase != .usable { return }
-        let milliseconds = Int(lateAfter(sent.line).milliseconds)
-        effects.append(.report(.warning("nft gave no answer within \(milliseconds) ms: restarted")))
+        let limit = Quantity.text(.milliseconds(Int(lateAfter(sent.line).milliseconds)))
+        effects.append(.report(.warning("nft did not respond within \(limit) and was restarted")))
         // The next one gets twice as long.
         answerTime = max(answerTime, lateAfter(sent.line) * 2 / 3)
         if wish == .gone { isGone = true }

@@ -28,7 +28,7 @@ enum KernelSettings {
     static func silence(of vip: FenceAddress, isAlone: Bool) -> String? {
         let value = effective("arp_ignore", vip.interface)
         guard !vip.address.isIPv6, [3, 8].contains(value) || (value == 2 && isAlone) else { return nil }
-        return "with arp_ignore=\(value) this machine doesn't answer for \(vip.text) on \(vip.interface): "
+        return "with arp_ignore=\(value) this machine doesn't answer ARP requests for \(vip.text) on \(vip.interface): "
             + remedy("arp_ignore", vip.interface, over: 1)
     }
 
@@ -42,13 +42,13 @@ enum KernelSettings {
         let announces = effective("arp_announce", vip.interface)
         if isNameless, announces > 0 {
             found.append(
-                "with arp_announce=\(announces) this machine asks for clients on \(vip.interface) in the name of another network, "
-                    + "which some don't answer: " + remedy("arp_announce", vip.interface, over: 0))
+                "with arp_announce=\(announces) this machine sends ARP requests on \(vip.interface) from an address in another subnet, "
+                    + "which some clients ignore: " + remedy("arp_announce", vip.interface, over: 0))
         }
         if drops, isStrict(vip.interface) {
             found.append(
-                "with rp_filter=1 this machine drops clients that reach \(vip.interface) and would be answered by another interface: "
-                    + command("rp_filter", 2, on: vip.interface) + ", or name their way back in vip.routes")
+                "with rp_filter=1 this machine drops packets on \(vip.interface) whose replies would leave through another interface: "
+                    + command("rp_filter", 2, on: vip.interface) + ", or add a return route to vip.routes")
         }
         return found
     }

@@ -41,7 +41,7 @@ final class LocalClients: Sendable {
     static let endsMax = 16_384
     private static let pauseMicroseconds: UInt32 = 200_000
     static let remedy =
-        "programs on this machine that use the VIP may wait for long when it moves: this kernel can't end their connections "
+        "programs on this machine that use the VIP may hang when it moves: this kernel can't close their connections "
         + "(it was built without CONFIG_INET_DIAG_DESTROY); give them a timeout"
 
     private let work = Mutex(Work())

@@ -32,7 +32,7 @@ struct Obstacles {
         }
         if let vip = lacking.first.map({ vips[$0] }) {
             let reason =
-                "IPv6 is off on \(vip.interface), so that it can't have \(vip.text): "
+                "IPv6 is off on \(vip.interface), so \(vip.text) can't be added: "
                 + KernelSettings.command("disable_ipv6", 0, on: vip.interface, isIPv6: true)
             return Obstacle(reason: reason, impossible: lacking)
         }
@@ -44,7 +44,7 @@ struct Obstacles {
         guard let other = otherGate(vips, besides: table) else { return nil }
         return Obstacle(
             reason:
-                "the nftables table \(other.name) keeps \(other.vip.text) silent; it was left by a node or cluster of another name: "
+                "the nftables table \(other.name) blocks \(other.vip.text); it was left by a node or cluster with a different name: "
                 + other.remedy)
     }
 

@@ -21,7 +21,7 @@ struct Removals: Sendable {
         if let toldAt, toldAt.duration(to: now) < Self.pause { return nil }
         toldAt = now
         return .hindered(
-            "another program on this machine removes \(vip) again and again: look for keepalived, a network manager or a "
+            "another program on this machine keeps removing \(vip): look for keepalived, a network manager or a "
                 + "script (`ip monitor address` shows when it happens)")
     }
 }

@@ -15,12 +15,12 @@ package enum PlatformCheck {
         else { return [] }
         let programs = Set(configuration.vips.compactMap(\.platform)).sorted()
         let missing = programs.filter { access($0, X_OK) != 0 }.map {
-            "\($0) isn't there on this machine, or not executable, so it can have no VIP led here"
+            "\($0) is missing or not executable on this machine, so the platform can't route a VIP here"
         }
         let open = programs.map(configuration.credentials).filter { file in
             var facts = stat()
             return stat(file, &facts) == 0 && facts.st_mode & 0o044 != 0
-        }.map { "others than its owner can read the credentials in \($0): chmod 600 \($0)" }
+        }.map { "the credentials in \($0) are readable by other users: chmod 600 \($0)" }
         return (missing + open).map {
             ConfigurationProblem(file: configuration.file, position: nil, path: "vip.platform", text: $0)
         }
@@ -39,7 +39,7 @@ package enum PlatformCheck {
         let named = Environment.variable("TRIAD_NODE").flatMap { configuration.index(of: $0) }
         let node = named ?? place
         if node == nil {
-            Console.error("warning: this machine is none of the nodes in the file; ask on each node")
+            Console.error("warning: this machine is not a node in the configuration; run this check on each node")
         }
         var isWell = true
         let programs = configuration.platformPrograms(on: node, inherited: Environment.all)
@@ -48,7 +48,7 @@ package enum PlatformCheck {
             program.environment.append("TRIAD_CHECK=1")
             switch program.ask(.look, within: AddressCourse.Limit.call) {
             case .leads(let place, let remark):
-                Console.out("\(vip.host): \(program.path) answers: the platform leads it \(place.report().place)")
+                Console.out("\(vip.host): \(program.path) reports that the platform routes it \(place.report().place)")
                 if !remark.isEmpty {
                     Console.error("\(vip.host): \(remark)")
                     isWell = false

@@ -21,12 +21,12 @@ struct PlatformScript: Sendable, Equatable {
             environment: environment + (isAwaited ? ["TRIAD_AWAITED=1"] : []), isQuestion: true)
         switch job.run(while: isWanted) {
         case .failed(let why): return .refused(why)
-        case .killed: return .refused("\(path) \(call.rawValue) took longer than \(patience.wholeSeconds) s")
+        case .killed: return .refused("\(path) \(call.rawValue) took longer than \(Quantity.text(patience))")
         case .done where call == .take: return .accepted
         case .done(let words):
             return Self.place(words)
                 ?? .refused(
-                    "\(path) where printed \"\(words)\"; right would be: here, elsewhere NAME or nowhere")
+                    "\(path) where printed \"\(words)\"; expected here, elsewhere NAME or nowhere")
         }
     }
 

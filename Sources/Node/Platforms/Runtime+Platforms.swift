@@ -67,10 +67,10 @@ extension Runtime {
     private func tell(_ news: AddressCourse.News, of vip: String) {
         switch news {
         case .arrived(let after):
-            let span = JSONWriter.text(after.milliseconds / 1000, decimals: 1)
-            log.add(.network, "the platform leads \(vip) here, after \(span) s")
+            let span = StatusText.span(after.milliseconds / 1000)
+            log.add(.network, "the platform routes \(vip) here after \(span)")
         case .strayed(let place):
-            log.add(.network, "\(vip) is taken back: the platform led it \(place.report().place)", level: .warning)
+            log.add(.network, "reclaiming \(vip): the platform routed it \(place.report().place)", level: .warning)
         }
     }
 

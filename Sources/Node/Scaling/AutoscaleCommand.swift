@@ -10,21 +10,21 @@ import NodeReport
 
 package enum AutoscaleCommand {
     package static let command = Subcommand(
-        name: "autoscale", summary: "starts and stops servers as the cluster wants them",
+        name: "autoscale", summary: "start and stop servers to match a backend's load",
         positionals: [.init(name: "URL", required: false, isList: true)],
         options: [
-            .value("exec", "CMD", "the program that is run as CMD start I and CMD stop I", .file, required: true),
-            .value("backend", "NAME", "only this backend; else every one that has autoscale"),
-            .flag("once", "ends when there are as many as are wanted; with exit code 1 when something fails"),
-            .value("drain-timeout", "SPAN", "how long requests may keep a server from being stopped (30s)"),
-            .value("start-timeout", "SPAN", "how long CMD may take, and then the server until it is up (60s)"),
-            .value("token-file", "FILE", "the file with the admin token; else TRIAD_TOKEN holds it", .file),
+            .value("exec", "CMD", "run this script as CMD start I and CMD stop I", .file, required: true),
+            .value("backend", "NAME", "scale only this backend (default: all with autoscale)"),
+            .flag("once", "exit when the desired number of servers is reached, or with code 1 on a failure"),
+            .value("drain-timeout", "SPAN", "wait this long for requests to finish before stopping a server (30s)"),
+            .value("start-timeout", "SPAN", "wait this long for CMD, and again for the server to come up (60s)"),
+            .value("token-file", "FILE", "read the admin token from this file (default: TRIAD_TOKEN)", .file),
         ],
         details: [
-            "URL is the status port of a node, several of them for when one is gone (\(StatusURL.standard), or TRIAD_URL).",
-            "I is the number at the end of the server's id, 8 for api_8, or the id where there is none. TRIAD_BACKEND,",
-            "TRIAD_SERVER and TRIAD_ADDRESS tell the rest. CMD succeeds when there is nothing to do. A server in maint is",
-            "left alone; one in drain is finished and stopped, or put back when it is needed.",
+            "URL is a node's status port (default: TRIAD_URL, or \(StatusURL.standard)). Give several for failover.",
+            "I is the number at the end of the server's id (8 for api_8), or the whole id if it has none. CMD also gets",
+            "TRIAD_BACKEND, TRIAD_SERVER and TRIAD_ADDRESS, and must succeed when there is nothing to do. Servers in",
+            "maint are ignored. A server in drain is stopped once it has drained, or set to ready if it is needed.",
         ],
         run: { (arguments) throws(UsageProblem) in
             var urls: [StatusURL] = []
@@ -35,7 +35,7 @@ package enum AutoscaleCommand {
             options.startTimeout = try span("start-timeout", arguments) ?? options.startTimeout
             let path = arguments.required("exec")
             guard path.contains("/"), access(path, X_OK) == 0 else {
-                throw UsageProblem("--exec \(path): the path of a program is needed, as in ./instance")
+                throw UsageProblem("--exec \(path): expected the path of an executable file, such as ./instance")
             }
             do throws(HTTPProblem) {
                 let token = try AdminCommands.token(arguments["token-file"])
@@ -138,7 +138,7 @@ struct ScalingExecutor {
         plans[backend.name] = plan
         let serving = servers.count { $0.serves && !$0.isBackup }
         for step in steps {
-            Console.out("\(clock) \(backend.name): \(wanted) wanted, \(serving) serve: \(step)")
+            Console.out("\(clock) \(backend.name): \(wanted) desired, \(serving) serving: \(step)")
             switch step {
             case .drain(let id): change(.setAdmin(ServerID(backend: backend.name, server: id), .drain), step, backend)
             case .ready(let id): change(.setAdmin(ServerID(backend: backend.name, server: id), .ready), step, backend)
@@ -147,7 +147,7 @@ struct ScalingExecutor {
         }
         if steps.isEmpty, !isDone, serving < wanted, children.isEmpty, !servers.contains(where: { !$0.isUp }) {
             say(
-                "\(backend.name): \(wanted) wanted, \(serving) serve, and the file has no other server to start"
+                "\(backend.name): \(wanted) desired, \(serving) serving, and the configuration has no other server to start"
             )
         }
         return isDone
@@ -166,13 +166,13 @@ struct ScalingExecutor {
                     continue
                 }
                 urls.swapAt(0, place)
-                if said.hasPrefix("no node") { say("\(url.text) answers") }
+                if said.hasPrefix("no node") { say("\(url.text) is reachable again") }
                 return report
             } catch {
                 problems.append("\(error)")
             }
         }
-        say("no node answers, nothing is done: \(problems.joined(separator: "; "))")
+        say("no node with a quorum is reachable, so scaling is paused: \(problems.joined(separator: "; "))")
         return nil
     }
 
@@ -223,7 +223,7 @@ struct ScalingExecutor {
             case .signalled(let number):
                 let isLate = now >= child.deadline
                 let took = "\(path) was killed: it took longer than \(Quantity.text(options.startTimeout))"
-                ended(child.step, child.backend, problem: isLate ? took : "\(path) was ended by signal \(number)")
+                ended(child.step, child.backend, problem: isLate ? took : "\(path) was terminated by signal \(number)")
             case nil:
                 if now >= child.deadline { kill(-child.process.process, SIGKILL) }
                 open.append(child)
@@ -238,7 +238,7 @@ struct ScalingExecutor {
         guard let problem else { return }
         hasFailed = true
         let pause = plans[backend]?.pause(of: step.server, now: now) ?? .zero
-        let again = isOnce ? "" : "; again in \(StatusText.span(pause.milliseconds / 1000))"
+        let again = isOnce ? "" : "; retrying in \(StatusText.span(pause.milliseconds / 1000))"
         Console.error("\(clock) \(backend): \(step) failed: \(problem)\(again)")
     }
 

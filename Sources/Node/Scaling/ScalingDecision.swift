@@ -59,13 +59,13 @@ struct ScalingDecision: Sendable {
         guard let load else { return nil }
         let need = rules.needed(for: load)
         let told =
-            "\(JSONWriter.text(load, decimals: load < 10 ? 1 : 0)) \(rules.share.unit), \(rules.share.perServer) a server"
+            "\(JSONWriter.text(load, decimals: load < 10 ? 1 : 0)) \(rules.share.unit), \(rules.share.perServer) per server"
         guard let current else {
             // It begins with what is there.
-            return (rules.clamped(Swift.max(need, serving)), "it begins with \(serving): \(told)")
+            return (rules.clamped(Swift.max(need, serving)), "starting from \(serving) serving: \(told)")
         }
-        if current < rules.min { return (rules.min, "at least \(rules.min) are configured") }
-        if current > rules.max { return (rules.max, "at most \(rules.max) are configured") }
+        if current < rules.min { return (rules.min, "the configured minimum is \(rules.min)") }
+        if current > rules.max { return (rules.max, "the configured maximum is \(rules.max)") }
         let rested = wanted.map { $0.since.duration(to: now) } ?? .zero
         guard rested >= rules.upCoolDown else { return nil }
         let more = rules.clamped(need)
@@ -74,6 +74,6 @@ struct ScalingDecision: Sendable {
         let recent = samples.reversed().prefix { $0.at.duration(to: now) <= rules.coolDown }
         let fewer = rules.clamped(recent.reduce(0) { Swift.max($0, $1.enough) })
         let span = Quantity.text(rules.coolDown)
-        return fewer < current ? (fewer, "\(told): \(fewer) were enough for \(span)") : nil
+        return fewer < current ? (fewer, "\(told): \(fewer) would have been enough for the last \(span)") : nil
     }
 }
