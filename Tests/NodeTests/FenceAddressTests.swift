@@ -85,7 +85,7 @@ struct FenceAddressTests {
         let bench = try bench([FenceBench.vip], before: "echo 3 >\(setting)")
         defer { bench.close() }
         let reason =
-            "with arp_ignore=3 this machine doesn't answer for \(FenceBench.vip)/32 on eth0: "
+            "with arp_ignore=3 this machine doesn't answer ARP requests for \(FenceBench.vip)/32 on eth0: "
             + "sysctl -w net.ipv4.conf.eth0.arp_ignore=1"
         #expect(bench.awaits { $0.has(.answer(.failed(reason))) }, "\(bench.record)")
         bench.inside("sh -c 'echo 1 >\(setting)'")

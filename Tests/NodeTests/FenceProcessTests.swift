@@ -155,8 +155,8 @@ struct FenceProcessTests {
         #expect(
             others == [
                 .died(
-                    "the fence was killed (signal 9): by the kernel, because it stood still past its lease or memory ran out, "
-                        + "or by somebody; a new one is started"), .swept("\(FenceBench.vip)/32 on eth0"),
+                    "the fence was killed (signal 9): it stalled past its lease, the machine ran out of memory, "
+                        + "or another process killed it; starting a new fence"), .swept("\(FenceBench.vip)/32 on eth0"),
                 .dropped(order: order, term: 7, cause: .expired), .ready,
             ], "\(bench.record)")
         bench.leads = true

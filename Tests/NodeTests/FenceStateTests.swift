@@ -149,7 +149,7 @@ extension [FenceState.Effect] {
         }
         #expect(reports.filter { $0 == .restored("v") }.count == Removals.saidMax)
         let hindered = reports.filter {
-            if case .hindered(let text) = $0 { text.contains("removes v again") } else { false }
+            if case .hindered(let text) = $0 { text.contains("keeps removing v") } else { false }
         }
         #expect(hindered.count == 3, "\(hindered)")
         // Once in a while is another matter.

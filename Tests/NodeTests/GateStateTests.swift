@@ -353,7 +353,7 @@ private struct GateStage {
         stage.hold(untilMs: 1150)
         stage.pass(untilMs: 1030)
         #expect(stage.effects.contains(.gate(.stop)))
-        #expect(stage.reports == [.warning("nft gave no answer within 20 ms: restarted")])
+        #expect(stage.reports == [.warning("nft did not respond within 20ms and was restarted")])
         #expect(stage.effects.contains(.gate(.start)))
     }
 
@@ -368,7 +368,7 @@ private struct GateStage {
         stage.commit()
         stage.pass(untilMs: 2600)
         #expect(stage.lines == [.install, .noteEnds])
-        #expect(stage.reports == [.warning("nft gave no answer within 250 ms: restarted")])
+        #expect(stage.reports == [.warning("nft did not respond within 250ms and was restarted")])
     }
 
     @Test func aGateThatCannotBeClosedIsClosedByItsTime() {
@@ -390,7 +390,7 @@ private struct GateStage {
         stage.forget()
         stage.tell(.gate(.disturbed))
         #expect(stage.lines == [.install, .open(until: GateStage.at(1150)), .noteEnds])
-        #expect(stage.reports == [.warning("another program changed the gate's nftables table; it is installed again")])
+        #expect(stage.reports == [.warning("another program changed the gate's nftables table; reinstalling it")])
     }
 
     /// Behind no gate its address would answer beside the new owner's, for as long as `nft` fails.
@@ -445,7 +445,7 @@ private struct GateStage {
             }
         }
         #expect(starts == [1000, 3000, 7000], "with growing patience, and growing pauses")
-        #expect(said.first == .gate(isUsable: false, reason: "nft gave no answer within a second"))
+        #expect(said.first == .gate(isUsable: false, reason: "nft did not respond within 1s"))
         #expect(said.contains(.held(term: 1)), "held without a gate meanwhile")
         #expect(said.last == .gate(isUsable: true, reason: ""))
     }

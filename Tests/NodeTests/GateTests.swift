@@ -181,7 +181,7 @@ struct GateTests {
         for change in changes {
             node.answers = []
             _ = bench.inside(node, change)
-            let told = FenceAnswer.warning("another program changed the gate's nftables table; it is installed again")
+            let told = FenceAnswer.warning("another program changed the gate's nftables table; reinstalling it")
             #expect(bench.awaits { _ in node.has(told) }, "\(node.answers)")
             #expect(
                 bench.awaits { bench in
@@ -245,7 +245,7 @@ struct GateTests {
         node.link?.inquire([0, 1])
         node.leads = true
         let told =
-            "10.88.0.100 is the address of another machine on eth0, which keeps it: 02:88:00:00:00:cc answers for it"
+            "10.88.0.100 is the address of another machine on eth0, so it was not added: 02:88:00:00:00:cc answers for it"
         #expect(
             bench.awaits { _ in
                 node.answers.contains { if case .failed(let why) = $0 { why.hasPrefix(told) } else { false } }
@@ -295,7 +295,7 @@ struct GateTests {
             let bench = try GateBench.standing(program: script)
             defer { bench.close() }
             let node = bench.nodes[0]
-            #expect(node.answers.first == .gate(isUsable: false, reason: "nft gave no answer within a second"))
+            #expect(node.answers.first == .gate(isUsable: false, reason: "nft did not respond within 1s"))
             #expect(bench.lead(node), "without a gate meanwhile")
             #expect(bench.awaits { _ in node.has(.gate(isUsable: true, reason: "")) }, "\(node.answers)")
             bench.live(30)
@@ -333,7 +333,7 @@ struct GateTests {
         let cases = [
             ("", "no nft on PATH: install nftables"),
             ("#!/bin/sh\nread l; echo Error: Operation not permitted >&2; cat", "nft: Operation not permitted"),
-            ("#!/bin/sh\nexec sleep 100", "nft gave no answer within a second"),
+            ("#!/bin/sh\nexec sleep 100", "nft did not respond within 1s"),
         ]
         try withoutRights { script in
             let bench = try GateBench.standing(program: script)

@@ -89,7 +89,7 @@ def certificates(cluster, *arguments):
 
 
 def renew(cluster):
-    certificates(cluster, "renew", SITE).expect("orders a new certificate")
+    certificates(cluster, "renew", SITE).expect("will order a new certificate")
 
 
 def agreed(cluster, site=SITE, other_than=None):
@@ -207,5 +207,5 @@ def test_disks_status_and_logs_contain_no_private_key(cluster, ca):
         # With this limit a crash writes no core dump, not even to a pipe.
         assert re.search(r"Max core file size +1 +1 ", Path(f"/proc/{node.process.popen.pid}/limits").read_text())
     certificates(cluster).expect("added.example")
-    certificates(cluster, "remove", "added.example").expect("no node has it any more")
+    certificates(cluster, "remove", "added.example").expect("was removed from the cluster")
     assert "added.example" not in certificates(cluster).expect()

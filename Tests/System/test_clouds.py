@@ -72,7 +72,7 @@ def routed_owner(cluster):
 def test_check_names_missing_permissions(cluster, owner):
     node = cluster.standbys()[0]
     check = [cluster.binary, "check", "--platform", node.file]
-    assert node.run(*check, **environment(node)).expect().count("the platform leads it") == 4
+    assert node.run(*check, **environment(node)).expect().count("the platform routes it") == 4
     clouds(cluster, allowed={one.address: [] if one is node else ["10.80.0.101"] for one in cluster.nodes}, reads_only=True)
     remedy = f"openstack port set --allowed-address ip-address=10.80.0.101 port-of-{node.address}"
     node.run(*check, **environment(node)).expect("UnauthorizedOperation", "token_readonly", remedy, code=1)
@@ -101,7 +101,7 @@ def test_late_requests_of_a_former_owner_are_undone_and_leak_no_secret(cluster, 
     cluster.handover(last)
     assert routed_owner(cluster) is last
     clouds(cluster, held=[])
-    wait("three corrections", lambda: sum("is taken back" in event["text"] for event in last.status()["events"]) == 3)
+    wait("three corrections", lambda: sum("reclaiming" in event["text"] for event in last.status()["events"]) == 3)
     assert routed_owner(cluster) is last
 
 
