@@ -40,7 +40,7 @@ import Testing
         #expect(refused == .refused("\(scratch.file("platform")) exited with 3: 429 too many requests"))
         #expect(program("echo whatever").ask(.take, within: .seconds(60)) == .accepted)
         let slow = program("sleep 600").ask(.take, within: .milliseconds(100))
-        #expect(slow == .refused("\(scratch.file("platform")) take took longer than 0 s"))
+        #expect(slow == .refused("\(scratch.file("platform")) take took longer than 100ms"))
     }
 
     /// A name takes time that clients don't have after an election.
