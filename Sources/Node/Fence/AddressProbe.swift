@@ -1,40 +1,36 @@
-// AddressProbe: asks the network whether somebody has a VIP that no node of the cluster has had yet, so that a mistyped address takes
-// nobody's away. Pure; FenceProcess sends and listens.
+// AddressProbe: schedules the ARP and NDP probes that check whether another machine uses a VIP that the cluster has
+// never owned, so that a mistyped VIP can't take over that machine's address. Pure; FenceProcess sends and listens.
 //
-//            ask, ask, ask            nobody answers
-//   asking ────────────────▶ judging ───────────────▶ over
-//      ▲                        │ somebody does
-//      └────── a pause ─────────┘
-//
-// RFC 5227, 2.1.1 (with shorter pauses: a cluster that starts for the first time waits for this); RFC 4862, 5.4.
+// The schedule is probe, probe, probe, evaluate. After a conflict it starts again after a pause.
+// See RFC 5227, 2.1.1 and RFC 4862, 5.4. The intervals are shorter here, because a new cluster waits for the result.
 
 import Gossip
 
 struct AddressProbe: Sendable {
     enum Step: Equatable, Sendable { case ask, judge }
 
-    /// Since the first one, since one may be lost.
+    /// Send times, relative to the first probe. There are several because one may be lost.
     private static let asks: [Duration] = [.zero, .milliseconds(150), .milliseconds(350)]
     private static let patience = Duration.milliseconds(500)
-    /// Whoever has the address may be switched off at any time.
+    /// Retry interval after a conflict: the other machine may be switched off at any time.
     private static let pause = Duration.seconds(3)
 
     private var beginsAt: Instant?
     private var asked = 0
 
-    /// nil: there is nothing to ask.
+    /// When the next step is due; nil if no probing is in progress.
     var deadline: Instant? {
         beginsAt?.advanced(by: asked < Self.asks.count ? Self.asks[asked] : Self.patience)
     }
 
     mutating func begin(now: Instant) { (beginsAt, asked) = (now, 0) }
 
-    /// Somebody had it: asks again after a while.
+    /// Restarts the probing after a pause. Called after a conflict.
     mutating func beginAgain(now: Instant) { begin(now: now.advanced(by: Self.pause)) }
 
     mutating func end() { beginsAt = nil }
 
-    /// What is due. `judge` ends it.
+    /// Returns the step that is due, if any. `judge` is the last step.
     mutating func next(now: Instant) -> Step? {
         guard let deadline, now >= deadline else { return nil }
         if asked < Self.asks.count {

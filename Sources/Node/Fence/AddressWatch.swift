@@ -1,22 +1,22 @@
-// AddressWatch: the kernel's own word on IP addresses: announcements as they change, and a look at all there are.
+// AddressWatch: lists this machine's IP addresses and receives the kernel's notifications of changes.
 //
-// rtnetlink(7): one socket is subscribed to addresses of both families and to links, another asks RTM_GETADDR and
-// RTM_GETNEIGH, so that an answer is never mixed up with announcements. It changes no address. The fence's one thread
-// owns it; no call waits (the kernel answers a question within the call that asks or the next read). What the kernel
-// says is trusted to be well-formed, and yet read through bounds checks.
+// rtnetlink(7): one socket subscribes to address and link changes. A second socket sends RTM_GETADDR and RTM_GETNEIGH,
+// so replies never mix with notifications. This type changes no address. The fence's single thread owns it, and no call
+// blocks: the kernel replies during the request or the next read. Kernel messages are trusted, but still read with
+// bounds checks.
 
 import CLinux
 import Glibc
 package import Proxy
 import NodeBase
 
-/// An address on an interface, as the kernel has it.
+/// An IP address on an interface, as listed by the kernel.
 package struct AddressEntry: Equatable, Sendable {
-    /// Its port is 0.
+    /// The port is 0.
     package var address: SocketAddress
     package var prefix: Int
     package var interfaceIndex: UInt32
-    /// It doesn't go by itself within seconds, as a VIP does.
+    /// False if the address expires within seconds, as a VIP does.
     var isLasting = true
 }
 
@@ -24,14 +24,14 @@ enum AddressChange: Equatable, Sendable {
     /// Added, or its lifetime or flags changed.
     case appeared(AddressEntry)
     case vanished(AddressEntry)
-    /// An interface came, went or changed.
+    /// An interface was added, removed or changed.
     case link
-    /// The kernel had more to say than there was room for: look.
+    /// The socket buffer overflowed and notifications were lost. The caller must list the addresses again.
     case overrun
 }
 
 package struct AddressWatch: ~Copyable {
-    /// Readable when there are changes to take.
+    /// Readable when `takeChanges` has something to return.
     let descriptor: Int32
     private let question: Int32
     private var sequence: UInt32 = 0
@@ -79,7 +79,7 @@ package struct AddressWatch: ~Copyable {
             .compactMap { $0.kind == Self.newAddress ? Self.address($0) : nil }
     }
 
-    /// The Ethernet address of a neighbour on a link, if the kernel knows it. Its port doesn't matter.
+    /// Looks up a neighbour's MAC address in the kernel's neighbour table. The port of `neighbour` is ignored.
     mutating func hardware(of neighbour: SocketAddress, on interface: UInt32) -> [UInt8]? {
         let family = UInt8(truncatingIfNeeded: neighbour.family)
         // ndmsg: family 1, padding 3, index 4, state 2, flags 1, type 1.
@@ -99,8 +99,8 @@ package struct AddressWatch: ~Copyable {
         return nil
     }
 
-    /// Has the kernel ask for a neighbour's Ethernet address, as if something was to be sent to it (RTM_NEWNEIGH with
-    /// NTF_USE). What comes of it `hardware` tells later.
+    /// Makes the kernel resolve a neighbour's MAC address (RTM_NEWNEIGH with NTF_USE). A later call to `hardware`
+    /// returns the result.
     mutating func seek(_ neighbour: SocketAddress, on interface: UInt32) {
         sequence += 1
         var body: [UInt8] = [UInt8(truncatingIfNeeded: neighbour.family), 0, 0, 0]
@@ -114,8 +114,8 @@ package struct AddressWatch: ~Copyable {
         _ = Subprocess.write(question, request)
     }
 
-    /// From now on IPv4 addresses that are secondary to one that is removed stay, and the first becomes primary
-    /// (`promote_secondaries`). Without it the kernel removes them all, and a machine may lose its own address.
+    /// Enables `promote_secondaries` on the interface. Without it, removing a primary IPv4 address removes all its
+    /// secondary addresses, which may include the machine's own.
     mutating func promoteSecondaries(on interface: UInt32) {
         sequence += 1
         // ifinfomsg: family 1, padding 1, type 2, index 4, flags 4, change 4.
@@ -132,7 +132,7 @@ package struct AddressWatch: ~Copyable {
     }
 
     /// Whether the kernel lets this process change addresses here (CAP_NET_ADMIN in the namespace that owns the network).
-    /// Asks it to remove an address from an interface that can't exist: it says EPERM before it looks any further.
+    /// Tries to remove an address from an interface that can't exist: the kernel checks the permission (EPERM) first.
     mutating func mayChangeAddresses() -> Bool {
         sequence += 1
         var body: [UInt8] = [UInt8(AF_INET), 0, 0, 0]
@@ -166,18 +166,18 @@ package struct AddressWatch: ~Copyable {
         return try NetlinkMessage.dump(kind, body: body, sequence: sequence, on: question, limit: .max)
     }
 
-    /// ifaddrmsg: family 1, prefix 1, flags 1, scope 1, index 4; nil for what isn't about IPv4 or IPv6.
+    /// Parses ifaddrmsg (family 1, prefix 1, flags 1, scope 1, index 4). Returns nil unless it is IPv4 or IPv6.
     private static func address(_ message: NetlinkMessage) -> AddressEntry? {
         let body = message.body
         guard body.count >= 8, let prefix = body.number(1, count: 1) else { return nil }
         var found: ArraySlice<UInt8>?
         var isLasting = true
         for attribute in Netlink.attributes(body.dropFirst(8)) {
-            // IFA_CACHEINFO: for how many seconds it is preferred, and valid.
+            // IFA_CACHEINFO: the preferred and the valid lifetime, in seconds.
             if attribute.kind == 6, attribute.value.count >= 8 {
                 isLasting = Netlink.word(attribute.value.dropFirst(4)) >= lastingSeconds
             }
-            // IFA_LOCAL is this machine's own when there is one; IFA_ADDRESS may be a point-to-point peer's.
+            // Prefer IFA_LOCAL: IFA_ADDRESS may be the address of a point-to-point peer.
             if attribute.kind == 2 || (attribute.kind == 1 && found == nil) { found = attribute.value }
         }
         let length = body.first == UInt8(AF_INET6) ? 16 : 4

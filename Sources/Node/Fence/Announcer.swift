@@ -2,9 +2,9 @@
 //
 // IPv4: a gratuitous ARP request (the announcement of RFC 5227, 3) and a gratuitous reply (RFC 5944, 4.6), since some
 // hosts update their cache from only one of the two. IPv6: an unsolicited neighbour advertisement with the override flag
-// to all nodes (RFC 4861, 4.4 and 7.2.6). With each goes a probe that a machine with the same address would answer, for
-// ConflictWatch. Frames go out of an AF_PACKET socket; nothing is ever received. When to send is FenceState's decision. The
-// fence's one thread owns it; no call waits.
+// to all nodes (RFC 4861, 4.4 and 7.2.6). Each announcement includes a probe, so that ConflictWatch can detect a
+// machine with the same address. Frames are sent through an AF_PACKET socket that never receives. FenceState decides
+// when to send. The fence's single thread owns this type, and no call blocks.
 
 import CLinux
 import Glibc
@@ -12,7 +12,7 @@ import Proxy
 import NodeBase
 
 struct Announcer: ~Copyable {
-    /// For the fence's tool to hold open; nobody else's to use.
+    /// Exposed only so that the fence's `ip` and `nft` can hold it open; see `FenceTool.start`.
     let socket: Int32
 
     /// Fails without CAP_NET_RAW.
@@ -24,15 +24,15 @@ struct Announcer: ~Copyable {
 
     deinit { System.close(socket) }
 
-    /// Announces `vip` once from its interface. An errno when it can't be sent; loopback and links without Ethernet
-    /// addresses have nobody to tell.
+    /// Announces `vip` once on its interface, and returns an errno on failure. Does nothing on loopback and other links
+    /// without Ethernet addresses.
     func announce(_ vip: FenceAddress) -> Int32? {
         send(on: vip.interface) {
             Frames.announcing(vip.address, hardware: $0) + [Frames.probing(vip.address, hardware: $0)]
         }
     }
 
-    /// Asks once whether anybody has a VIP, and whether somebody answers for every address.
+    /// Sends one probe for the VIP, and one for an unused address to detect proxy ARP.
     func inquire(_ vip: FenceAddress) {
         let unused = ConflictWatch.unused.filter { $0.isIPv6 == vip.address.isIPv6 }
         _ = send(on: vip.interface) { hardware in
@@ -40,7 +40,7 @@ struct Announcer: ~Copyable {
         }
     }
 
-    /// - Parameter frames: made for an Ethernet address.
+    /// - Parameter frames: builds the frames from the interface's MAC address.
     private func send(on name: String, _ frames: ([UInt8]) -> [[UInt8]]) -> Int32? {
         guard let interface = Subprocess.interface(name) else { return ENODEV }
         guard interface.ethernet != 0 else { return nil }
@@ -51,14 +51,14 @@ struct Announcer: ~Copyable {
         return nil
     }
 
-    /// The frames, as bytes.
+    /// Builds the Ethernet frames.
     enum Frames {
         static func announcing(_ address: SocketAddress, hardware: [UInt8]) -> [[UInt8]] {
             if address.isIPv6 { return [neighbourAdvertisement(address, hardware)] }
             return [arp(operation: 1, address, hardware), arp(operation: 2, address, hardware)]
         }
 
-        /// Asks whether anybody else has the address, and tells nobody anything: RFC 5227, 2.1.1; RFC 4862, 5.4.2.
+        /// A probe for the address that updates no neighbour's cache: RFC 5227, 2.1.1; RFC 4862, 5.4.2.
         static func probing(_ address: SocketAddress, hardware: [UInt8]) -> [UInt8] {
             if address.isIPv6 { return duplicateDetection(address, hardware) }
             let target = big(address.high, bytes: 8).prefix(4)
@@ -76,7 +76,7 @@ struct Announcer: ~Copyable {
                 + [0x00, 0x01, 0x08, 0x00, 6, 4, 0, operation] + hardware + ip + target + ip
         }
 
-        /// Without a source there is nothing to say of its Ethernet address, so no option (RFC 4861, 4.3).
+        /// A solicitation from the unspecified address must have no link-layer address option (RFC 4861, 4.3).
         private static func duplicateDetection(_ address: SocketAddress, _ hardware: [UInt8]) -> [UInt8] {
             let target = big(address.high, bytes: 8) + big(address.low, bytes: 8)
             let tail = target.suffix(3)
@@ -97,7 +97,7 @@ struct Announcer: ~Copyable {
             return [0x33, 0x33, 0, 0, 0, 1] + hardware + packet(message, from: source, to: everyone)
         }
 
-        /// With its checksum (RFC 4443, 2.3).
+        /// Fills in the ICMPv6 checksum (RFC 4443, 2.3).
         private static func checked(_ message: [UInt8], from source: [UInt8], to target: [UInt8]) -> [UInt8] {
             var message = message
             let sum = InternetChecksum.of(

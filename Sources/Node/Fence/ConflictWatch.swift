@@ -1,9 +1,10 @@
-// ConflictWatch: hears that another machine has a VIP's address, too (address conflict detection, RFC 5227, 2.4).
+// ConflictWatch: detects that another machine uses a VIP's address (address conflict detection, RFC 5227, 2.4).
 //
 // IPv4: an ARP probe (sender 0.0.0.0) is answered by every machine that has the address, and each ARP packet with the VIP as
 // its sender is a claim. IPv6: the same with a neighbour solicitation as duplicate address detection sends it (RFC 4862, 5.4.2)
-// and advertisements. The owner's own gate lets its probes out; a former owner's keeps its answers in. What a claim means, and
-// when one may still be a former owner's, is for FenceState (`isSettled`). The fence's one thread owns it; no call waits.
+// and advertisements. The owner's gate lets its probes out, and a former owner's gate blocks its replies. FenceState
+// decides whether a claim may still come from a former owner (`isSettled`). The fence's single thread owns this type,
+// and no call blocks.
 
 import CLinux
 import Glibc
@@ -11,12 +12,12 @@ package import Proxy
 import NodeBase
 
 package struct ConflictWatch: ~Copyable {
-    /// Frames looked at in one call, and room for about as many: more of the same tell nothing more.
+    /// Frames read per call. The socket buffer holds about as many, since more would only repeat the same claims.
     private static let framesPerTurn = 64
     private static let bufferBytes: Int32 = 32 << 10
 
-    /// Nobody's (RFC 5737, RFC 3849). A machine that claims one of them answers for every address, as routers do for networks
-    /// behind them (proxy ARP): what it claims isn't its own.
+    /// Documentation addresses (RFC 5737, RFC 3849). A machine that claims one of them answers for every address (proxy
+    /// ARP), so its claims are ignored.
     package static let unused = ["192.0.2.254", "2001:db8::fffe"].compactMap { SocketAddress(address: $0, port: 0) }
 
     private let vips: [FenceAddress]
@@ -25,7 +26,7 @@ package struct ConflictWatch: ~Copyable {
     private var claims: [[UInt8]?]
     private var proxies: Set<[UInt8]> = []
 
-    /// Without CAP_NET_RAW nothing is heard; whoever starts the node has been told of that.
+    /// Without CAP_NET_RAW no conflict is detected. FencePreflight warns about that at startup.
     init(_ vips: [FenceAddress]) {
         self.vips = vips
         claims = Array(repeating: nil, count: vips.count)
@@ -76,7 +77,8 @@ package struct ConflictWatch: ~Copyable {
         }
     }
 
-    /// Whose address a frame claims, and for which station: RFC 826; RFC 4861, 4.4 (in clear, without extension headers).
+    /// Parses the claimed IP address and the sender's MAC address from an ARP packet (RFC 826) or from a neighbour
+    /// advertisement without extension headers (RFC 4861, 4.4).
     static func claim(in frame: ArraySlice<UInt8>) -> (address: [UInt32], hardware: [UInt8])? {
         if frame.count >= 42, frame.part(12, count: 8) == [0x08, 0x06, 0, 1, 8, 0, 6, 4] {
             return (words(frame.part(28, count: 4)), Array(frame.part(22, count: 6)))
@@ -93,7 +95,7 @@ package struct ConflictWatch: ~Copyable {
 }
 
 extension SocketAddress {
-    /// The address as the words that a packet holds.
+    /// The address as 32-bit words, in packet order.
     fileprivate var words: [UInt32] {
         let all = [high, low].flatMap { [UInt32(truncatingIfNeeded: $0 >> 32), UInt32(truncatingIfNeeded: $0)] }
         return Array(all.prefix(isIPv6 ? 4 : 1))

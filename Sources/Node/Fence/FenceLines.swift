@@ -1,32 +1,32 @@
-// FenceLines: what the fence tells `ip`, as text.
+// FenceLines: builds the commands that the fence writes to `ip`.
 //
-// Whatever prefix the file names, the kernel gets a VIP as a single address (/32, /128). With the subnet's prefix it would be
-// a part of the machine's own network: when the machine's address is set anew behind it, the VIP becomes the primary one, and
-// takes the other with it when it leaves (IPv4); and the kernel gives the route of the whole subnet the lifetime of the VIP,
-// one second (IPv6). Two things that came with such a prefix are set by lines of their own:
+// The kernel always gets a VIP as a host address (/32, /128), whatever prefix is configured. With the subnet's prefix,
+// an IPv4 VIP becomes the primary address when the machine's own address is re-added, and removing the VIP then removes
+// both. For IPv6, the route to the whole subnet would get the VIP's lifetime of one second. Separate commands handle
+// two side effects:
 //
-//  - The way to the subnet, where the interface has no address in it besides the VIP: a route that goes with the VIP.
-//  - Where a VIP is the only IPv4 address of its interface, the kernel removes all routes of the interface with it. So such an
-//    interface gets a *placeholder*, an address that only the machine itself can reach, which stays.
+//  - If the interface has no other address in the VIP's subnet, a route to the subnet is added with the VIP.
+//  - The kernel removes all routes of an interface with its last IPv4 address. So an interface without an address of
+//    its own gets a permanent *placeholder* address that only this machine can reach.
 //
-// Pure text; FenceProcess writes it, and OwnAddresses knows when.
+// Pure. FenceProcess writes the commands, and OwnAddresses tells it which ones are needed.
 
 import Proxy
 import NodeConfiguration
 
 enum FenceLines {
-    /// Of the loopback network: no host answers ARP requests for it, and none uses it as a source.
+    /// In the loopback range, so no host answers ARP requests for it or uses it as a source.
     static let placeholder = SocketAddress(high: 0x7f54_0001 << 32, low: 0, port: 0, isIPv6: false)
-    /// A route of the machine's own is preferred, and never replaced.
+    /// A high metric, so that the machine's own routes win and are never replaced.
     static let subnetMetric = 4096
-    /// An IPv6 route doesn't go with an address; it is set again each second.
+    /// Lifetime of an IPv6 route, which isn't removed with its address. The route is renewed every second.
     static let routeSeconds6 = 3
 
     static func put(_ vip: FenceAddress) -> String {
-        // The kernel must not choose a VIP as the source of this node's own connections to servers: their answers go to
-        // whoever owns it. It would choose an IPv6 one as the longest match, so that is deprecated from the start (RFC 6724, 5,
-        // rules 3 and 8); and an IPv4 one where it is the interface's first address, deprecated or not, but not one of scope
-        // host.
+        // The kernel must not use a VIP as the source of this node's connections to servers, because replies go to the
+        // VIP's current owner. An IPv6 VIP would win as the longest match, so it is added as deprecated (RFC 6724, 5,
+        // rules 3 and 8). An IPv4 VIP would win as the interface's first address, deprecated or not, unless it has
+        // scope host.
         let options = vip.address.isIPv6 ? "preferred_lft 0 nodad noprefixroute" : "preferred_lft 1 scope host"
         return "addr replace \(vip.kernelText) dev \(vip.interface) valid_lft 1 \(options)"
     }
@@ -39,7 +39,7 @@ enum FenceLines {
 
     static func addPlaceholder(on interface: String) -> String {
         let label = "\(interface):triad"
-        // What `ip addr` shows of it; IFNAMSIZ.
+        // The label is shown by `ip addr` and must fit IFNAMSIZ.
         let name = label.utf8.count <= 15 ? " label \(label)" : ""
         return "addr replace \(placeholder.host)/32 dev \(interface) scope host\(name)"
     }
@@ -48,14 +48,14 @@ enum FenceLines {
         "addr del \(placeholder.host)/32 dev \(interface)"
     }
 
-    /// The way to the VIP's subnet; nil when the file names none.
+    /// Adds the route to the VIP's subnet; nil if the VIP is configured as a host address.
     static func subnet(_ vip: FenceAddress) -> String? {
         guard vip.prefix < vip.kernelPrefix else { return nil }
         let way = "route replace \(wayToSubnet(vip))"
         return way + (vip.address.isIPv6 ? " expires \(routeSeconds6)" : " scope link src \(vip.address.host)")
     }
 
-    /// An IPv4 one stays while its VIP does, whatever the file says of the prefix.
+    /// Removes the IPv4 subnet route, which would otherwise outlive a change of the VIP's configured prefix.
     static func clearSubnet(_ vip: FenceAddress) -> [String] {
         vip.address.isIPv6 || vip.prefix == vip.kernelPrefix ? [] : ["route del \(wayToSubnet(vip))"]
     }
@@ -65,9 +65,9 @@ enum FenceLines {
         return "\(network)/\(vip.prefix) dev \(vip.interface) metric \(subnetMetric)"
     }
 
-    /// The routes that the file names. IPv4 ones are for what is sent from the VIP and for nothing else of the machine's: in a
-    /// table of their own, asked after all of the machine's routes but its default one. `ip` takes rules for IPv4 only on the
-    /// same input; IPv6 routes stand behind the machine's.
+    /// Adds the routes of `vip.routes`. IPv4 routes apply only to packets from the VIP: they are in a separate table,
+    /// which is consulted after all main routes except the default route. One `ip` process accepts rules for IPv4 only,
+    /// so IPv6 routes go into the main table with a high metric.
     static func routes(of vip: FenceAddress) -> [String] {
         if vip.routes.isEmpty { return [] }
         if vip.address.isIPv6 {
@@ -81,7 +81,7 @@ enum FenceLines {
             + vip.routes.map { "\(replace($0, vip)) table \(table(vip))" + ($0.metric.map { " metric \($0)" } ?? "") }
     }
 
-    /// What an earlier life may have left of them, when the file said otherwise.
+    /// Removes the rules and routes that an earlier run or configuration may have left.
     static func clearRoutes(of vip: FenceAddress) -> [String] {
         if vip.address.isIPv6 { return [] }
         let rule = "rule del from \(vip.address.host)"
@@ -94,7 +94,7 @@ enum FenceLines {
         return "route replace \(network)/\(route.prefix)\(via) dev \(vip.interface)"
     }
 
-    /// Nobody else's, as a rule: the last three bytes of the VIP tell it from those of other VIPs.
+    /// A routing table number that is unlikely to be in use. The VIP's last three bytes make it unique per VIP.
     private static func table(_ vip: FenceAddress) -> UInt32 {
         0x5400_0000 | UInt32(truncatingIfNeeded: vip.address.high >> 32) & 0xff_ffff
     }

@@ -1,9 +1,9 @@
-// FenceLink: the main process's end of its fence: starts it, tells it what to do, hears what it did, and starts another
-// one when it ends.
+// FenceLink: the main process's connection to the fence, the child process that adds and removes the VIPs. Starts the
+// fence, sends it commands, reads its reports, and restarts it when it exits.
 //
-// Control thread only; nothing here waits, except the fraction of a millisecond that starting a process takes. What
-// the fence can't take at the moment (it is stopped, so its queue is full) is left out if it is a `hold`, since the next
-// one says the same and more, and repeated until it is taken if it is anything else.
+// Control thread only. Nothing blocks, except for the fraction of a millisecond that spawning takes. When the fence is
+// stopped and its socket is full, a `hold` is dropped, because the next one supersedes it. Other commands are retried
+// until they are sent.
 
 import CLinux
 import Glibc
@@ -12,19 +12,19 @@ package import Proxy
 import NodeBase
 
 package struct FenceLink: ~Copyable {
-    /// Between two starts of a fence that keeps ending.
+    /// Minimum time between two starts of the fence.
     static let restartPause: Duration = .milliseconds(100)
 
-    /// Between two tries to tell something to a fence that has no room for it.
+    /// Retry interval for commands while the fence's socket is full.
     static let retryPause: Duration = .milliseconds(20)
 
-    /// A process that closed its end may take this long to be gone, and to say how it ended.
+    /// How long to wait for the exit status of a fence that has closed its socket.
     private static let endingMax: Duration = .milliseconds(50)
     private static let endingLook: Duration = .milliseconds(2)
 
     private struct Ending {
         let process: Int32
-        /// Of what is to be said of it, among `answers`.
+        /// Index of the `died` report in `answers`.
         let place: Int
         let by: Instant
         var lookAt: Instant
@@ -37,28 +37,28 @@ package struct FenceLink: ~Copyable {
     private var startAt = Instant(nanoseconds: 0)
     private var retryAt = Instant(nanoseconds: 0)
     private var endedProcesses: [Int32] = []
-    /// The last fence, until it is known how it ended: then that is told, and what its successor said meanwhile.
+    /// The previous fence, until its exit status is known. All reports are held back until then.
     private var ending: Ending?
-    /// What the present fence said last of what it can't do.
+    /// The last failure that the current fence reported.
     private var lastWords = ""
     private var boots: [UInt64] = []
     private var forwardTo: FlowRoute?
     private var newVIPs: [Int] = []
-    /// The main process has heard what this fence can do.
+    /// The main process has read the current fence's `ready`, so it knows whether there is a gate.
     private var isReady = false
-    /// Not taken yet, oldest first; whoever says a `hold` again and again says everything else once.
+    /// Unsent commands, oldest first. Unlike `hold`, the caller issues these only once.
     private var waiting: [FenceCommand] = []
     private var answers: [FenceAnswer] = []
-    /// The term of a hold that the present or the last fence may act on.
+    /// The term of a hold that the current or previous fence may still act on.
     private var heldTerm: UInt64?
     private var finishing = false
-    /// The last order given, and the last one that the fence gets: a hold it had no room for never reaches it.
+    /// Numbers of the last order issued and the last order sent. They differ when a hold was dropped on a full socket.
     package private(set) var lastOrder: UInt64 = 0
     private var lastSentOrder: UInt64 = 0
 
     /// - Parameters:
-    ///   - token: what the reactor reports the fence's descriptor with.
-    ///   - program: this program itself, unless a test says otherwise.
+    ///   - token: the reactor token for the fence's socket.
+    ///   - program: the binary to run. Only tests override it.
     package init(settings: FenceSettings, token: Token, program: String = "/proc/self/exe") {
         self.settings = settings
         self.token = token
@@ -67,7 +67,7 @@ package struct FenceLink: ~Copyable {
 
     deinit { if let child { System.close(child.descriptor) } }
 
-    /// Starts the fence, or a new one when the last has ended; retries by `deadline` if it can't.
+    /// Starts the fence unless one is running. After a failure, `tick` retries at `deadline`.
     package mutating func start(on reactor: borrowing Reactor, now: Instant) {
         guard child == nil, !finishing else { return }
         startAt = now.advanced(by: Self.restartPause)
@@ -87,7 +87,7 @@ package struct FenceLink: ~Copyable {
         flush()
     }
 
-    /// The process id of the fence that runs.
+    /// The PID of the running fence.
     package var process: Int32? { child?.process }
 
     /// Own the VIPs until `until`. Call it with every renewed lease.
@@ -98,16 +98,16 @@ package struct FenceLink: ~Copyable {
     package mutating func hold(until: Instant, term: UInt64, order: UInt64, release: [UInt8]) {
         lastOrder = order
         yields = false
-        // Lost; the next fence's `ready` ends it. Before that nobody knows whether this fence has a gate, and a lease that was
-        // granted to one behind a gate must not be held by one without.
+        // The order is lost, and the next `ready` reports it as dropped. Before `ready` it is unknown whether the fence
+        // has a gate, and a lease that was granted on the assumption of a gate must not be held without one.
         guard child != nil, isReady else { return lostOrder = order }
         heldTerm = term
         guard waiting.isEmpty else { return flush() }
-        // Not queued: what can't be said now is out of date when it can.
+        // Not queued: a hold would be out of date by the time it could be sent.
         if send(.hold(until: until, term: term, order: order, release: release)) { lastSentOrder = order }
     }
 
-    /// Let go; answered with `dropped`.
+    /// Releases the VIPs. The fence replies with `dropped`.
     package mutating func drop(order: UInt64) {
         lastOrder = order
         yields = false
@@ -116,8 +116,8 @@ package struct FenceLink: ~Copyable {
         put(.drop(order: order))
     }
 
-    /// Stop answering for the VIP, but go on with what still comes for it; answered with `dropped`. Without a usable gate
-    /// the same as `drop`. It outlives the fence: a new one is told again.
+    /// Stops answering ARP and NDP for the VIPs, but keeps accepting their packets. The fence replies with `dropped`.
+    /// Without a usable gate this equals `drop`. Resent to a restarted fence.
     package mutating func yield(order: UInt64) {
         lastOrder = order
         yields = true
@@ -126,8 +126,8 @@ package struct FenceLink: ~Copyable {
         put(.yield(order: order))
     }
 
-    /// From now on packets of connections that didn't begin here go this way; nil: no more. To be said before the
-    /// `hold` that it belongs to. It outlives the fence: a new one is told again.
+    /// Forwards packets of connections that didn't start here along `route`; nil stops forwarding. Call it before the
+    /// corresponding `hold`. Resent to a restarted fence.
     package mutating func forward(to route: FlowRoute?) {
         if route == forwardTo { return }
         forwardTo = route
@@ -142,8 +142,8 @@ package struct FenceLink: ~Copyable {
         if waiting.isEmpty { send(command) }
     }
 
-    /// The file has these VIPs now, for this fence and for those to come; only changes are passed on.
-    /// - Parameter new: places of those that nobody in the cluster has had yet; see `inquire`.
+    /// Sets the configured VIPs for this fence and its successors. Only changes are sent.
+    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `inquire`.
     package mutating func use(_ vips: [FenceAddress], new: [Int]) {
         if vips == settings.vips { return }
         settings.vips = vips
@@ -151,29 +151,29 @@ package struct FenceLink: ~Copyable {
         put(.vips(vips, new: new))
     }
 
-    /// Nobody in the cluster has had these VIPs yet: the network is asked for them before one is taken. It outlives the fence: a new
-    /// one is told again.
+    /// Makes the fence probe for address conflicts before it adds these VIPs, which the cluster has never owned. Resent
+    /// to a restarted fence.
     package mutating func inquire(_ vips: [Int]) {
         if vips == newVIPs { return }
         newVIPs = vips
         put(.inquire(vips))
     }
 
-    /// The members' boots by index, as `Envelope.knownBoots` gives them; only changes are passed on.
+    /// Sets the members' boot IDs by index, as returned by `Envelope.knownBoots`. Only changes are sent.
     package mutating func peers(boots: [UInt64]) {
         if boots == self.boots { return }
         self.boots = boots
         put(.peers(boots: boots))
     }
 
-    /// Where the members are and which keys they know, for this fence and for those to come; only changes are passed on.
+    /// Sets the members' addresses and the gossip keys for this fence and its successors. Only changes are sent.
     package mutating func reconfigure(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]]) {
         if members == settings.members, naming == settings.naming, keys == settings.keys { return }
         (settings.members, settings.naming, settings.keys) = (members, naming, keys)
         put(.reconfigured(members: members, naming: naming, keys: keys))
     }
 
-    /// The fence lets go and ends, and none is started again: for an orderly stop, after `dropped`.
+    /// Tells the fence to release the VIPs and exit, and disables restarts. Call it on shutdown, after `dropped`.
     package mutating func finish() {
         finishing = true
         put(.bye)
@@ -192,7 +192,7 @@ package struct FenceLink: ~Copyable {
         }
     }
 
-    /// Call at `deadline`, and as often as it suits.
+    /// Call at `deadline`. Extra calls are harmless.
     package mutating func tick(on reactor: borrowing Reactor, now: Instant) {
         endedProcesses.removeAll { Subprocess.reap($0) }
         explainEnd(now)
@@ -201,18 +201,18 @@ package struct FenceLink: ~Copyable {
         retryAt = now.advanced(by: Self.retryPause)
     }
 
-    /// nil: nothing to do before the fence speaks.
+    /// When `tick` is due; nil if there is nothing to do until the fence sends a report.
     package var deadline: Instant? {
         if let ending { return ending.lookAt }
         if child == nil { return finishing ? nil : startAt }
-        // Soon: whatever isn't a hold must reach the fence.
+        // Every command other than a hold must reach the fence, so retry soon.
         return waiting.isEmpty ? nil : retryAt
     }
 
-    /// What the fence said, oldest first.
+    /// Returns the fence's next report, oldest first.
     ///
-    /// A `ready` after `died` says also that nothing is held, and the first one the same of the process's former life; so that
-    /// nobody has to remember, it is preceded by a `dropped` for every order that the fence which ended was given.
+    /// `ready` implies that the previous fence, or the previous run of this process, holds nothing any more. To spare
+    /// the caller that rule, `ready` is preceded by a `dropped` that covers all orders given to the previous fence.
     package mutating func nextAnswer() -> FenceAnswer? {
         guard !answers.isEmpty, ending == nil else { return nil }
         let answer = answers.removeFirst()
@@ -225,7 +225,7 @@ package struct FenceLink: ~Copyable {
     private mutating func note(_ answer: FenceAnswer) {
         switch answer {
         case .ready:
-            // Not `lastOrder`: later ones have been said to the fence that has just become ready.
+            // Not `lastOrder`: later orders were sent to the fence that has just become ready.
             if let order = lostOrder {
                 answers.append(.dropped(order: order, term: lostTerm ?? 0, cause: .expired))
             }
@@ -248,13 +248,13 @@ package struct FenceLink: ~Copyable {
 
     /// The last order was to yield.
     private var yields = false
-    /// The term that a fence which ended may have held, and the last order that ended with it.
+    /// The term that a dead fence may have held, and the last order that was lost with it.
     private var lostTerm: UInt64?
     private var lostOrder: UInt64? = 0
 
     private mutating func died(on reactor: borrowing Reactor, _ now: Instant) {
         guard let ended = child, !finishing else { return end() }
-        // What became of its predecessor is known by now, or never will be.
+        // Stop waiting for the exit status of the fence before this one.
         explainEnd(Instant(nanoseconds: .max))
         Subprocess.destroy(ended)
         child = nil
@@ -266,11 +266,11 @@ package struct FenceLink: ~Copyable {
             process: ended.process, place: answers.count, by: now.advanced(by: Self.endingMax), lookAt: now)
         answers.append(.died(lastWords))
         lastWords = ""
-        // The first time at once, then with a pause: what it left has to be swept.
+        // Restart at once, subject to `restartPause`: the dead fence's addresses must be cleaned up.
         if now >= startAt { start(on: reactor, now: now) }
     }
 
-    /// Nothing is waited for: a process is gone some milliseconds after it closed its end.
+    /// Polls for the exit status, which is available a few milliseconds after the fence closed its socket.
     private mutating func explainEnd(_ now: Instant) {
         guard let last = ending, case .died(let words) = answers[last.place] else { return }
         let end = Subprocess.end(of: last.process)
@@ -313,7 +313,7 @@ package struct FenceLink: ~Copyable {
         while let command = waiting.first, send(command) { waiting.removeFirst() }
     }
 
-    /// False when the fence can't take it now. A fence that ended is noticed by reading.
+    /// Returns false when the socket is full. A dead fence is detected on read, not here.
     @discardableResult
     private func send(_ command: FenceCommand) -> Bool {
         guard let child else { return true }

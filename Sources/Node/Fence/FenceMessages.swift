@@ -1,16 +1,15 @@
-// FenceMessages: what the main process and its fence say to each other, and the bytes that carry it.
+// FenceMessages: the messages between the main process and the fence, and their encoding.
 //
-// The two are joined by one SOCK_SEQPACKET pair, so each message is one packet: a kind byte and fields in the coding of
-// Gossip's ByteCoding. Both ends are the same program, so there is no version and a packet that can't be read is a
-// fault of ours; it is refused all the same. The cluster's keys travel here and nowhere else: never in arguments or
-// the environment.
+// The two processes share one SOCK_SEQPACKET pair, so each message is one packet: a kind byte, then fields in Gossip's
+// ByteCoding. Both run the same binary, so there is no version. A malformed packet would be a bug, but is still
+// rejected. The cluster's keys reach the fence only this way, never in arguments or the environment.
 
 package import Gossip
 package import Proxy
 
-/// A route that is there while a VIP is, on its interface.
+/// A route on a VIP's interface that exists while the VIP does.
 package struct FenceRoute: Sendable, Equatable, Hashable {
-    /// Its first address, and the prefix: 0 for everywhere.
+    /// The destination network. A prefix of 0 is the default route.
     var network: SocketAddress
     var prefix: Int
     /// The router; nil: the network is on the link.
@@ -18,15 +17,15 @@ package struct FenceRoute: Sendable, Equatable, Hashable {
     var metric: Int?
 }
 
-/// An address to own.
+/// A VIP with its interface and routes.
 package struct FenceAddress: Sendable, Equatable, Hashable {
-    /// Its port is 0.
+    /// The port is 0.
     let address: SocketAddress
     let prefix: Int
     package let interface: String
     let routes: [FenceRoute]
 
-    /// - Parameter prefix: as in the file; what the kernel gets is `kernelPrefix`.
+    /// - Parameter prefix: the configured prefix length. The kernel gets `kernelPrefix` instead.
     package init(address: SocketAddress, prefix: Int, interface: String, routes: [FenceRoute] = []) {
         self.address = SocketAddress(high: address.high, low: address.low, port: 0, isIPv6: address.isIPv6)
         self.prefix = prefix
@@ -36,37 +35,37 @@ package struct FenceAddress: Sendable, Equatable, Hashable {
 
     /// `10.0.0.100/32`, as in the configuration and the status.
     var text: String { "\(address.host)/\(prefix)" }
-    /// That of a single address; see FenceLines.
+    /// The prefix length of a host address; see FenceLines.
     var kernelPrefix: Int { address.isIPv6 ? 128 : 32 }
     var kernelText: String { "\(address.host)/\(kernelPrefix)" }
 }
 
-/// Whether the kernel's gate (GateTable) is to stand before the VIPs.
+/// Whether the fence uses the gate, the nftables rules that expire with the lease (GateTable).
 package enum GateUse: UInt8, Sendable {
     case never = 1
-    /// Where `nft` works; decided once in a fence's life.
+    /// Use the gate if `nft` works. Decided once per run of the fence.
     case ifUsable
-    /// Without it nothing is held.
+    /// Hold no VIP without the gate.
     case required
 }
 
-/// What a fence has to know before anything else.
+/// The settings that a fence gets in its first message.
 package struct FenceSettings: Sendable, Equatable {
     var vips: [FenceAddress]
-    /// Where the members hear gossip, by index, our own included.
+    /// The members' gossip addresses by index, including this node's.
     var members: [SocketAddress]
     var me: MemberID
     var clusterTag: UInt64
-    /// What members call each other by; nil: by their numbers.
+    /// The names that identify members in datagrams; nil if they are identified by index.
     package var naming: Naming?
     var boot: UInt64
-    /// As Envelope takes them; may be empty only for a member that is alone.
+    /// The gossip keys for Envelope. May be empty only in a single-node cluster.
     var keys: [[UInt8]]
     var gate: GateUse
-    /// The gate's table: the same in every life of this node, and nobody else's on this machine.
+    /// The name of the gate's nftables table: stable across restarts, and unique on this machine.
     var gateTable: String
-    /// How long after it was written a line that opens the gate may take effect: the kernel kills what could still
-    /// execute it by then. What is opened that late is open for that much longer than the lease.
+    /// The maximum delay between writing a command that opens the gate and its execution. After that, the kernel kills
+    /// every process that could still execute it. A delayed command keeps the gate open past the lease by its delay.
     var lineGrace: Duration
 
     package init(
@@ -87,73 +86,71 @@ package struct FenceSettings: Sendable, Equatable {
 
 /// Main process to fence.
 enum FenceCommand: Sendable, Equatable {
-    /// First, once: the fence then removes what an earlier life left and answers `ready`.
+    /// The first message, sent once. The fence removes what an earlier run left, and replies with `ready`.
     case hello(FenceSettings)
-    /// The members' boots by index, 0 for unknown, as `Envelope.knownBoots` gives them.
+    /// The members' boot IDs by index (0 if unknown), as returned by `Envelope.knownBoots`.
     case peers(boots: [UInt64])
-    /// Members came, left or have moved, or the keys were changed.
+    /// The membership, a member's address or the keys changed.
     case reconfigured(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]])
-    /// The file has other VIPs, or has them elsewhere. Those that stay are kept all the while.
-    /// - Parameter new: places of those that no node of the cluster has had yet; see `inquire`.
+    /// The configured VIPs or their interfaces changed. Unchanged VIPs are held without interruption.
+    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `inquire`.
     case vips([FenceAddress], new: [Int])
     /// Own the VIPs until this instant. A later one extends, an earlier one shortens; one in the past does nothing.
     /// - Parameter release: the payload that tells the peers, in a signed datagram, that `term`'s lease is released;
     ///   sent by the fence when the main process is gone. Empty: nothing is sent.
-    ///   - order: numbers the orders to hold or drop, so that a report tells which it knew of.
+    ///   - order: the sequence number of this hold or drop, which reports refer to.
     case hold(until: Instant, term: UInt64, order: UInt64, release: [UInt8])
-    /// Let go now.
+    /// Release the VIPs now.
     case drop(order: UInt64)
-    /// Let go and end, without telling the peers (the main process does).
+    /// Release the VIPs and exit. The main process notifies the peers, so the fence doesn't.
     case bye
-    /// A planned move: answer ARP and neighbour solicitations no more, which ends with `dropped`, but keep the address
-    /// and take what still comes for it, until a `drop`, a `hold` or the end. Without a gate the same as `drop`.
+    /// For a planned move: stop answering ARP and neighbour solicitations and reply with `dropped`, but keep the
+    /// address and accept its packets until `drop`, `hold` or exit. Without a gate this equals `drop`.
     case yield(order: UInt64)
-    /// No node of the cluster has had these VIPs yet, by their places. The network is asked for them before one is taken, and
-    /// what another machine has stays there.
+    /// Indices of VIPs that the cluster has never owned. The fence probes for each before adding it, and doesn't add
+    /// one that another machine uses.
     case inquire([Int])
-    /// From now on TCP packets for a VIP that belong to no connection begun here go this way; nil: no more. A
-    /// gate that is closed does not open before it is so, or before they wait for it.
+    /// Forward TCP packets for a VIP along this route unless their connection started here; nil stops forwarding. A
+    /// closed gate doesn't open until such packets are forwarded, or dropped to await retransmission.
     case forward(to: FlowRoute?)
     /// Replaces the traffic split of a canary. New connections are diverted until this instant.
     case split(SplitOrder, until: Instant)
 }
 
-/// Why a fence let go.
+/// Why the fence released the VIPs.
 package enum FenceDropCause: UInt8, Sendable {
-    /// It was told to.
+    /// The main process ordered it.
     case commanded = 1
-    /// The time of the last hold passed: the main process was late, or has lost its lease.
+    /// The last hold expired: the main process was late, or has lost its lease.
     case expired = 2
 }
 
 /// Fence to main process.
 package enum FenceAnswer: Sendable, Equatable {
-    /// Whether the gate stands, and why not; said once, before `ready`, unless the gate is never to be used.
+    /// Whether the gate is usable, and if not, why. Sent before `ready`, unless the gate is disabled.
     case gate(isUsable: Bool, reason: String)
-    /// The fence stands, and no VIP is on this machine.
+    /// The fence is running, and no VIP is on this machine.
     case ready
     /// The kernel has confirmed every VIP, and the open gate if there is one.
     case held(term: UInt64)
-    /// The kernel has confirmed that nothing here answers for a VIP any more (the addresses are gone, or the gate is
-    /// closed); `term` is the one that held. Every order up to `order` is done with: no hold among them has an effect
-    /// any more.
+    /// The kernel has confirmed that this machine answers for no VIP: the addresses are gone, or the gate is closed.
+    /// `term` is the term that was held. No hold numbered up to `order` has any further effect.
     case dropped(order: UInt64, term: UInt64, cause: FenceDropCause)
-    /// A VIP that nobody here should have was found and removed: left by an earlier life, or put there by hand.
+    /// The fence removed a VIP that shouldn't be here, left by an earlier run or added manually.
     case swept(String)
-    /// A VIP that somebody else removed is back.
+    /// The fence re-added a VIP that another program removed.
     case restored(String)
-    /// Something keeps clients from the VIP, or costs this machine more than it should; said again every ten seconds for as
-    /// long as it does.
+    /// A local condition keeps clients from the VIP or wastes resources. Repeated every ten seconds while it lasts.
     case hindered(String)
-    /// The VIP can't be owned here; said once per reason.
+    /// This node can't own the VIP. Sent once per reason.
     case failed(String)
-    /// It can again.
+    /// The failure reported by `failed` is over.
     case recovered
-    /// Something is not as it should be and costs speed, not safety.
+    /// A problem that affects speed, but not safety.
     case warning(String)
-    /// Another machine has the address of a VIP that is held here; said again for as long as it has.
+    /// Another machine uses the address of a VIP that is held here. Repeated while the conflict lasts.
     case contested(String)
-    /// Said by FenceLink: the fence ended and another one is started.
+    /// Generated by FenceLink: the fence exited and is being restarted.
     case died(String)
     case split(SplitReport)
 }
@@ -222,7 +219,7 @@ extension FenceCommand {
         return writer.bytes
     }
 
-    /// nil for what isn't a command.
+    /// Returns nil for a malformed command.
     static func decoded(_ bytes: [UInt8]) -> FenceCommand? {
         var reader = ByteReader(bytes)
         let command: FenceCommand
@@ -339,7 +336,7 @@ extension FenceCommand {
             network: network, prefix: prefix, via: SocketAddress(via), metric: metric == 0 ? nil : metric - 1)
     }
 
-    /// 0 is nobody.
+    /// nil is encoded as 0.
     private static func write(_ member: MemberID?, to writer: inout ByteWriter) {
         writer.varint(member.map { $0.index + 1 } ?? 0)
     }
@@ -403,7 +400,7 @@ extension FenceCommand {
         let gateTable = reader.string(limit: FenceLimits.gateTableBytesMax)
         let lineGrace = Duration.microseconds(reader.count(limit: FenceLimits.lineGraceMicrosecondsMax))
         guard let gate, GateTable.isName(gateTable) else { return nil }
-        // What an envelope needs to be heard.
+        // Envelope needs these to seal datagrams that peers accept.
         let others = members.count { $0 != .nowhere } - 1
         guard reader.finished, me.index < members.count, boot > 0, !keys.isEmpty || others == 0 else {
             return nil
@@ -459,7 +456,7 @@ extension FenceAnswer {
         writer.string(text)
     }
 
-    /// nil for what isn't an answer.
+    /// Returns nil for a malformed report.
     static func decoded(_ bytes: [UInt8]) -> FenceAnswer? {
         var reader = ByteReader(bytes)
         let kind = reader.byte()
@@ -494,21 +491,21 @@ extension FenceAnswer {
     }
 }
 
-/// The sizes of everything in the fence that could grow.
+/// Upper bounds for the fence's variable-size data.
 package enum FenceLimits {
     package static let vipsMax = 16
-    /// Of one VIP.
+    /// Per VIP.
     static let routesMax = 16
     package static let splitPortsMax = 4096
     static let keysMax = 16
     static let keyBytesMax = 64
     static let gateTableBytesMax = 64
     static let lineGraceMicrosecondsMax = 12_000_000
-    /// A reason, in UTF-8 bytes.
+    /// Maximum length of a report's text, in UTF-8 bytes.
     static let textBytesMax = 512
 }
 
 extension SocketAddress {
-    /// Nothing is sent there, and nothing comes from there.
+    /// A placeholder address that is never sent to or received from.
     package static var nowhere: SocketAddress { SocketAddress(high: 0, low: 0, port: 0, isIPv6: false) }
 }

@@ -1,7 +1,7 @@
-// FencePreflight: what would keep the fence from owning the configured VIPs on this machine, found before a node starts.
+// FencePreflight: checks at startup whether this machine can own the configured VIPs.
 //
-// It changes nothing and starts nothing. Whoever starts a node prints each problem and ends with exit code 1 if one of
-// them is fatal. Any thread; it reads a few files of /proc and asks the kernel a few questions.
+// The checks change nothing and start no process. The caller prints each problem, and exits with code 1 if one is
+// fatal. Safe on any thread; reads a few files in /proc and queries the kernel.
 
 import CLinux
 import Glibc
@@ -10,14 +10,14 @@ import NodeBase
 
 package enum FencePreflight {
     package struct Problem: Equatable, Sendable {
-        /// What is wrong, and what would put it right.
+        /// The problem and its remedy.
         package let text: String
-        /// Without it the VIP can't be owned; otherwise it is only slower or will have to be put right later.
+        /// True if the VIP can't be owned. Otherwise failover is only slower, or the problem can be fixed later.
         package let isFatal: Bool
     }
 
-    /// Everything that is wrong; none when `vips` is empty.
-    /// - Parameter searchPath: PATH, unless a test says otherwise.
+    /// Returns all problems; none when `vips` is empty.
+    /// - Parameter searchPath: PATH. Only tests override it.
     package static func check(
         vips: [FenceAddress], gate: GateUse, searchPath: String = Subprocess.searchPath
     ) -> [Problem] {
@@ -41,7 +41,7 @@ package enum FencePreflight {
         return problems + permissions() + self.problems(of: vips)
     }
 
-    /// What is wrong with their interfaces alone: that takes no time.
+    /// Checks only the VIPs' interfaces, which is fast.
     package static func problems(of vips: [FenceAddress]) -> [Problem] { vips.flatMap { interface(of: $0) } }
 
     private static func permissions() -> [Problem] {
@@ -72,8 +72,8 @@ package enum FencePreflight {
         return problems
     }
 
-    /// What the kernel calls the interface of that name, which may be an alternative one (`ip link property add … altname`).
-    /// - Returns: nil when there is none.
+    /// Resolves an interface name, which may be an altname (`ip link property add … altname`), to its primary name.
+    /// - Returns: nil if the interface doesn't exist.
     package static func kernelName(of interface: String) -> String? {
         Subprocess.interface(interface).flatMap { Subprocess.interfaceName(UInt32($0.index)) }
     }
@@ -106,7 +106,7 @@ package enum FencePreflight {
     }
 
     static func lacksIPv6(_ interface: String) -> Bool {
-        // No such file: a kernel without IPv6.
+        // The file is missing on a kernel without IPv6.
         KernelSettings.value("disable_ipv6", of: interface, isIPv6: true) != 0
     }
 }

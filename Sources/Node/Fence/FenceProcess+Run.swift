@@ -1,4 +1,4 @@
-// FenceProcess+Run: the program `triad fence`: from the main process's first word to the end.
+// FenceProcess+Run: the entry point of `triad fence`.
 
 import CLinux
 import Glibc
@@ -6,12 +6,12 @@ import NodeBase
 import Proxy
 
 extension FenceProcess {
-    /// The whole life of the process: its exit status.
+    /// Runs the fence and returns its exit status.
     static func run() -> Int32 {
         Subprocess.ignoreSignals()
         clinux_name_thread("triad-fence")
         _ = clinux_raise_priority()
-        // CAP_NET_ADMIN: where we are not root but have it, `ip` must have it too.
+        // Pass CAP_NET_ADMIN on to `ip`, which wouldn't inherit it from a process that isn't root.
         _ = clinux_pass_on_capability(12)
         _ = clinux_set_nonblocking(STDIN_FILENO)
         guard let settings = firstCommand() else {
@@ -29,7 +29,7 @@ extension FenceProcess {
         }
     }
 
-    /// The hello; nil when standard input is not a main process that says it.
+    /// Reads the `hello` command; nil if standard input delivers anything else.
     private static func firstCommand() -> FenceSettings? {
         while true {
             var entry = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
@@ -39,7 +39,7 @@ extension FenceProcess {
                 guard case .hello(let settings) = FenceCommand.decoded(bytes) else { return nil }
                 return settings
             case .nothing: continue
-            // The main process ended before it said anything: nothing to let go of.
+            // The main process exited before `hello`, so there is nothing to release.
             case .ended: exit(0)
             case .failed: return nil
             }

@@ -1,11 +1,11 @@
-// FenceProcess: the process `triad fence`, which alone touches the VIPs. The shell around FenceState: its descriptors,
-// its clock, its `ip` and its gate.
+// FenceProcess: `triad fence`, the only process that adds and removes the VIPs. This is the I/O shell around
+// FenceState: it owns the descriptors, the clock, the `ip` process and the gate.
 //
-// A child of the main process, started by FenceLink with the packet pair as standard input, in a session of its own,
-// deaf to SIGINT, SIGTERM, SIGHUP and SIGUSR1: it ends when the pair closes and the VIPs are gone, when it is told to, or when
-// the kernel's timer says so. One thread, raised above the data plane; it waits in epoll and nowhere else, and does
-// nothing that could take long: no files, no names, no logs. What takes milliseconds and nobody waits for has a thread for as long
-// as it lasts (LocalClients).
+// FenceLink starts the fence as a child of the main process, in its own session, with a socket pair as standard input.
+// The fence ignores SIGINT, SIGTERM, SIGHUP and SIGUSR1. It exits when the socket closes and the VIPs are gone, when it
+// gets `bye`, or when its kill timer fires. Its single thread has a higher priority than the data plane, blocks only in
+// epoll, and does nothing slow: no disk I/O, DNS lookups or logging. Work that takes milliseconds and isn't urgent runs
+// on a temporary thread (LocalClients).
 
 import CLinux
 import Glibc
@@ -16,9 +16,9 @@ package import NodeBase
 package struct FenceProcess: ~Copyable {
     private enum Source: UInt8 { case link = 1, watch, tool, gate, gateTool, split }
 
-    /// Its VIPs also hold places of those that the file has no more, until their addresses are gone.
+    /// `settings.vips` also keeps VIPs that are no longer configured, until their addresses are gone.
     private var settings: FenceSettings
-    /// The VIPs as the main process counts them.
+    /// The configured VIPs, in the main process's order.
     private var named: [FenceAddress]
     private var state: FenceState
     private let reactor: Reactor
@@ -31,7 +31,7 @@ package struct FenceProcess: ~Copyable {
     private let killTimer: KillTimer
     private var envelope: Envelope
     private var link: Int32?
-    /// What to tell the peers if the main process is gone.
+    /// The lease release to send to the peers if the main process dies.
     private var release: [UInt8] = []
     /// The index that each VIP's interface had when the VIP was last seen on it.
     private var indices: [UInt32]
@@ -41,18 +41,18 @@ package struct FenceProcess: ~Copyable {
     private var routesAt: [Instant]
     private var hasClearedRoutes = false
     private var obstacles = Obstacles()
-    /// The next look at what else may keep clients from a VIP.
+    /// When to check for obstacles next.
     private var obstaclesAt = Instant(nanoseconds: 0)
     private var isObstructed = false
-    /// What it is about: VIPs that the cluster hasn't had yet.
+    /// Indices of the VIPs being probed, which the cluster has never owned.
     private var newVIPs: [Int] = []
     private var inquiry = AddressProbe()
-    /// What another machine had when it was asked for.
+    /// The address conflict that the last probe found.
     private var taken: Obstacle?
     private var hardware = HardwareWatch()
     private var filterDrops = FilterDrops()
     private var toldWarnings: [String] = []
-    /// A look waits for the end of an `ip` that was killed.
+    /// An address listing is pending until a killed `ip` has exited.
     private var mustLook = false
     private var exiting = false
 
@@ -96,14 +96,15 @@ package struct FenceProcess: ~Copyable {
     // MARK: events
 
     mutating func loop() {
-        // Where it fails no line of the gate's is ever confirmed, so there is none.
+        // If this fails, no gate command is ever confirmed, so the fence runs without a gate.
         if let descriptor = gate.watchDescriptor {
             try? reactor.registerForReading(descriptor, Token(kind: Source.gate.rawValue, slot: 0))
         }
         act()
         while !exiting {
             let count = reactor.wait(timeoutMs: timeoutMs)
-            // The main process first: when this one has stood still, a newer hold may have come before the last one's end is seen.
+            // Read the main process first: after a stall, a newer hold may be waiting, and must be seen before the old
+            // one expires.
             hearMain()
             for index in 0..<count {
                 switch Source(rawValue: reactor.event(at: index).token.kind) {
@@ -124,7 +125,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    /// Up to a millisecond late, which is why FenceState begins to let go that much earlier.
+    /// The wait may end up to a millisecond late, so FenceState starts releasing that much earlier.
     private var timeoutMs: Int32 {
         if mustLook || gate.isWaiting { return 1 }
         let deadline = [state.deadline, inquiry.deadline, splitter.deadline].compactMap { $0 }.reduce(obstaclesAt, min)
@@ -229,7 +230,7 @@ package struct FenceProcess: ~Copyable {
     private enum Place {
         case vip(Int)
         case stray(FenceStray)
-        /// Of an interface that no longer exists.
+        /// The address was on an interface that no longer exists.
         case gone
         case other
     }
@@ -293,7 +294,7 @@ package struct FenceProcess: ~Copyable {
             }
         case .stop: gate.stop()
         case .write(let line, let id):
-            // What others did before this line must not be taken for something that came after it.
+            // Read pending notifications first, so that earlier changes aren't mistaken for changes after this command.
             hearGate()
             if let event = gate.write(line, id: id, addresses: &watch) { step(.gate(event)) }
             if case .forward = line, gate.seeks { step(.gate(.seeking)) }
@@ -305,8 +306,8 @@ package struct FenceProcess: ~Copyable {
 
     private mutating func write(_ line: FenceLine, _ id: UInt64, _ before: Instant?) {
         let lines = lines(for: line)
-        // The last look at the clock before the line is out of our hands. If everything is stopped right here, the
-        // kernel's timer ends this process before it can go on too late.
+        // Last deadline check before the write. If the process is frozen right here, the kill timer ends it before it
+        // can write too late.
         if let before, Self.now >= before { return step(.withheld(line: id)) }
         let areTaken =
             lines.before.allSatisfy { tool.write($0, id: Self.anyLine) } && tool.write(lines.text, id: id)
@@ -317,11 +318,11 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    /// Numbers of lines that nobody waits for. FenceState counts from 1.
+    /// IDs for commands whose confirmation isn't awaited. FenceState's IDs start at 1.
     private static let anyLine: UInt64 = 0
     private static let routeLine = UInt64.max
 
-    /// The line, and those around it by which no route is lost. They have no part in what FenceState decides.
+    /// The text of a command, with the extra commands that preserve routes. FenceState doesn't track the extra ones.
     private mutating func lines(for line: FenceLine) -> (before: [String], text: String, after: [String]) {
         switch line {
         case .put(let index):
@@ -341,7 +342,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    /// None where the interface has an address that stays.
+    /// Adds the placeholder address, unless the interface already has a permanent IPv4 address.
     private func placeholder(for vip: FenceAddress, on interface: String) -> [String] {
         guard !vip.address.isIPv6, let index = Subprocess.interface(interface).map({ UInt32($0.index) }),
             !own.hasAddress(on: index), !own.hasPlaceholder(on: index)
@@ -349,7 +350,7 @@ package struct FenceProcess: ~Copyable {
         return [FenceLines.addPlaceholder(on: interface)]
     }
 
-    /// An interface that has got an address of its own needs no placeholder.
+    /// Removes the placeholder from interfaces that have an address of their own.
     private mutating func removePlaceholders() {
         for name in Set(settings.vips.map(\.interface)) {
             guard let index = Subprocess.interface(name).map({ UInt32($0.index) }), own.hasPlaceholder(on: index),
@@ -359,7 +360,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    /// Set again each second: they go when the interface is down for a moment, and IPv6 ones end by themselves.
+    /// Routes are re-added every second: a link flap removes them, and IPv6 routes expire.
     private mutating func routes(of index: Int) -> [String] {
         let (vip, now) = (settings.vips[index], Self.now)
         guard now >= routesAt[index] else { return [] }
@@ -370,12 +371,12 @@ package struct FenceProcess: ~Copyable {
     }
 
     private func routeRefused(_ reason: String) {
-        // It is there already, or can't be for a reason that is said.
+        // The route exists already, or the cause is already reported as an obstacle.
         if reason.hasSuffix("File exists") || isObstructed { return }
         report(.hindered("a route for replies from the VIP can't be added: \(reason)"))
     }
 
-    /// Others may change a thousand interfaces at once.
+    /// Delays the check briefly, because other programs may change a thousand interfaces at once.
     private mutating func findObstaclesSoon() {
         obstaclesAt = min(obstaclesAt, Self.now.advanced(by: .milliseconds(20)))
     }
@@ -396,7 +397,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    // MARK: other VIPs
+    // MARK: VIP changes
 
     private mutating func use(_ vips: [FenceAddress], new: [Int]) {
         let before = settings.vips
@@ -425,7 +426,7 @@ package struct FenceProcess: ~Copyable {
         adoptVIPs()
     }
 
-    /// All that goes by the places of VIPs begins anew.
+    /// Resets all state that is indexed by VIP.
     private mutating func adoptVIPs() {
         indices = settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
@@ -448,11 +449,11 @@ package struct FenceProcess: ~Copyable {
 
     static func text(_ vip: FenceAddress) -> String { "\(vip.text) on \(vip.interface)" }
 
-    // MARK: other machines
+    // MARK: address conflicts
 
     private mutating func inquire(_ vips: [Int]) {
         taken = nil
-        // Without a socket for it nobody can be asked.
+        // Probing needs the packet socket.
         newVIPs = announcer == nil ? [] : vips
         if newVIPs.isEmpty { inquiry.end() } else { inquiry.begin(now: Self.now) }
         for vip in newVIPs { _ = conflicts.takeClaim(vip) }
@@ -474,13 +475,13 @@ package struct FenceProcess: ~Copyable {
                     impossible: claims.map(\.0))
             }
             if taken != nil { inquiry.beginAgain(now: Self.now) }
-            // First what mustn't be taken, then that all else may be.
+            // Block the conflicting VIPs before allowing the others.
             findObstacles()
             step(.inquiring([]))
         }
     }
 
-    /// The Ethernet address of a machine that has a VIP and isn't one of the nodes.
+    /// Returns the MAC address of a machine that claims the VIP and isn't a cluster node.
     private mutating func strangerWith(_ vip: Int) -> [UInt8]? {
         guard let station = conflicts.takeClaim(vip),
             let index = Subprocess.interface(settings.vips[vip].interface)?.index
@@ -489,8 +490,8 @@ package struct FenceProcess: ~Copyable {
         return isNode ? nil : station
     }
 
-    /// Neighbours would go on sending to the former one for as long as they remember it; also for this node's own address, without
-    /// which the others don't reach it.
+    /// Announces a changed MAC address, because neighbours would keep using the cached one. The node's own address is
+    /// announced too, or its peers couldn't reach it.
     private mutating func tellNewHardware() {
         let me = settings.members[settings.me.index]
         let mine = own.interface(of: me).flatMap { Subprocess.interfaceName($0) }
@@ -505,10 +506,10 @@ package struct FenceProcess: ~Copyable {
     }
 
     private mutating func look() {
-        // What an `ip` in its last moments still does must not come after the look.
+        // A killed `ip` may still complete a command, and that must not happen after the listing.
         mustLook = !tool.isGone()
         if mustLook { return }
-        // What was announced before the look must not be taken for news after it.
+        // Read pending notifications first, so that they aren't applied on top of the newer listing.
         hearKernel()
         var present = Array(repeating: false, count: settings.vips.count)
         var strays: [FenceStray] = []
@@ -526,7 +527,7 @@ package struct FenceProcess: ~Copyable {
             tellNewHardware()
             step(.looked(present: present, strays: strays))
         } catch {
-            // Without the kernel's word nothing can be promised: the address's lifetime is what remains.
+            // Without the listing the fence can guarantee nothing. Exit, and rely on the address's lifetime.
             report(.failed("this machine's IP addresses can't be listed: \(error)"))
             exiting = true
         }
@@ -534,7 +535,7 @@ package struct FenceProcess: ~Copyable {
 
     private mutating func announce(_ index: Int, _ isSettled: Bool) {
         let vip = settings.vips[index]
-        // Of what was heard before, the rest of a former owner may be a part.
+        // Until the VIP has settled here, a claim may still come from its former owner.
         if let other = conflicts.takeClaim(index), isSettled {
             report(
                 .contested(
@@ -544,7 +545,7 @@ package struct FenceProcess: ~Copyable {
         warn("\(vip.text) can't be announced on \(vip.interface): \(System.explain(code))")
     }
 
-    /// Each warning is said once.
+    /// Reports each distinct warning once.
     private mutating func warn(_ text: String) {
         if toldWarnings.contains(text) || toldWarnings.count >= FenceLimits.vipsMax { return }
         toldWarnings.append(text)

@@ -1,8 +1,8 @@
-// FenceState+Events: what FenceState hears, what it wants done, and the times it keeps.
+// FenceState+Events: the events, effects and timing constants of FenceState.
 
 import Gossip
 
-/// A line for `ip`.
+/// A command line for `ip`.
 enum FenceLine: Equatable, Sendable {
     /// Adds a VIP or renews it, for one second.
     case put(vip: Int)
@@ -16,43 +16,43 @@ struct FenceStray: Equatable, Sendable {
     var prefix: Int
     var interface: String
 
-    /// - Parameter vip: its text.
+    /// - Parameter vip: the VIP's text, as used in reports.
     func text(of vip: String) -> String { "\(vip.prefix { $0 != "/" })/\(prefix) on \(interface)" }
 }
 
-/// What makes this node a bad owner.
+/// A local condition that makes this node unfit to own the VIPs.
 struct Obstacle: Equatable, Sendable {
-    /// With the remedy.
+    /// The cause and its remedy.
     var reason: String
-    /// VIPs that the kernel can't be given.
+    /// Indices of the VIPs that can't be added.
     var impossible: [Int] = []
 }
 
 extension FenceState {
-    /// What is known of one VIP.
+    /// The state of one VIP.
     struct Slot: Sendable {
         var text: String
-        /// The file has it.
+        /// The VIP is in the configuration.
         var isNamed = true
         var present = false
-        /// Present by a line of ours since the last hold began.
+        /// The kernel has confirmed our own add since the current hold began.
         var confirmed = false
-        /// Not before this: renewal when present, another try when not.
+        /// The earliest time of the next renewal or retry.
         var dueAt = Instant(nanoseconds: 0)
         var announceAt: Instant?
         var announcements = 0
-        /// Vanished although we hold it.
+        /// The address disappeared while it was held.
         var lost = false
-        /// By others.
+        /// Tracks removals by other programs.
         var removals = Removals()
-        /// The kernel can't be given it; see `Obstacle`.
+        /// The VIP can't be added; see `Obstacle`.
         var isImpossible = false
-        /// The network is being asked if somebody has it.
+        /// A conflict probe for the VIP is in progress.
         var isAwaited = false
         var mayBePut: Bool { isNamed && !isImpossible && !isAwaited }
-        /// Present although nobody asked for it.
+        /// The address is present although the fence didn't add it.
         var unwanted = false
-        /// Why the last line failed; told when the next look shows that it matters.
+        /// Why the last command failed. Reported if the next address listing shows that it matters.
         var refusal: String?
     }
 
@@ -66,37 +66,37 @@ extension FenceState {
 
     enum Event: Equatable, Sendable {
         case tick
-        /// - Parameter order: numbers the orders to hold or drop; grows.
+        /// - Parameter order: the increasing sequence number of this hold or drop.
         case hold(until: Instant, term: UInt64, order: UInt64)
         case drop(order: UInt64)
-        /// Answer no more, but keep the addresses and take what still comes.
+        /// Stop answering ARP and NDP, but keep the addresses and accept their packets.
         case yield(order: UInt64)
         case forward(to: FlowRoute?)
         /// The main process is gone.
         case closed
         case bye
-        /// The kernel announced a VIP: added, or renewed.
+        /// The kernel reported that a VIP was added or renewed.
         case appeared(vip: Int)
         case vanished(vip: Int)
         case strayAppeared(FenceStray)
         case strayVanished(FenceStray)
-        /// The answer to `look`: what there is now.
+        /// The result of `look`: the addresses that exist now.
         case looked(present: [Bool], strays: [FenceStray])
-        /// Announcements of the kernel were lost.
+        /// Kernel notifications were lost.
         case overrun
         /// `ip` refused a line; all lines before it are done.
         case refused(line: UInt64, reason: String)
-        /// The shell didn't write a line, since it was too late for it.
+        /// FenceProcess didn't write the command, because its deadline had passed.
         case withheld(line: UInt64)
         /// `ip` ended or could not be started.
         case toolEnded(reason: String)
-        /// Something keeps clients from a VIP here, whatever `ip` does; nil: no more.
+        /// A condition that `ip` can't fix keeps clients from a VIP; nil when it has cleared.
         case obstructed(Obstacle?)
-        /// The network is being asked if somebody has these VIPs: they aren't taken meanwhile.
+        /// These VIPs are being probed for conflicts, and must not be added meanwhile.
         case inquiring([Int])
-        /// The file has other VIPs now, or has them elsewhere.
+        /// The configured VIPs or their interfaces changed.
         case named([Naming])
-        /// A VIP's interface has got another Ethernet address.
+        /// The MAC address of a VIP's interface changed.
         case hardwareChanged(vip: Int)
         case gate(GateState.Event)
     }
@@ -106,20 +106,20 @@ extension FenceState {
         case startTool
         case stopTool
         /// - Parameters:
-        ///   - id: names it in `refused` and `withheld`.
-        ///   - before: the time from which on it must not be written; nil: any time.
+        ///   - id: identifies the command in `refused` and `withheld`.
+        ///   - before: the deadline for writing the command; nil if there is none.
         case write(FenceLine, id: UInt64, before: Instant?)
-        /// Ask the kernel for all addresses; answered with `looked`.
+        /// List all addresses. The result arrives as `looked`.
         case look
         /// Set the timer that kills this process; nil disarms it.
         case killAt(Instant?)
-        /// - Parameter isSettled: it has been announced here for so long that whoever else answers for it now isn't a former
-        ///   owner.
+        /// - Parameter isSettled: the VIP has been announced for so long that a conflicting reply can't be from a
+        ///   former owner.
         case announce(vip: Int, isSettled: Bool = false)
         case report(FenceAnswer)
-        /// Connections of this machine's own programs to a VIP can't go on: it has left, or come.
+        /// Close local programs' connections to a VIP, which broke because the VIP left or arrived.
         case endLocalClients(vip: Int, hasLeft: Bool)
-        /// That place is given up: those behind it move up by one.
+        /// The VIP's slot is removed, and the indices of later VIPs decrease by one.
         case forget(vip: Int)
         /// Tell the peers that the lease is released.
         case release
@@ -128,27 +128,29 @@ extension FenceState {
 
     enum Timing {
         static let renewal: Duration = .milliseconds(300)
-        /// Letting go begins this long before `until`, so that it is done by then.
+        /// Releasing starts this long before `until`, so that it is complete by then.
         static let lead: Duration = .milliseconds(3)
-        /// The kernel kills this process that long after `until`. A late line can put an address back no later than
-        /// this, for at most 1.25 s: within the 1.3 s that a new owner waits (`Timing.addressLifetime`). Behind a gate no later
-        /// than a line may be: an announcement in hand passes no hook of the gate.
+        /// The kernel kills this process this long after `until`. So a delayed command can re-add an address no later
+        /// than that, for at most 1.25 s, which is within the 1.3 s that a new owner waits (`Timing.addressLifetime`).
+        /// With a gate the value is capped at `lineGrace`, because an announcement that is about to be sent bypasses
+        /// the gate.
         static let killGrace: Duration = .milliseconds(30)
-        /// A line unanswered for that long: `ip` is stopped, hangs or starves. On a machine that needs longer it gets three times
-        /// what it took of late, and never more than the address has left of its second when it is renewed.
+        /// Timeouts after which `ip` counts as stuck. On a slow machine the timeout grows to three times the recent
+        /// response time, but stays below the lifetime that the address has left when it is renewed.
         static let stuckHolding: Duration = .milliseconds(50)
         static let stuckRelinquishing: Duration = .milliseconds(10)
         static let stuckMax: Duration = .milliseconds(400)
-        /// Between two tries at the same VIP.
+        /// Backoff between two attempts for the same VIP.
         static let retry: Duration = .milliseconds(20)
         static let retryMax: Duration = .milliseconds(500)
-        /// Announcements after a VIP appeared; then every `announceEvery`.
+        /// Delays between the announcements after a VIP appeared. Later ones follow at `announceEvery`.
         static let burst: [Duration] = [.zero, .milliseconds(50), .milliseconds(150), .milliseconds(800)]
         static let announceEvery: Duration = .seconds(10)
         static let releases: [Duration] = [.zero, .milliseconds(30), .milliseconds(70)]
-        /// An orphan that can't let go ends all the same; the address's lifetime does the rest.
+        /// An orphaned fence exits after this time even if it can't remove the addresses. They then expire by
+        /// themselves.
         static let leaving: Duration = .seconds(2)
-        /// An `ip` that has stood this long without anything to do counts as working again.
+        /// An idle `ip` that has run for this long counts as working again.
         static let provenAfter: Duration = .seconds(1)
     }
 }

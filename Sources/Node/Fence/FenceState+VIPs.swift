@@ -1,22 +1,22 @@
-// FenceState+VIPs: which VIPs there are, and which of them this machine can have. Both change while a fence works.
+// FenceState+VIPs: handles runtime changes to the set of VIPs, and to which of them this machine can own.
 //
-// Each VIP has a place, by which shell and state speak of it. One that no file names any more keeps it until its address is gone, so
-// that what is under way for it never concerns another one.
+// FenceProcess and FenceState identify a VIP by its slot index. A VIP that is no longer configured keeps its slot until
+// its address is gone, so that commands in flight never refer to the wrong VIP.
 
 import Gossip
 
 extension FenceState {
-    /// What the file says of a place now.
+    /// The new configuration of one slot.
     struct Naming: Equatable, Sendable {
-        /// The VIP, for reports; nil: it is none any more.
+        /// The VIP's text for reports; nil if it is no longer configured.
         var text: String?
-        /// It is to be set anew: it wasn't there, or it was elsewhere.
+        /// The VIP is new or its settings changed, so it must be added again.
         var isNew = false
-        /// The network is asked first if somebody has it.
+        /// The VIP must be probed for conflicts first.
         var isAwaited = false
     }
 
-    /// - Parameter names: of all places; further ones follow.
+    /// - Parameter names: one entry per existing slot, followed by the new VIPs.
     mutating func name(_ names: [Naming], _ now: Instant) {
         for (vip, naming) in names.enumerated() {
             if vip == slots.count { slots.append(Slot(text: "")) }
@@ -28,16 +28,17 @@ extension FenceState {
             slots[vip].announceAt = nil
             slots[vip].dueAt = now
         }
-        // Said again when all are here.
+        // Report `held` again once all VIPs are present.
         toldHeld = nil
-        // What was in its place may be on another interface than its VIP now.
+        // An existing address may now be on the wrong interface.
         look()
     }
 
-    /// It is here by this node's doing: whoever asks for it would hear this machine.
+    /// Whether this node has added the VIP, so that a probe would find this machine.
     func isSet(_ vip: Int) -> Bool { slots.indices.contains(vip) && slots[vip].confirmed }
 
-    /// Gives up the places of addresses that are gone. Only at the end of a turn: the shell does the same before it hears anything else.
+    /// Removes the slots of unconfigured VIPs whose addresses are gone. Runs only at the end of a loop iteration, so
+    /// that FenceProcess renumbers its VIPs before it handles another event.
     mutating func forget() {
         guard isLastWord, inFlight.isEmpty, !looking else { return }
         for vip in slots.indices.reversed()
@@ -48,8 +49,8 @@ extension FenceState {
         }
     }
 
-    /// A failure that lasts while nobody tries anything: else this node would be elected again a moment later. VIPs
-    /// that can be held are.
+    /// Records an obstacle as a failure that persists while the node is idle. Otherwise the node would be elected again
+    /// at once. VIPs that the obstacle doesn't affect stay held.
     mutating func obstruct(_ new: Obstacle?, _ now: Instant) {
         if new == obstacle { return }
         if let new, new.reason != failing { effects.append(.report(.failed(new.reason))) }

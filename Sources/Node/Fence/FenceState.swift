@@ -1,5 +1,5 @@
 // FenceState: decides what the fence does to the VIPs, and when. Pure: events and `now` in, effects out; no I/O, no
-// clock. FenceProcess owns the one there is.
+// clock. FenceProcess owns the only instance.
 //
 //                 hold(until)                     every VIP confirmed
 //      ┌────────┐ ─────────────▶ ┌─────────────┐ ─────────────────────▶ ┌──────┐ ⟲ renew every 300 ms,
@@ -12,24 +12,23 @@
 //                                  │ letting go: a hold waits until it is done │ ─▶ bye: exit
 //                                  └───────────────────────────────────────────┘
 //
-// With a usable gate (GateState) the addresses stay as they are above, and the gate is opened with a hold, when what
-// is to be forwarded is, and closed first of all that lets go. `held` then needs the open gate, and whoever lets
-// go is silent as soon as it is closed:
+// With a usable gate (GateState), addresses are handled as above. In addition, a hold opens the gate once forwarding is
+// set up, and a release closes the gate first. `held` then requires the open gate, and the node stops answering ARP and
+// NDP as soon as the gate is closed:
 //
 //      ┌──────┐ ─────────────── yield ──────────────▶ ┌──────────┐  gate closed (dropped), packets taken, ⟲ renew
 //      │ held │ ◀── hold(until), gate closed before ── │ yielding │ ── drop · closed · bye ──▶ letting go
 //      └──────┘                                       └──────────┘
 //                  idle, letting go ── yield ─────────────▲     the addresses come back when the gate is closed
 //
-// Rules that safety rests on (the reasons: DESIGN.md, "No line is carried out late"):
-//  - A VIP is added or renewed only while now < until. The shell looks at the clock again right before it writes.
-//  - At most one line that adds is with `ip` at any time, and it counts as with `ip` until the kernel has said that it
-//    took effect, `ip` has said that it failed, or that `ip` is dead.
-//  - Without a gate: from before the first such line until the kernel has confirmed that every VIP is gone, a timer of the
-//    kernel stands that kills this process, and with it `ip`, shortly after `until`. So a line that was written and not yet
-//    executed when everything was stopped is never executed later than that, whoever wakes first.
-//  - `dropped` and the release are said only when nothing here can answer for a VIP: the kernel shows none and no adding
-//    line can be left, or the gate is closed and no opening line can be left.
+// Safety rules (the reasons are in DESIGN.md, "No command runs late"). A "line" is one command for `ip` or `nft`.
+//  - A VIP is added or renewed only while now < until. FenceProcess checks the clock again right before it writes.
+//  - At most one add is in flight. It stays in flight until the kernel confirms it, `ip` rejects it, or `ip` is dead.
+//  - Without a gate, a kernel timer is armed from before the first add until the kernel confirms that every VIP is
+//    gone. It kills this process and `ip` shortly after `until`. So an add that was written just before the machine
+//    froze never runs later than that, whichever process resumes first.
+//  - `dropped` and the lease release are sent only when this machine can't answer for a VIP: either no VIP is present
+//    and no add is in flight, or the gate is closed and no command that opens it is in flight.
 
 import Gossip
 import NodeBase
@@ -37,27 +36,28 @@ import NodeBase
 struct FenceState: Sendable {
     private var gate: GateState
     private var wasOpen = false
-    /// Keeps the addresses without holding: a planned move.
+    /// The addresses are kept without a hold, during a planned move.
     private var yielding = false
 
     var slots: [Slot]
     var strays: [FenceStray] = []
-    /// The next try at strays.
+    /// When to retry removing stray addresses.
     private var clearAt = Instant(nanoseconds: 0)
     private var until: Instant?
     private var term: UInt64 = 0
-    /// The last order taken in, and the one that the present holding began with.
+    /// Numbers of the last order received, and of the order that started the current hold.
     private var lastOrder: UInt64 = 0
     private var beganWith: UInt64 = 0
     private var everHeld = false
     var toldHeld: UInt64?
-    /// A drop to be reported when it is done. No VIP is added meanwhile.
+    /// The cause of a release in progress, reported as `dropped` when it completes. No VIP is added meanwhile.
     private var owed: FenceDropCause?
     private var toldReady = false
     private var leaving: Leaving?
     private var leaveBy = Instant(nanoseconds: .max)
     private var releaseAt: Instant?
-    /// Leaving, and all was gone: nothing is swept any more, since it may be the next fence's.
+    /// The fence is exiting and all VIPs are gone. An address that appears now may be the next fence's, so it is left
+    /// alone.
     private var isEmptied = false
     private var releasesSent = 0
     private var exited = false
@@ -65,7 +65,7 @@ struct FenceState: Sendable {
     var inFlight: [Sent] = []
     private var lineID: UInt64 = 0
     private(set) var looking = false
-    /// When the kernel is to kill this process for the addresses' sake, and when it will.
+    /// When the kill timer must fire to guard the addresses. `killSet` is the time that it is armed for.
     private var killForAddress: Instant?
     private let killGrace: Duration
     private var killSet: Instant?
@@ -75,17 +75,17 @@ struct FenceState: Sendable {
     private var toolBackoff = Timing.retry
     var failing: String?
     var obstacle: Obstacle?
-    /// How long `ip` took for a line of late.
+    /// The recent response time of `ip`.
     private var answerTime = Duration.zero
-    /// A line had its effect since the last failure.
+    /// A command has succeeded since the last failure.
     var proven = true
 
-    /// What is done after all that others wait for.
+    /// Low-priority effects, emitted after those that other processes wait for.
     private var localEffects: [Effect] = []
     var effects: [Effect] = []
     private var nextIndex = 0
 
-    /// - Parameter vips: their text, for reports.
+    /// - Parameter vips: the VIPs' texts, for reports.
     init(vips: [String], gate use: GateUse = .never, lineGrace: Duration = .milliseconds(40), now: Instant) {
         slots = vips.map { Slot(text: $0) }
         gate = GateState(use, lineGrace: lineGrace, now: now)
@@ -98,9 +98,9 @@ struct FenceState: Sendable {
 
     mutating func step(_ event: Event, now: Instant) {
         if exited { return }
-        // Nothing is late before all has been heard that came while this process stood still: the shell ticks last.
+        // Timeouts are checked only on `tick`, which comes after all events that queued up during a stall.
         isLastWord = event == .tick
-        // A lease that is over is over before anything else is looked at; only a newer hold goes on from it.
+        // Expire the lease before handling any event, except for a hold, which may extend it.
         if case .hold = event {} else { expire(now) }
         switch event {
         case .tick: break
@@ -147,7 +147,7 @@ struct FenceState: Sendable {
         return effects[nextIndex]
     }
 
-    /// When `tick` is due; nil: not before something happens.
+    /// When `tick` is due; nil if no timer is pending.
     var deadline: Instant? {
         if exited { return nil }
         var times: [Instant] = []
@@ -175,14 +175,14 @@ struct FenceState: Sendable {
     // MARK: commands
 
     var holding: Bool { until != nil && owed == nil && leaving == nil }
-    /// Clients are to find every VIP here.
+    /// `held` has been reported, so clients should reach every VIP here.
     var isOwner: Bool { toldHeld != nil }
-    /// The addresses are to be here.
+    /// The addresses should be present.
     private var keeping: Bool { holding || yielding }
 
     private mutating func hold(_ newUntil: Instant, _ newTerm: UInt64, _ now: Instant) {
         guard leaving == nil else { return }
-        // Too late to begin: taken in all the same, and answered, so that nobody waits for the end of it.
+        // A hold that can't start is still answered with `dropped`, so that the main process doesn't wait for it.
         guard now < newUntil.advanced(by: .zero - Timing.lead), !gate.forbids else { return relinquish(.expired, now) }
         guard canHold else { return relinquish(.commanded, now) }
         if until == nil {
@@ -195,13 +195,13 @@ struct FenceState: Sendable {
         until = newUntil
         term = newTerm
         everHeld = true
-        // Behind a gate it doesn't matter when an address comes.
+        // With a gate, a late add is harmless.
         killForAddress = gate.isUsable ? nil : newUntil.advanced(by: killGrace)
         armKill()
     }
 
-    /// Without a gate that could keep the address silent this is letting go. An address that went with the lease comes
-    /// back behind the closed gate.
+    /// Without a gate, yielding equals releasing. With one, an address that expired with the lease is re-added behind
+    /// the closed gate.
     private mutating func yield(_ now: Instant) {
         guard leaving == nil, gate.isUsable else { return relinquish(.commanded, now) }
         if !yielding, !holding {
@@ -241,7 +241,7 @@ struct FenceState: Sendable {
         relinquish(.commanded, now)
     }
 
-    // MARK: what the kernel and `ip` say
+    // MARK: events from the kernel and `ip`
 
     private mutating func appeared(_ vip: Int, _ now: Instant) {
         let ours = inFlight.firstIndex { $0.line == .put(vip: vip) }
@@ -274,7 +274,7 @@ struct FenceState: Sendable {
         {
             answered(removal, now)
             worked()
-            // Not somebody else's doing.
+            // The fence removed the address itself, so it doesn't count as lost.
             slots[vip].confirmed = false
             slots[vip].dueAt = now
         }
@@ -288,7 +288,7 @@ struct FenceState: Sendable {
             slots[vip].lost = true
             slots[vip].confirmed = false
             slots[vip].announceAt = nil
-            // At once, but not faster than this if somebody keeps removing it.
+            // Re-add at once, but rate-limited in case another program keeps removing the address.
             let lastPut = slots[vip].dueAt.advanced(by: .zero - Timing.renewal)
             slots[vip].dueAt = max(now, lastPut.advanced(by: Timing.retry))
         }
@@ -346,7 +346,7 @@ struct FenceState: Sendable {
         look()
     }
 
-    /// `ip` can't do what it must. A new one is started: it may have cached an interface that was replaced since.
+    /// Handles a failure of `ip` by restarting it: it may have cached the index of an interface that was replaced.
     private mutating func failed(_ reason: String, _ now: Instant) {
         if failing != reason { effects.append(.report(.failed(reason))) }
         failing = reason
@@ -358,7 +358,7 @@ struct FenceState: Sendable {
         toolBackoff = min(toolBackoff + toolBackoff, Timing.retryMax)
     }
 
-    /// That line has been carried out, and all before it.
+    /// Marks the command at this index of `inFlight`, and all earlier ones, as complete.
     private mutating func answered(_ line: Int, _ now: Instant) {
         answerTime = max(inFlight[line].at.duration(to: now), answerTime * 7 / 8)
         inFlight.removeFirst(line + 1)
@@ -375,12 +375,12 @@ struct FenceState: Sendable {
         effects.append(.look)
     }
 
-    // MARK: what follows
+    // MARK: advancing the state
 
-    /// Whoever yields must stay silent, also if his address comes back.
+    /// A yielding node must not answer ARP or NDP, so it re-adds an address only behind a closed gate.
     private var mayPut: Bool { gate.allowsAddress && (holding || gate.isSilent) }
-    /// Yields, and somebody took the gate away: the address would answer beside its new owner. It is back behind the next
-    /// gate, a moment later for the connections that it has.
+    /// The node is yielding and its gate was deleted, so it would answer for the VIP alongside the new owner. The
+    /// address is removed until the gate is reinstalled, which briefly delays its connections.
     private var isBare: Bool { yielding && gate.isLost }
 
     private var stuckAfter: Duration {
@@ -419,7 +419,7 @@ struct FenceState: Sendable {
             gate.wish = yielding ? .serving : .closed
         }
         gate.advance(now, isLastWord: isLastWord)
-        // The timer stands before the line that it stands for is written, and until whoever has it is killed.
+        // Arm the timer before the guarded command is written, and relax it only after a stuck `nft` has been killed.
         let kill = killTime
         if let kill, killSet.map({ kill < $0 }) ?? true { armKill() }
         for effect in gate.takeEffects() {
@@ -432,7 +432,7 @@ struct FenceState: Sendable {
         armKill()
         let isOpen = holding && gate.isOpen(now)
         if isOpen, !wasOpen {
-            // What was announced to a closed gate has reached nobody.
+            // Restart the announcements: none was delivered while the gate was closed.
             for index in slots.indices where slots[index].announceAt != nil {
                 slots[index].announceAt = now
                 slots[index].announcements = 0
@@ -450,16 +450,16 @@ struct FenceState: Sendable {
         effects.append(.killAt(at))
     }
 
-    /// A line that `ip` may hold on to must never be executed later: the `ip` that has it dies first.
+    /// Kills a stuck `ip`, so that a command that it has read can't run later.
     private mutating func unstick(_ now: Instant) {
         effects.append(.stopTool)
         let limit = Quantity.text(.milliseconds(Int(stuckAfter.milliseconds)))
         effects.append(.report(.warning("ip did not respond within \(limit) and was restarted")))
-        // The next one gets twice as long.
+        // Double the timeout for the next `ip`.
         answerTime = max(answerTime, stuckAfter * 2 / 3)
         inFlight = []
         toolRuns = false
-        // The first time at once; one that keeps hanging is not restarted without end.
+        // Restart at once the first time, then back off.
         toolStartAt = toolBackoff == Timing.retry ? now : now.advanced(by: toolBackoff)
         toolBackoff = min(toolBackoff + toolBackoff, Timing.retryMax)
         look()
@@ -475,7 +475,7 @@ struct FenceState: Sendable {
         guard inFlight.isEmpty else { return }
         guard let vip = slots.indices.first(where: { now >= slots[$0].dueAt && slots[$0].mayBePut })
         else { return }
-        // Behind a closed gate it can't be too late.
+        // A yielding node has no deadline: behind a closed gate, a late add is harmless.
         write(.put(vip: vip), before: until?.advanced(by: .zero - Timing.lead), now)
     }
 
@@ -503,7 +503,7 @@ struct FenceState: Sendable {
             let sent = slots[vip].announcements
             let pause = sent < Timing.burst.count ? Timing.burst[sent] : Timing.announceEvery
             slots[vip].announceAt = now.advanced(by: pause)
-            // No hook of the gate sees it: it mustn't leave after the lease either.
+            // Announcements bypass the gate, so the kill timer must keep them from being sent after the lease.
             let isGuarded = killForAddress == nil
             if isGuarded { effects.append(.killAt(until?.advanced(by: killGrace))) }
             effects.append(.announce(vip: vip, isSettled: sent > Timing.burst.count))
@@ -511,7 +511,7 @@ struct FenceState: Sendable {
         }
     }
 
-    /// Says what has become true.
+    /// Reports `held`, `ready` and `dropped` once their conditions are met.
     private mutating func settle(_ now: Instant) {
         if holding {
             guard isComplete, wasOpen else { return }
@@ -533,7 +533,7 @@ struct FenceState: Sendable {
         if isEmpty, gate.isDecided {
             if !toldReady {
                 effects.append(.report(.ready))
-                // It may have left while no fence lived.
+                // A VIP may have left while no fence was running.
                 localEffects = slots.indices.map { .endLocalClients(vip: $0, hasLeft: true) }
             }
             toldReady = true
@@ -541,7 +541,7 @@ struct FenceState: Sendable {
         }
         if let cause = owed {
             owed = nil
-            // A hold that waits for this drop is not over.
+            // Don't report a hold that is queued behind this release as dropped.
             let order = until == nil ? lastOrder : max(1, beganWith) - 1
             if leaving == nil { effects.append(.report(.dropped(order: order, term: term, cause: cause))) }
         }
@@ -550,11 +550,11 @@ struct FenceState: Sendable {
             isEmptied = true
             tendGate(now)
         }
-        // A hold that came while letting go: begin with it now.
+        // Start a hold that arrived during the release.
         if holding { advance(now) }
     }
 
-    /// Every VIP that can be here is.
+    /// Every VIP that can be added is present and confirmed.
     private var isComplete: Bool {
         slots.allSatisfy { !$0.isNamed || $0.isImpossible || ($0.present && $0.confirmed) }
     }
@@ -573,7 +573,7 @@ struct FenceState: Sendable {
         releaseAt = releasesSent < Timing.releases.count ? now.advanced(by: Timing.releases[releasesSent]) : nil
     }
 
-    /// All is gone, or as good as it gets, and the peers have been told.
+    /// The addresses and the gate are removed as far as possible, and the peers have been notified.
     private var isDone: Bool {
         if leaving == nil || !isEmptied || !gate.isGone { return false }
         return leaving == .bye || !everHeld || releasesSent == Timing.releases.count

@@ -1,9 +1,9 @@
-// FenceTool: a program that the fence keeps open and gives lines to, `ip` or `nft`, and what it says about them.
+// FenceTool: a long-running `ip` or `nft` process that reads the fence's commands, and the errors that it prints.
 //
-// Both execute a line at a time, in order, and say nothing when it succeeds: the kernel's announcement is the
-// confirmation. `ip -force -batch -` says why a line failed, then `Command failed -:N` with the line's number since it
-// started. `nft -i` says `Error: …` and names no line, so whoever uses it gives it one line at a time. Each is killed by
-// the kernel when the fence dies. The fence's one thread owns it; no call waits.
+// Both tools execute one line at a time, in order, and print nothing on success: the kernel's notification is the
+// confirmation. `ip -force -batch -` prints the error, then `Command failed -:N` with the line number. `nft -i` prints
+// `Error: …` without a line number, so callers send it one line at a time. The kernel kills the tool when the fence
+// dies. The fence's single thread owns this type, and no call blocks.
 
 import CLinux
 import Proxy
@@ -18,7 +18,7 @@ struct FenceTool: ~Copyable {
         var arguments: [String] { self == .ip ? ["ip", "-force", "-batch", "-"] : ["nft", "-i"] }
     }
 
-    /// What it had to say.
+    /// A failure reported by the tool.
     enum Saying: Equatable {
         case refused(id: UInt64, reason: String)
         case ended(reason: String)
@@ -36,7 +36,7 @@ struct FenceTool: ~Copyable {
     let kind: Kind
     private let path: String?
     private var child: ChildProcess?
-    /// Killed, and perhaps not gone yet.
+    /// PIDs of killed tools that haven't been reaped yet.
     private var dying: [Int32] = []
     private var linesWritten = 0
     private var recent: [Line] = []
@@ -50,20 +50,20 @@ struct FenceTool: ~Copyable {
 
     deinit { if let child { Subprocess.destroy(child) } }
 
-    /// Readable when there is something to take; changes with every start.
+    /// Readable when the tool has printed something. Changes with every start.
     var descriptor: Int32? { child?.descriptor }
 
-    /// What went wrong, if it could not be started.
-    /// - Parameter keep: the packet socket, or -1. Closing the last reference to one makes the kernel wait for other
-    ///   processors (packet_release calls synchronize_net), 8 to 16 ms measured. A fence that is
-    ///   killed must not spend them before the kernel gets to killing its tool, so the tool holds another reference.
+    /// Starts the tool, and returns the reason if that fails.
+    /// - Parameter keep: the packet socket, or -1. Closing its last reference blocks for 8 to 16 ms (packet_release
+    ///   calls synchronize_net). That would delay killing the tool when the fence is killed, so the tool holds a second
+    ///   reference.
     mutating func start(keep: Int32) -> String? {
         stop()
         guard let path else { return "no \(kind.name) on PATH: install \(kind.package)" }
         do throws(SystemError) {
             let started = try Subprocess.spawnTool(path, kind.arguments, keep: keep)
             child = started
-            // A busy data plane must not delay it either.
+            // A busy data plane must not delay the tool either.
             _ = clinux_raise_process(started.process)
         } catch {
             return "\(path) can't be started: \(error)"
@@ -75,8 +75,8 @@ struct FenceTool: ~Copyable {
         return nil
     }
 
-    /// Kills it; lines that it has not begun are never executed. One that waits in the kernel (for its lock on network
-    /// settings) still is: see `isGone`.
+    /// Kills the tool. Commands that it hasn't started never run. A command that is blocked in the kernel on the
+    /// network configuration lock still completes; see `isGone`.
     mutating func stop() {
         if let child {
             Subprocess.destroy(child)
@@ -85,13 +85,13 @@ struct FenceTool: ~Copyable {
         child = nil
     }
 
-    /// Every one that was killed is gone, so nothing it was told can take effect any more.
+    /// Whether all killed tools have exited, so that none of their commands can still take effect.
     mutating func isGone() -> Bool {
         dying.removeAll { Subprocess.reap($0) }
         return dying.isEmpty
     }
 
-    /// False when it can't take the line.
+    /// Returns false if the tool isn't running or its input is full.
     mutating func write(_ text: String, id: UInt64) -> Bool {
         guard let child else { return false }
         let bytes = Array("\(text)\n".utf8)
@@ -102,9 +102,9 @@ struct FenceTool: ~Copyable {
         return true
     }
 
-    /// What it said since the last call, in order.
+    /// Returns the failures since the last call, in order.
     mutating func take() -> [Saying] {
-        // In time: a number may soon be another process's.
+        // Reap early, because the PID may soon be reused.
         if !dying.isEmpty { _ = isGone() }
         var sayings: [Saying] = []
         while let child {
@@ -133,7 +133,7 @@ struct FenceTool: ~Copyable {
             let text = String(decoding: output[..<end], as: UTF8.self)
             output.removeSubrange(...end)
             if kind == .nft {
-                // Lines that show the place of an error follow it.
+                // Skip the lines after the error, which only show its position.
                 guard let mark = text.firstRange(of: "Error: "), let line = recent.last else { continue }
                 sayings.append(.refused(id: line.id, reason: "nft: \(text[mark.upperBound...])"))
                 continue

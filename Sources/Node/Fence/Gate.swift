@@ -1,7 +1,8 @@
-// Gate: the shell around GateState: the one `nft -i` that the fence keeps open, what the kernel says of its table, and
-// what the table's lines have to know of this machine. GateState decides; GateTable has the words.
+// Gate: the I/O shell around GateState. The gate is the set of nftables rules that expire with the lease. This type
+// owns the `nft -i` process, reads the kernel's notifications, and collects the interface details that the rules need.
+// GateState decides, and GateTable builds the commands.
 //
-// The fence's one thread owns it; no call waits. It touches tables of one name, and nothing else of the ruleset.
+// The fence's single thread owns it, and no call blocks. It touches only the tables with the gate's name.
 
 import Gossip
 import Proxy
@@ -9,36 +10,36 @@ import NodeBase
 
 struct Gate: ~Copyable {
     private var settings: FenceSettings
-    /// Where members are reached; may change.
+    /// The members' addresses, which may change.
     var members: [SocketAddress]
     private var tool = FenceTool(.nft)
     private var watch: GateWatch?
-    /// Readable when the kernel has something to say.
+    /// Readable when the kernel has sent nftables notifications.
     let watchDescriptor: Int32?
     private var watchProblem = ""
     private var links: LinkCheck?
     private var table: GateTable
     private var elements: GateElements?
-    /// Added to the numbers of lines, so that no two lives of a fence use the same.
+    /// Offset for command numbers, so that two runs of the fence use different numbers.
     private let lineBase: UInt32
     private var flows: [Flow] = []
-    /// The interfaces that the table was installed on.
+    /// Indices of the interfaces that the table was installed on.
     private var indices: [UInt32] = []
     private var isStopping = false
     private var watchHasMore = false
-    /// Not to be told before the kernel has been heard out.
+    /// Events that are held back until all pending kernel notifications have been read.
     private var waiting: [GateState.Event] = []
     private var complaints: [String] = []
-    /// Lines that were known to be in force before the kernel announced them.
+    /// Numbers of commands that were confirmed synchronously. Their kernel notifications are skipped.
     private var known: [UInt32] = []
 
-    /// Since when nodes are sought whose Ethernet addresses a route needs.
+    /// The route whose next hops' MAC addresses are being resolved, and since when.
     private var sought: (route: FlowRoute, since: Instant)?
-    /// The last line that was written is to be written again when they may be known.
+    /// The last command lacked a MAC address, and must be repeated once that may be resolved.
     private(set) var seeks = false
 
     static let flowsMax = 16_384
-    /// The kernel asks three times, a second apart.
+    /// The kernel sends three solicitations, one second apart.
     private static let seekingMax: Duration = .seconds(3)
 
     init(_ settings: FenceSettings, start: UInt64) {
@@ -61,16 +62,16 @@ struct Gate: ~Copyable {
     }
 
     var toolDescriptor: Int32? { tool.descriptor }
-    /// A killed `nft` has to be looked after: call `take` again soon.
+    /// A killed `nft` or held-back events are pending, so the caller must poll again soon.
     var isWaiting: Bool { isStopping || !waiting.isEmpty }
 
-    // MARK: what it hears
+    // MARK: events
 
-    /// What `nft` and the kernel have said since the last call, in order.
+    /// Returns the events from `nft` and the kernel since the last call, in order.
     mutating func take() -> [GateState.Event] {
         let sayings = tool.take()
         let isGone = isStopping && tool.isGone()
-        // What took effect before `nft` spoke, or died, was announced before.
+        // Kernel notifications come first: they cover what took effect before `nft` failed or died.
         var events = hearKernel()
         waiting += sayings.map { saying in
             switch saying {
@@ -105,13 +106,13 @@ struct Gate: ~Copyable {
         }
     }
 
-    /// Call when an interface changed. True when one that a VIP is on isn't the one it was.
+    /// Call when an interface changed. Returns true if a VIP's interface was replaced.
     mutating func hasNewInterface() -> Bool {
         let now = Self.indices(of: settings)
         return !indices.isEmpty && indices != now
     }
 
-    /// Call when an address appeared. True when it is one that a VIP's interface speaks for itself with, and new.
+    /// Call when an address appeared. Returns true for the first link-local address of an IPv6 VIP's interface.
     func isNewLinkLocal(_ entry: AddressEntry) -> Bool {
         guard entry.address.isLinkLocal else { return false }
         return zip(indices, table.places).contains { index, place in
@@ -123,9 +124,9 @@ struct Gate: ~Copyable {
         settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
     }
 
-    // MARK: what it does
+    // MARK: commands
 
-    /// What went wrong, if it could not be started.
+    /// Starts `nft`, and returns the reason if that fails.
     mutating func start(keep: Int32) -> String? {
         guard watchDescriptor != nil else {
             return "nftables can't be accessed: \(watchProblem)"
@@ -138,7 +139,7 @@ struct Gate: ~Copyable {
         isStopping = true
     }
 
-    /// nil when it is written, or what happened instead.
+    /// Returns nil if the command was written to `nft`, or the resulting event if the outcome is known at once.
     mutating func write(_ line: GateLine, id: UInt64, addresses: inout AddressWatch) -> GateState.Event? {
         let number = lineBase &+ UInt32(truncatingIfNeeded: id)
         let text: String
@@ -151,7 +152,7 @@ struct Gate: ~Copyable {
             text = table.renew(line: number, over: elements?.families() ?? [], notesEnds: notesEnds)
         case .noteEnds: text = table.noteEnds(line: number)
         case .open(let until):
-            // The last look at the clock: the element's time counts from when the line is executed.
+            // Read the clock as late as possible: the element's timeout starts when the command is executed.
             let left = Instant(nanoseconds: System.bootNanoseconds()).duration(to: until) - GateState.Timing.tick
             let milliseconds = Int(left.milliseconds.rounded(.down))
             if milliseconds < GateTable.timeoutMsMin { return .withheld(line: id) }
@@ -170,8 +171,8 @@ struct Gate: ~Copyable {
         return tool.write(text, id: id) ? nil : .ended(reason: "nft accepts no more input")
     }
 
-    /// In force when the call returns, so that nobody has to wait for the kernel's announcement: this process may have to stand
-    /// still before it hears it, and the timer that stands meanwhile would end it.
+    /// Updates the sets and confirms the command at once. If this process waited for the kernel's notification and
+    /// stalled meanwhile, the kill timer would end it.
     private mutating func set(
         owns: Bool, serves: Bool, _ milliseconds: Int, _ number: UInt32, _ id: UInt64
     ) -> GateState.Event? {
@@ -181,13 +182,13 @@ struct Gate: ~Copyable {
         return .committed(line: id)
     }
 
-    /// How many lines the connections make that are under way here.
+    /// Lists this machine's open connections to the VIPs, and returns how many commands it takes to record them.
     mutating func findFlows() -> Int {
         flows = ConnectionList.find(local: settings.vips.map(\.address), limit: Self.flowsMax)
         return (flows.count + GateTable.flowsPerLine - 1) / GateTable.flowsPerLine
     }
 
-    /// From the next `install` or `renew` on.
+    /// Sets the VIPs for the next `install` or `renew`.
     mutating func use(_ vips: [FenceAddress]) {
         settings.vips = vips
         table.places = vips.map { .init(vip: $0, linkLocal: nil) }
@@ -207,7 +208,7 @@ struct Gate: ~Copyable {
         }
     }
 
-    /// Ways that could not be found since the last call, in words.
+    /// Returns the warnings about unreachable forwarding targets since the last call.
     mutating func takeComplaints() -> [String] {
         defer { complaints = [] }
         return complaints
@@ -250,8 +251,8 @@ struct Gate: ~Copyable {
         case none
     }
 
-    /// IPv6 needs a next hop on the link, and a member may have told us an IPv4 address only: then its Ethernet address is
-    /// the way.
+    /// A next hop must be on the link and of the VIP's address family. If the member's address is of the other family,
+    /// its MAC address is used instead.
     private mutating func target(
         _ member: MemberID, _ vip: FenceAddress, _ addresses: inout AddressWatch
     ) -> Search {
@@ -265,7 +266,8 @@ struct Gate: ~Copyable {
         return .known(.hardware(hop, own: [own.0, own.1, own.2, own.3, own.4, own.5]))
     }
 
-    /// What the kernel knows, as a rule, since nodes gossip. Where it doesn't, it is to ask, which takes a moment.
+    /// Returns a node's MAC address, which gossip traffic usually keeps cached. Otherwise starts resolving it and
+    /// returns nil.
     private mutating func hardware(
         _ host: SocketAddress, _ index: UInt32, _ addresses: inout AddressWatch
     ) -> [UInt8]? {

@@ -1,10 +1,12 @@
-// GateElements: opens and closes the gate by a message of our own to the kernel, without `nft`.
+// GateElements: opens and closes the gate with a direct netlink message instead of `nft`.
 //
-// A planned move waits for two of these changes, and a lease is renewed by one several times a second. `nft` is a process to be
-// woken, reads the kernel's tables and takes 0.24 ms; this takes 0.03 ms. All else the gate does is `nft`'s.
+// A planned move waits for two such changes, and lease renewals need several per second. Through `nft` a change takes
+// 0.24 ms, because the process must wake up and read the kernel's tables; this takes 0.03 ms. All other changes use
+// `nft`.
 //
-// nf_tables takes a batch as one transaction (linux/netfilter/nf_tables.h), also over several tables: the elements of the sets `owns`
-// and `serves` go, new ones come, and `said` gets the line's number, by which GateWatch knows that the change is ours.
+// nf_tables executes a batch as one transaction, even across tables (linux/netfilter/nf_tables.h). The batch replaces
+// the elements of the sets `owns` and `serves`, and stores the command's number in `said`, so that GateWatch recognises
+// the change.
 
 import Glibc
 import Proxy
@@ -13,7 +15,7 @@ import NodeBase
 struct GateElements: ~Copyable {
     private let socket: Int32
     private let table: String
-    /// Those of the tables that have a set `owns`.
+    /// The families whose table has the set `owns`.
     private var owning: [GateFamily] = []
 
     init(table: String, vips: [FenceAddress]) throws(SystemError) {
@@ -24,29 +26,29 @@ struct GateElements: ~Copyable {
 
     deinit { System.close(socket) }
 
-    /// The tables are for these VIPs now.
+    /// Updates `owning` for a new list of VIPs.
     mutating func use(_ vips: [FenceAddress]) {
         owning = [GateFamily.arp, .ip6].filter { family in vips.contains { $0.address.isIPv6 == (family == .ip6) } }
     }
 
-    /// Own, serve, or neither from now on, and for that long.
-    /// - Returns: why the kernel refused it; nil when it is in force.
+    /// Fills or empties the sets `owns` and `serves`. New elements expire after `milliseconds`.
+    /// - Returns: the kernel's error; nil if the change is in effect.
     func set(owns: Bool, serves: Bool, milliseconds: Int, line: UInt32) -> String? {
         let batch = Self.batch(
             table: table, families: owning, owns: owns, serves: serves, milliseconds: milliseconds, line: line)
-        // Errors of an earlier line are no news.
+        // Discard errors of earlier commands.
         while case .bytes = Subprocess.read(socket, max: 4096) {}
         switch Subprocess.write(socket, batch) {
         case .moved: break
         case .failed(let code): return System.explain(code)
         case .wouldBlock, .ended: return "the netlink socket accepts no more messages"
         }
-        // It has been carried out when the call returns, and a refusal is there.
+        // The kernel executes the batch during the write, so any error is already readable.
         guard case .bytes(let answer) = Subprocess.read(socket, max: 4096) else { return nil }
         return NetlinkMessage.all(in: answer).first { $0.errorCode != 0 }.map { System.explain($0.errorCode) }
     }
 
-    /// The families in which there is a table of the gate's name, from whatever life.
+    /// The families that have a table with the gate's name, including tables left by earlier runs.
     func families() -> [GateFamily] {
         while case .bytes = Subprocess.read(socket, max: 4096) {}
         let all = try? GateTable.all(on: socket)
@@ -83,7 +85,7 @@ struct GateElements: ~Copyable {
         return bytes + message(17, flags: 0, family: 0, resource: 10, [])
     }
 
-    /// NFTA_SET_ELEM_LIST_TABLE, _SET, _ELEMENTS. Without elements all are meant.
+    /// NFTA_SET_ELEM_LIST_TABLE, _SET, _ELEMENTS. Omitting the elements selects all of them.
     private static func list(_ table: String, _ set: String, elements: [UInt8]?) -> [UInt8] {
         Netlink.attribute(1, Array(table.utf8) + [0]) + Netlink.attribute(2, Array(set.utf8) + [0])
             + (elements.map { Netlink.attribute(3, $0, isNested: true) } ?? [])
@@ -111,7 +113,7 @@ struct GateElements: ~Copyable {
 }
 
 extension GateTable {
-    /// All tables of this network namespace in families that a gate has tables in.
+    /// Lists this network namespace's tables in the families that a gate uses.
     static func all(on socket: Int32) throws(SystemError) -> [(family: GateFamily, name: String)] {
         // nfgenmsg: family 1 (0: all), version 1, resource 2. NFT_MSG_GETTABLE.
         let answers = try NetlinkMessage.dump(10 << 8 | 1, body: [0, 0, 0, 0], sequence: 1, on: socket, limit: .max)

@@ -1,51 +1,52 @@
-// GateState: decides what is written to the gate's `nft`, and when: the part of FenceState that knows the gate. Pure:
-// events, wishes and `now` in, effects out. GateTable has the lines, Gate the process and the kernel's word.
+// GateState: the part of FenceState that decides which commands (lines) are sent to the gate, and when. Pure: events, a
+// goal and `now` in, effects out. GateTable builds the commands, and Gate does the I/O.
 //
 //   deciding ─ first install in force ─▶ usable:   not installed ──▶ closed ⇄ open (until) ⇄ serving
 //      │  │                               ▲             ▲              │ every change is one line; the next is written
 //      │  │ a second passes               │             └── disturbed ─┘ when the kernel has confirmed the last
-//      │  └──▶ retrying, another `nft` each time: it may have hung behind somebody else's work
+//      │  └──▶ retrying with a new `nft` each time: it may have been blocked by another program
 //      │ refused, no nft   │ refused
 //      ▼                   ▼
-//   sweeping (an earlier life's table) ──▶ unusable
+//   sweeping (an earlier run's table) ───▶ unusable
 //
-// Rules that safety rests on:
-//  - One line is with `nft` at any time. It counts as with `nft` until the kernel has said that it is in force, `nft` has
-//    refused it, or the `nft` that had it is dead and all it did has been heard.
-//  - A line that opens names a timeout that ends before the lease does. It may be executed late; so from before it is
-//    written until it is confirmed the kernel's timer stands (`killBy`), which ends every process that could.
-//  - The gate counts as closed when the kernel has confirmed a line that closes it, or when every timeout that was
-//    written has passed.
-//  - Whoever fails is killed, and a new `nft` installs the table anew, closed.
+// Safety rules:
+//  - At most one line is in flight. It stays in flight until the kernel confirms it, `nft` rejects it, or that `nft` is
+//    dead and all its notifications have been read.
+//  - A line that opens the gate sets a timeout that ends before the lease does. The line could run late, so the kill
+//    timer (`killBy`) is armed from before the write until the confirmation. It kills every process that could run the
+//    line.
+//  - The gate counts as closed when the kernel has confirmed a closing line, or when every timeout has passed.
+//  - An `nft` that fails is killed, and a new one reinstalls the table in the closed state.
 //
-// Whoever serves without owning may own again soon, so it remembers its flows all the while (`Forwarding.to(nil)`).
+// A node that serves without owning may soon own again, so it keeps recording its flows (`Forwarding.to(nil)`).
 
 import Gossip
 import NodeBase
 
-/// A line for `nft`.
+/// A command for the gate, normally one line for `nft`.
 enum GateLine: Equatable, Sendable {
-    /// The whole table, closed.
+    /// Install the whole table, closed.
     case install
-    /// The table for the VIPs as they are now. What is open stays open, and what is remembered stays so.
-    /// - Parameter notesEnds: `noteEnds` is in force, and is to be said again.
+    /// Rebuild the rules for the current VIPs. An open gate stays open, and recorded flows are kept.
+    /// - Parameter notesEnds: `noteEnds` is in effect, and must be repeated afterwards.
     case renew(notesEnds: Bool)
-    /// Note what this node ends, so that clients' ports are sooner free for other nodes. Not every kernel can.
+    /// Track the connections that this node closes, so that clients can reuse their ports sooner. Needs Linux 5.16.
     case noteEnds
     case open(until: Instant)
     case serve
     case close
-    /// Remember which connections begin here. What isn't known waits to be sent again, or is taken.
+    /// Record the connections that start here. Packets of unknown flows are dropped to await retransmission, or
+    /// accepted.
     case learn(dropsUnknown: Bool)
-    /// One line's worth of the flows that were found.
+    /// Record one batch of the flows that `findFlows` found.
     case remember(part: Int)
     case forward(to: FlowRoute?)
-    /// No more forwarding, and nothing is remembered.
+    /// Stop forwarding, and forget all flows.
     case keep
     case remove
 
     var opens: Bool { if case .open = self { true } else { false } }
-    /// One netlink message does it, without `nft`.
+    /// The command is sent as one netlink message, without `nft`.
     var isMessage: Bool {
         switch self {
         case .open, .serve, .close: true
@@ -56,24 +57,24 @@ enum GateLine: Equatable, Sendable {
 
 struct GateState: Sendable {
     enum Event: Equatable, Sendable {
-        /// A line is in force.
+        /// The kernel has confirmed a line.
         case committed(line: UInt64)
-        /// Somebody else changed or removed the table.
+        /// Another program changed or removed the table.
         case disturbed
-        /// There are other VIPs.
+        /// The configured VIPs changed.
         case outdated
-        /// An interface was replaced, and perhaps what hung on it is gone; or not all that happened was heard.
+        /// The table's state is unknown: an interface was replaced, or notifications were lost.
         case unsure
         case refused(line: UInt64, reason: String)
-        /// The shell didn't write a line that opens, since so little time is left of the lease.
+        /// Gate didn't write a line that opens the gate, because too little of the lease is left.
         case withheld(line: UInt64)
         /// `nft` ended or could not be started.
         case ended(reason: String)
-        /// The answer to `stop`: it is dead, and all that it did has been told.
+        /// The result of `stop`: `nft` is dead, and all its changes have been reported.
         case stopped
-        /// The answer to `findFlows`: how many lines they make.
+        /// The result of `findFlows`: the number of lines needed to record the flows.
         case found(parts: Int)
-        /// A line that forwards lacks a neighbour's address, which is sought; to be written again.
+        /// A forwarding line lacked a neighbour's MAC address, which is being resolved. The line must be repeated.
         case seeking
     }
 
@@ -81,7 +82,7 @@ struct GateState: Sendable {
         case start
         case stop
         case write(GateLine, id: UInt64)
-        /// Look for connections that are under way here.
+        /// List this machine's open connections to the VIPs.
         case findFlows
         case report(FenceAnswer)
     }
@@ -89,16 +90,16 @@ struct GateState: Sendable {
     enum Goal: Equatable, Sendable {
         case closed
         case open(until: Instant)
-        /// Take packets, but answer no question for the VIP.
+        /// Accept packets for the VIPs, but don't answer ARP or NDP.
         case serving
         case gone
     }
 
     enum Timing {
-        /// For the first answer; twice as long at each further try, since a machine may need that.
+        /// Timeout for the first response of `nft`. It doubles with each retry, because the machine may be slow.
         static let decision: Duration = .seconds(1)
         static let decisionMax: Duration = .seconds(10)
-        /// Between two tries after that.
+        /// Backoff between those retries.
         static let decisionRetry: Duration = .seconds(1)
         static let decisionRetryMax: Duration = .seconds(30)
         /// The element's lifetime ends this long before the lease: a tick of the kernel's clock (CONFIG_HZ=250).
@@ -107,13 +108,14 @@ struct GateState: Sendable {
         static let servingRenewal: Duration = .milliseconds(300)
         static let retry: Duration = .milliseconds(20)
         static let retryMax: Duration = .milliseconds(500)
-        /// `nft` is late with a line. On a machine that needs longer it gets three times what it took of late.
+        /// Timeout for a line. On a slow machine it grows to three times the recent response time of `nft`.
         static let late: Duration = .milliseconds(250)
         static let lateMax: Duration = .seconds(4)
-        /// For a neighbour's answer.
+        /// Retry interval while a neighbour's MAC address is being resolved.
         static let seeking: Duration = .milliseconds(5)
         static let lateAtLeast: Duration = .milliseconds(3)
-        /// Flows not written by then don't keep the gate from opening: what isn't known then waits for its repetition.
+        /// The gate opens after this time even if not all flows are recorded. Unknown packets are then dropped until
+        /// they are.
         static let remembering: Duration = .milliseconds(5)
         /// The gate forgets a flow after an hour. A canary node may serve one for longer, and must know it when it takes over.
         static let relearning: Duration = .seconds(GateTable.flowsHours * 1800)
@@ -126,9 +128,9 @@ struct GateState: Sendable {
 
     private enum Forwarding: Equatable, Sendable {
         case none
-        /// `parts` nil: not found yet. `drops`: packets that belong nowhere wait meanwhile.
+        /// `parts` is nil until the flows are listed. `drops`: packets of unknown flows are dropped meanwhile.
         case learning(parts: Int?, next: Int, since: Instant, drops: Bool)
-        /// Every flow is remembered; nil: what isn't stays here.
+        /// Every flow is recorded. Unknown flows are forwarded along the route, or accepted if it is nil.
         case to(FlowRoute?)
     }
 
@@ -152,17 +154,17 @@ struct GateState: Sendable {
     private var decideBy: Instant
     private var patience = Timing.decision
     private var decisionPause = Timing.decisionRetry
-    /// It has been said whether there is a gate; that there is none may change.
+    /// Whether the gate is usable has been reported. An unusable gate may still become usable.
     private(set) var isDecided = false
     private(set) var isInstalled = false
-    /// The table is for other VIPs than there are.
+    /// The table was built for a different list of VIPs.
     private var isOutdated = false
-    /// By then every timeout in force has passed; 0: nothing is open. A line under way isn't counted.
+    /// When every confirmed timeout will have passed; 0 if the gate is closed. A line in flight isn't counted.
     private var openBy = Instant(nanoseconds: 0)
-    /// What the last line in force named.
+    /// The deadline of the last confirmed `open`.
     private var openUntil: Instant?
     private var withheldUntil: Instant?
-    /// What is open, if anything, is left from before the gate was to close.
+    /// If the gate is open, it was opened before the last request to close it.
     private var isStale = false
     /// The sets may have elements.
     private var isFilled = false
@@ -170,9 +172,9 @@ struct GateState: Sendable {
     private var forwarding = Forwarding.none
     private var seekAt: Instant?
     private var learnedAt = Instant(nanoseconds: 0)
-    /// `noteEnds` is in force; nil: it hasn't been tried with this table.
+    /// Whether `noteEnds` is in effect; nil if it hasn't been tried on this table.
     private var notesEnds: Bool?
-    /// The table is gone for good, or as good as it gets.
+    /// The table has been removed, or the attempt to remove it was abandoned.
     private(set) var isGone = false
 
     private var inFlight: Sent?
@@ -183,7 +185,7 @@ struct GateState: Sendable {
     private var backoff = Timing.retry
     private var linesWritten = 0
     private(set) var failing: String?
-    /// How long `nft` took for a line of late; for the first one its start is part of it.
+    /// The recent response time of `nft`. For the first line, it includes the startup time.
     private var answerTime = Duration.zero
     private var effects: [Effect] = []
 
@@ -195,31 +197,31 @@ struct GateState: Sendable {
         decideBy = now.advanced(by: Timing.decision)
     }
 
-    // MARK: what FenceState asks
+    // MARK: queries from FenceState
 
     var isUsable: Bool { phase == .usable }
-    /// Nothing may be held here.
+    /// The gate is required but unusable, so no VIP may be held.
     var forbids: Bool { isDecided && phase != .usable && use == .required }
-    /// An address may be added: whatever stands before it stands.
+    /// An address may be added: its gate is installed, or the fence runs without a gate.
     var allowsAddress: Bool { phase == .usable ? isInstalled && !isOutdated && !isRenewing : isDecided }
     private var isRenewing: Bool { if case .renew = inFlight?.line { true } else { false } }
-    /// There should be a table, and there is none, or not the one that was installed.
+    /// The gate is in use, but its table is missing or was modified.
     var isLost: Bool { phase == .usable && !isInstalled }
 
-    /// Whoever asks is answered; no gate hinders nobody.
+    /// Whether ARP and NDP replies can leave. Always true once the fence has decided to run without a gate.
     func isOpen(_ now: Instant) -> Bool {
         if phase != .usable { return isDecided }
         guard case .open = wish, isInstalled, !isStale, let openUntil else { return false }
         return now < openUntil.advanced(by: .zero - Timing.tick)
     }
 
-    /// The gate keeps everybody from being answered.
+    /// The gate is known to block all ARP and NDP replies for the VIPs.
     var isSilent: Bool {
         guard phase == .usable, isInstalled else { return false }
         return inFlight?.line.opens != true && openBy.nanoseconds == 0
     }
 
-    /// When the kernel has to kill this process if a line isn't confirmed before.
+    /// When the kill timer must fire unless the line in flight is confirmed first.
     var killBy: Instant? {
         guard let inFlight, inFlight.line.opens, !stopping else { return nil }
         return inFlight.at.advanced(by: lineGrace)
@@ -264,7 +266,7 @@ struct GateState: Sendable {
             inFlight = nil
             switch sent.line {
             case .noteEnds: notesEnds = false
-            // All of it anew does it, too.
+            // Fall back to a full reinstall.
             case .renew: isInstalled = false
             default: failed(reason, now)
             }
@@ -273,7 +275,8 @@ struct GateState: Sendable {
             inFlight = nil
             guard case .open(let until) = sent.line else { return }
             withheldUntil = until
-            // The end is too near to be given to the kernel. What is open ends before it, or is closed now.
+            // The remaining time is too short for a kernel timeout. Close the gate if it would stay open past the new
+            // deadline.
             if openUntil.map({ until < $0 }) ?? false { isStale = true }
         case .ended(let reason):
             guard runs else { return }
@@ -282,7 +285,7 @@ struct GateState: Sendable {
             failed(reason, now)
         case .stopped:
             stopping = false
-            // It went with the `nft` that had it.
+            // The `renew` was lost with the killed `nft`.
             if isRenewing { isOutdated = true }
             inFlight = nil
         case .found(let parts):
@@ -295,10 +298,10 @@ struct GateState: Sendable {
 
     private mutating func committed(_ id: UInt64, _ now: Instant) {
         guard let sent = inFlight, sent.id == id else {
-            // From a line that was given up, or of another process that takes itself for this node's fence.
+            // The commit is from an abandoned line, or from another process that uses this node's table name.
             isInstalled = false
             if phase == .unusable { sweepAgain(now) }
-            // A table that nobody tends, and an `nft` that works.
+            // `nft` evidently works and has left an unmanaged table, so retry at once.
             if phase == .retrying || phase == .sweeping, !runs { startAt = now }
             return
         }
@@ -314,7 +317,7 @@ struct GateState: Sendable {
             decide()
         case .renew(let notedEnds):
             if notedEnds { notesEnds = nil }
-            // New VIPs need their ways.
+            // New VIPs need forwarding rules.
             if case .to(_?) = forwarding { seekAt = now }
         case .noteEnds: notesEnds = true
         case .open(let until):
@@ -377,11 +380,11 @@ struct GateState: Sendable {
         if wish == .gone { isGone = true }
         switch phase {
         case .retrying where !runs:
-            // It ended without a word, as one does that somebody kills.
+            // `nft` exited without rejecting anything, for example because it was killed. Retry later.
             pauseDecision(now)
         case .deciding, .retrying:
             effects.append(.report(.gate(isUsable: false, reason: reason)))
-            // An earlier life may have had one. The reason may also be one that `nft` can't do anything against.
+            // Try to remove a table that an earlier run may have left. That attempt may fail for the same reason.
             if runs { phase = .sweeping } else { finishSweeping() }
         case .sweeping: finishSweeping()
         case .usable:
@@ -401,7 +404,7 @@ struct GateState: Sendable {
         stop()
     }
 
-    /// A table that nobody tends would keep the VIP silent for good.
+    /// Removes an unmanaged table, which would block the VIP permanently.
     private mutating func sweepAgain(_ now: Instant) {
         phase = .sweeping
         isGone = false
@@ -422,9 +425,9 @@ struct GateState: Sendable {
         backoff = min(backoff + backoff, Timing.retryMax)
     }
 
-    // MARK: what follows
+    // MARK: advancing the state
 
-    /// - Parameter isLastWord: all that was said until now has been heard, so that what is missing is late.
+    /// - Parameter isLastWord: all pending events have been delivered, so timeouts may be evaluated.
     mutating func advance(_ now: Instant, isLastWord: Bool) {
         if phase == .unusable { return }
         if now >= openBy { openBy = Instant(nanoseconds: 0) }
@@ -438,7 +441,7 @@ struct GateState: Sendable {
             if isDecided, phase != .usable { decideBy = now.advanced(by: patience) }
             effects.append(.start)
         }
-        // A start that fails is told with `ended`, after this.
+        // If the start fails, `ended` is delivered after this call.
         guard runs, !stopping, inFlight == nil, let line = next(now) else { return }
         lineID += 1
         linesWritten += 1
@@ -454,14 +457,14 @@ struct GateState: Sendable {
 
     private var needsTool: Bool { !isGone }
 
-    /// Long enough for a busy machine, and over before the kernel's timer ends everything.
+    /// The timeout for a line: long enough for a busy machine, but shorter than the kill timer.
     private func lateAfter(_ line: GateLine) -> Duration {
         line.isMessage
             ? max(Timing.lateAtLeast, lineGrace / 2) : min(max(Timing.late, answerTime * 3), Timing.lateMax)
     }
 
-    /// An `nft` that hangs says nothing against the next one. What it was told may still be executed, or have been, so
-    /// there may be a closed table that nobody else takes away.
+    /// Handles a timeout before the gate is known to be usable. The next `nft` may work, so it is retried. The hung one
+    /// may also have installed a closed table, which nothing else would remove.
     private mutating func undecided(_ now: Instant) {
         if phase == .deciding {
             phase = .retrying
@@ -479,18 +482,18 @@ struct GateState: Sendable {
         decisionPause = min(decisionPause + decisionPause, Timing.decisionRetryMax)
     }
 
-    /// A line that `nft` may hold on to must never be executed later: the `nft` that has it dies first.
+    /// Kills a stuck `nft`, so that a line that it has read can't run later.
     private mutating func giveUp(_ sent: Sent, _ now: Instant) {
         if phase != .usable { return }
         let limit = Quantity.text(.milliseconds(Int(lateAfter(sent.line).milliseconds)))
         effects.append(.report(.warning("nft did not respond within \(limit) and was restarted")))
-        // The next one gets twice as long.
+        // Double the timeout for the next `nft`.
         answerTime = max(answerTime, lateAfter(sent.line) * 2 / 3)
         if wish == .gone { isGone = true }
         let isFirst = backoff == Timing.retry
         stop()
         pause(now)
-        // The first time at once; one that keeps hanging is not restarted without end.
+        // Restart at once the first time, then back off.
         if isFirst { startAt = now }
     }
 
@@ -507,11 +510,11 @@ struct GateState: Sendable {
         case .closed where isFilled: return .close
         case .serving where openUntil != nil || serveDue.map { now >= $0 } ?? sendsOn: return .serve
         case .open where openUntil != nil && isStale: return .close
-        // What is open stays open while forwarding changes.
+        // Renew an open gate first, so that it stays open while forwarding changes.
         case .open(let until) where openUntil.map { now < $0.advanced(by: .zero - Timing.tick * 2) } ?? false:
             if until != openUntil, until != withheldUntil { return .open(until: until) }
         case _ where isOutdated: return .renew(notesEnds: notesEnds == true)
-        // Where nothing is to be forwarded any more, that can wait.
+        // Removing forwarding rules can wait until the gate is open.
         case .open(let until) where until != withheldUntil && (forwardTo == nil || hasLearnedLongEnough(now)):
             if forwardTo != nil, case .learning(_, _, _, drops: false) = forwarding {
                 return .learn(dropsUnknown: true)
@@ -535,7 +538,7 @@ struct GateState: Sendable {
         return wish == .serving ? .to(nil) : .none
     }
 
-    /// What belongs to others goes on to them: it would be reset here.
+    /// Forwarding is set up as wanted. Without it, this node would reset connections that belong to other nodes.
     private var sendsOn: Bool { forwardTo == nil || forwarding == wantedForwarding }
 
     private func isSeekingDue(_ now: Instant) -> Bool {
@@ -543,14 +546,14 @@ struct GateState: Sendable {
         return true
     }
 
-    /// The flows of this node are so many that it takes its time.
+    /// Recording the flows has taken so long that the gate should open without waiting for it.
     private func hasLearnedLongEnough(_ now: Instant) -> Bool {
         guard case .learning(_?, _, let since, _) = forwarding else { return false }
         return now >= since.advanced(by: Timing.remembering)
     }
 
-    /// While the gate is closed nothing can begin here, so what is under way can be looked for at once. Otherwise what
-    /// begins is remembered first.
+    /// While the gate is closed no connection can start, so the existing ones can be listed at once. Otherwise new
+    /// connections must be recorded before the listing.
     private mutating func nextForForwarding(_ now: Instant) -> GateLine? {
         if wantedForwarding == .none { return .keep }
         switch forwarding {

@@ -1,29 +1,31 @@
-// GateTable: the nftables tables that stand before the VIPs, as text for `nft`: one line for each thing the gate does.
+// GateTable: builds the `nft` commands for the gate, the nftables tables that guard the VIPs. One line per operation.
 //
-// Three tables of one name, since no family of nftables sees everything before Linux 5.16. Where packets come in (netdev, ingress),
-// a node *serves* the VIPs, that is, it takes packets for them, while the set `serves` has the elements `ip` and `ip6`. Where the
-// kernel sends ARP and neighbour discovery (arp and ip6, output), it *owns* them, that is, it answers for them, while the set
-// `owns` has the family's element. The elements have timeouts, by which the kernel closes the gate with no process alive. The
-// chain `move` sends packets of connections that began elsewhere to where they began; the chain `over` notes what this node has
-// ended, where the kernel can look at what leaves an interface.
+// There are three tables with the same name, because no single nftables family sees all traffic before Linux 5.16.
+//  - netdev, ingress: a node *serves* the VIPs (accepts their packets) while the set `serves` contains `ip` and `ip6`.
+//  - arp and ip6, output: a node *owns* the VIPs (answers ARP and NDP) while the set `owns` contains the family's
+//    element.
 //
-// One line is one transaction over all of them. Each puts its number into the set `said`, by which GateWatch confirms it. Pure
-// text; whoever writes it is Gate.
+// The elements have timeouts, so the kernel closes the gate even when no process is alive. The chain `move` forwards
+// packets to the node where their connection started. The chain `over` tracks the connections that this node closes, if
+// the kernel has an egress hook.
+//
+// Each line is one transaction over all tables, and stores its number in the set `said` so that GateWatch can confirm
+// it. Pure; Gate writes the lines.
 
 import Proxy
 
 /// The families of nftables that the gate has a table in, by the kernel's numbers.
 enum GateFamily: UInt8, CaseIterable, Sendable {
-    /// What comes in at the VIPs' interfaces.
+    /// Packets that arrive on the VIPs' interfaces.
     case netdev = 5
-    /// What this machine says of IPv4 VIPs.
+    /// Outgoing ARP for IPv4 VIPs.
     case arp = 3
-    /// And of IPv6 ones.
+    /// Outgoing neighbour discovery for IPv6 VIPs.
     case ip6 = 10
 }
 
 package struct GateTable: Sendable {
-    /// A VIP, and what its rules have to know of its interface.
+    /// A VIP, with the interface details that its rules need.
     struct Place: Equatable, Sendable {
         var vip: FenceAddress
         /// The interface's own IPv6 address on the link (fe80::…), if it has one.
@@ -34,19 +36,19 @@ package struct GateTable: Sendable {
 
     /// Where packets of connections begun elsewhere go, for one VIP.
     enum Target: Equatable, Sendable {
-        /// The next hop; of the VIP's family.
+        /// The next hop, in the VIP's address family.
         case address(SocketAddress)
         /// Ethernet addresses of the next hop and of our interface.
         case hardware([UInt8], own: [UInt8])
     }
 
-    /// The way for one VIP.
+    /// The forwarding settings for one VIP.
     struct Way: Equatable, Sendable {
-        /// nil: there is none, or it isn't known yet.
+        /// nil if there is no target, or it isn't resolved yet.
         var target: Target?
-        /// It will be known in a moment, and packets have to be sent again until then.
+        /// The target's MAC address is being resolved. Until then, packets are dropped to await retransmission.
         var isSought = false
-        /// What came from these Ethernet addresses goes elsewhere, or (nil) stays here.
+        /// Packets from these MAC addresses go to a different target, or are accepted here if it is nil.
         var detours: [(from: [UInt8], to: Target?)] = []
 
         static func == (left: Way, right: Way) -> Bool {
@@ -56,23 +58,22 @@ package struct GateTable: Sendable {
     }
 
     static let said = "said"
-    /// The shortest timeout that is ever written. One of less than a tick of the kernel's clock (10 ms with CONFIG_HZ=100) is
-    /// none before Linux 6.12: the element would never go.
+    /// The minimum element timeout. Before Linux 6.12, an element with a timeout below one kernel tick (10 ms with
+    /// CONFIG_HZ=100) never expires.
     static let timeoutMsMin = 10
-    /// Flows remembered in each family, and for how long after they began.
+    /// The maximum number of recorded flows per address family, and their lifetime from the SYN.
     static let flowsMax = 262_144
     static let flowsHours = 1
-    /// How long a flow is remembered after its client ended it, and after each packet that comes even then.
+    /// How long a flow is kept after the client closed it. Each further packet restarts this time.
     static let closingSeconds = 5
-    /// How long it is remembered that this node has said its last on a flow: as long as the kernel itself waits for the
-    /// client's last word (`tcp_fin_timeout`).
+    /// How long this node's FIN is recorded: as long as the kernel waits for the client's FIN (`tcp_fin_timeout`).
     static let endedSeconds = 60
-    /// How long a flow is remembered that both sides have ended, or that this node has reset: its client may use the port
-    /// again at once, for a connection to whoever owns the VIP then. Long enough for a last word that is sent again.
+    /// How long a flow is kept after both sides closed it or this node reset it. The client may reuse the port at once
+    /// for a connection to another owner, so this only covers a retransmitted final segment.
     static let overMilliseconds = 300
-    /// As many as there may be members, once past each.
+    /// The hop limit of forwarded packets: enough to pass each member once.
     static let hopsMax = 7
-    /// Flows named in one line: about 1.5 ms, for which a line that opens may have to wait.
+    /// Flows per line. Such a line takes about 1.5 ms, and may delay a line that opens the gate.
     static let flowsPerLine = 32
 
     let name: String
@@ -80,7 +81,7 @@ package struct GateTable: Sendable {
 
     // MARK: the name
 
-    /// `triad_` and the two names, readable, and a hash of them, since not every character may stand in a table's name.
+    /// `triad_`, the sanitized cluster and node names, and a hash of the original names to keep the result unique.
     package static func name(cluster: String, node: String) -> String {
         var hash: UInt32 = 0x811c_9dc5
         // FNV-1a.
@@ -89,7 +90,7 @@ package struct GateTable: Sendable {
         return "triad_" + String(decoding: readable, as: UTF8.self) + "_" + String(hash, radix: 16)
     }
 
-    /// Whether it can stand in a command of `nft` as it is.
+    /// Whether the text is a gate's table name that is safe to use unquoted in an `nft` command.
     static func isName(_ text: String) -> Bool {
         text.hasPrefix("triad_") && text.utf8.count <= FenceLimits.gateTableBytesMax && text.utf8.allSatisfy(isPlain)
     }
@@ -104,8 +105,8 @@ package struct GateTable: Sendable {
 
     // MARK: lines
 
-    /// All tables anew, closed, whatever there was of them. What forwarding needs is tried and taken back, so that a
-    /// kernel that can't do it says so now.
+    /// Replaces all tables with closed ones. The forwarding rules are added and flushed again, so that a kernel that
+    /// doesn't support them fails now.
     /// - Parameter found: the families that have a table of this name.
     func install(line: UInt32, over found: [GateFamily]) -> String {
         let parts =
@@ -114,11 +115,11 @@ package struct GateTable: Sendable {
         return (parts + [flushChain("move"), say(line)]).joined(separator: "; ")
     }
 
-    /// The same tables for other VIPs. What is open stays open, and flows stay remembered. Before Linux 6.4 a hook can't get other
-    /// interfaces, so its chain is made anew.
+    /// Rebuilds the rules for a new list of VIPs. An open gate stays open, and recorded flows are kept. Before Linux
+    /// 6.4 a hook's interfaces can't be changed, so its chain is recreated.
     /// - Parameters:
     ///   - found: the families that have a table of this name.
-    ///   - notesEnds: `noteEnds` is in force; it has to be said again.
+    ///   - notesEnds: `noteEnds` is in effect. Its chain is deleted, so the caller must repeat it.
     func renew(line: UInt32, over found: [GateFamily], notesEnds: Bool) -> String {
         var parts = clear(found.filter { !families.contains($0) })
         for family in found where family != .netdev && families.contains(family) {
@@ -130,7 +131,7 @@ package struct GateTable: Sendable {
         return (parts + [flushChain("over")] + build() + [say(line)]).joined(separator: "; ")
     }
 
-    /// What isn't there of the tables, and all rules but those that forward.
+    /// Adds any missing tables, sets and chains, and all rules except those for forwarding.
     private func build() -> [String] {
         var parts = families.map { "add table \($0) \(name)" }
         parts += [
@@ -146,7 +147,7 @@ package struct GateTable: Sendable {
         for place in places {
             let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
             let packets = "add rule netdev \(name) in \(ip) daddr \(place.vip.address.host)"
-            // A VLAN's packets pass its parent with their tag: sent on from there, they would get a second one.
+            // VLAN packets pass the parent interface with their tag. Forwarding them there would add a second tag.
             let past = place.below.map { "iifname != \"\($0)\" " }.joined()
             parts += ["\(packets) meta protocol != @serves drop", "\(packets) \(past)jump move"]
             parts += rulesOut(place)
@@ -154,8 +155,8 @@ package struct GateTable: Sendable {
         return parts + overRules
     }
 
-    /// A node that serves and doesn't own must be able to find its clients without teaching them where it is: it asks
-    /// in the name of nobody (IPv4: as a probe, RFC 5227) or of its interface (IPv6).
+    /// A node that serves but doesn't own must resolve its clients without teaching them its MAC address for the VIP.
+    /// So its requests get the source 0.0.0.0 (an ARP probe, RFC 5227) or the interface's link-local IPv6 address.
     private func rulesOut(_ place: Place) -> [String] {
         let host = place.vip.address.host
         if place.vip.address.isIPv6 {
@@ -173,7 +174,7 @@ package struct GateTable: Sendable {
         ].map { "add rule arp \(name) out \($0)" }
     }
 
-    /// The chain `over` hears what this node ends. A line of its own, since kernels before 5.16 refuse it.
+    /// Sends outgoing FIN and RST packets to the chain `over`. A separate line, because kernels before 5.16 reject it.
     func noteEnds(line: UInt32) -> String {
         let rules = places.map { place in
             let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
@@ -183,15 +184,15 @@ package struct GateTable: Sendable {
         return ([addHook("out", "egress")] + rules + [say(line)]).joined(separator: "; ")
     }
 
-    /// Remember from now on which connections begin here.
-    /// - Parameter dropsUnknown: packets of others wait for their repetition until it is known where they belong.
+    /// Starts recording the connections that start here.
+    /// - Parameter dropsUnknown: drop packets of unknown flows. They are retransmitted, by when their owner is known.
     func learn(dropsUnknown: Bool, line: UInt32) -> String {
         var parts = [flushChain("move")] + moveRules([])
         if dropsUnknown { parts += places.map { "add rule netdev \(name) move \(packets($0)) drop" } }
         return (parts + [say(line)]).joined(separator: "; ")
     }
 
-    /// These began here.
+    /// Records existing connections of this node.
     func remember(_ flows: ArraySlice<Flow>, line: UInt32) -> String {
         let parts = versions.compactMap { isIPv6 -> String? in
             let elements = flows.filter { $0.local.isIPv6 == isIPv6 }.map {
@@ -202,12 +203,14 @@ package struct GateTable: Sendable {
         return (parts + [say(line)]).joined(separator: "; ")
     }
 
-    /// - Parameter ways: one for each VIP; none: what isn't known stays here, and what begins here is still remembered.
+    /// - Parameter ways: one per VIP. If empty, unknown flows are accepted here, and new connections are still
+    ///   recorded.
     func forward(_ ways: [Way], line: UInt32) -> String {
         ([flushChain("move")] + moveRules(ways) + [say(line)]).joined(separator: "; ")
     }
 
-    /// Forward no more, and forget the flows. The sets are made anew: the kernel announces each element that is flushed.
+    /// Stops forwarding and forgets the flows. The sets are recreated, because a flush causes one notification per
+    /// element.
     func keep(line: UInt32) -> String {
         var parts = [flushChain("move"), flushChain("over")]
         for isIPv6 in versions {
@@ -218,7 +221,7 @@ package struct GateTable: Sendable {
         return (parts + [say(line)]).joined(separator: "; ")
     }
 
-    /// Whatever there is of the tables goes.
+    /// Removes all of the gate's tables.
     /// - Parameter found: the families that have a table of this name.
     func remove(line: UInt32, over found: [GateFamily]) -> String {
         let said = ["add table netdev \(name)", "add set netdev \(name) \(Self.said) { type mark; }", say(line)]
@@ -227,12 +230,12 @@ package struct GateTable: Sendable {
 
     // MARK: parts
 
-    /// What was added before can be deleted, whether or not it was there.
+    /// Deletes tables. Each is added first, so that deleting a missing table doesn't fail.
     private func clear(_ families: [GateFamily]) -> [String] {
         families.flatMap { ["add table \($0) \(name)", "delete table \($0) \(name)"] }
     }
 
-    /// False for IPv4, true for IPv6; those there are VIPs of.
+    /// The IP versions that have VIPs: false for IPv4, true for IPv6.
     private var versions: [Bool] {
         [false, true].filter { isIPv6 in places.contains { $0.vip.address.isIPv6 == isIPv6 } }
     }
@@ -265,13 +268,12 @@ package struct GateTable: Sendable {
         }
     }
 
-    /// What can't be remembered, since the set is full, is forwarded from its first packet on: so it is served
-    /// elsewhere, and nothing breaks.
+    /// The rules of the chain `move`. When the flow set is full, a new connection is forwarded from its SYN on, so
+    /// another node serves it and nothing breaks.
     ///
-    /// A flow that its client ended is soon forgotten: the client may use the port again for a connection to another node,
-    /// whose packets would stay here. Packets may follow the end (acknowledgements of what the server still sends),
-    /// so it stays as long as they come. Where this node had said its last before, nothing follows: then a client that doesn't
-    /// wait (TIME_WAIT is with the side that ends first) may use the port again within the second.
+    /// A flow that the client closed expires soon, because the client may reuse the port for a connection to another
+    /// node. The flow is kept while packets still arrive, such as ACKs for the rest of a response. If this node closed
+    /// first, no packets follow, and the client has no TIME_WAIT, so it may reuse the port within a second.
     private func moveRules(_ ways: [Way]) -> [String] {
         var rules: [String] = []
         for isIPv6 in versions {
@@ -304,8 +306,9 @@ package struct GateTable: Sendable {
         return rules.map { "add rule netdev \(name) move \($0)" }
     }
 
-    /// What this node sends, of flows that are remembered. They stand for good, since a line for a move must be short: each
-    /// rule in it is time in which nobody owns the VIP. An update prolongs and shortens alike; deleting from a rule leaks memory in kernels before 6.6.
+    /// The rules for FIN and RST packets that this node sends on recorded flows. They are installed permanently,
+    /// because each rule that is added during a move lengthens the time without an owner. They shorten timeouts with
+    /// `update`, because deleting an element from a rule leaks memory before Linux 6.6.
     private var overRules: [String] {
         versions.flatMap { isIPv6 in
             let ip = isIPv6 ? "ip6" : "ip"
@@ -328,12 +331,12 @@ package struct GateTable: Sendable {
             let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
             return ["\(packets) fwd \(ip) to \(hop.host) device \"\(place.vip.interface)\""]
         case .hardware(let hop, let own):
-            // The kernel counts hops only where it looks for the next one itself. Two nodes that send each other
-            // what neither knows would never stop, so hops are counted here.
+            // The kernel decrements the TTL only when it resolves the next hop itself. These rules do it instead, or
+            // two nodes could forward an unknown flow to each other forever.
             let hops = place.vip.address.isIPv6 ? "ip6 hoplimit" : "ip ttl"
             let counts = [("> \(Self.hopsMax)", Self.hopsMax)] + (2...Self.hopsMax).reversed().map { ("\($0)", $0 - 1) }
             return counts.map { found, left in
-                // Our own as the source: switches would take the client to be here.
+                // Rewrite the source MAC address, or switches would learn the client's on this port.
                 "\(packets) \(hops) \(found) \(hops) set \(left) ether daddr set \(text(hop)) "
                     + "ether saddr set \(text(own)) fwd to \"\(place.vip.interface)\""
             }

@@ -1,10 +1,9 @@
-// GateWatch: the kernel's own word on the gate's tables: which lines of ours took effect, and what others did to them.
+// GateWatch: reads nftables notifications to confirm the gate's commands and to detect changes by other programs.
 //
-// NETLINK_NETFILTER, group NFNLGRP_NFTABLES: the kernel announces each part of a transaction and then, with NEWGEN, that
-// it is in force; transactions come one after another. Every line of ours puts a number of its own into the table's set
-// `said`, so a transaction with such a number is ours, and confirms that line and no other. (NEWGEN carries the number of
-// the process as well, but as the machine counts it, which in a container isn't as we do; and a transaction
-// that changes nothing isn't announced at all.) The fence's one thread owns it; it changes nothing, and no call waits.
+// NETLINK_NETFILTER, group NFNLGRP_NFTABLES: the kernel reports each part of a transaction, then its commit (NEWGEN).
+// Transactions don't interleave. Each command (line) of the fence stores a unique number in the set `said`, which
+// identifies its transaction. The PID in NEWGEN can't be used for that, because it differs inside a container, and a
+// transaction that changes nothing isn't reported at all. The fence's single thread owns this type, and no call blocks.
 
 import CLinux
 import Glibc
@@ -12,30 +11,30 @@ import Proxy
 import NodeBase
 
 enum GateChange: Equatable, Sendable {
-    /// A line of ours is in force.
+    /// One of the fence's commands took effect.
     case committed(line: UInt32)
-    /// Somebody else changed or removed our table.
+    /// Another program changed or removed the table.
     case disturbed
-    /// The kernel had more to say than there was room for.
+    /// The socket buffer overflowed and notifications were lost.
     case overrun
 }
 
 struct GateWatch: ~Copyable {
-    /// Readable when there are changes to take.
+    /// Readable when `takeChanges` has something to return.
     let descriptor: Int32
-    /// More was announced than the last call took.
+    /// The last call to `takeChanges` may have left notifications unread.
     private(set) var hasMore = false
-    /// The attribute that names our table, as it stands in a message.
+    /// The encoded netlink attribute with the table's name.
     private let tableAttribute: [UInt8]
-    /// Of the transaction whose end has not been announced yet.
+    /// The transaction being read touches the watched table.
     private var isOurs = false
     private var line: UInt32?
 
     /// NFNLGRP_NFTABLES.
     private static let group: Int32 = 7
-    /// Others may write large rulesets in one go.
+    /// Other programs may load large rulesets at once.
     private static let receiveBytes: Int32 = 4 << 20
-    /// Tens of thousands of announcements may wait, and the fence has more to do than to read them.
+    /// Limits the work per call: tens of thousands of notifications may be queued, and the fence must stay responsive.
     private static let readsPerCall = 4
 
     init(table: String) throws(SystemError) {
@@ -46,7 +45,7 @@ struct GateWatch: ~Copyable {
 
     deinit { System.close(descriptor) }
 
-    /// A watch starts subscribed. Otherwise the kernel sends it nothing.
+    /// A new watch is subscribed. While unsubscribed, it receives no notifications.
     func setSubscribed(_ isSubscribed: Bool) {
         // SOL_NETLINK; NETLINK_ADD_MEMBERSHIP and NETLINK_DROP_MEMBERSHIP.
         try? System.setOption(descriptor, 270, isSubscribed ? 1 : 2, Self.group)
@@ -71,7 +70,7 @@ struct GateWatch: ~Copyable {
         return changes
     }
 
-    /// Most of it is about other tables, which is seen by a look at its first attribute.
+    /// Parses one read. Most messages are about other tables, and are skipped after comparing their first attribute.
     private mutating func take(_ bytes: [UInt8], _ changes: inout [GateChange]) {
         var start = 0
         while start + 20 <= bytes.count {

@@ -1,12 +1,12 @@
-// HardwareWatch: notices that an interface has another Ethernet address: a bond whose port failed, a bridge that lost one, a network
-// manager that sets its own. Neighbours go on sending to the old address until they are told.
+// HardwareWatch: detects that an interface's MAC address changed, for example after a bond or bridge lost a port or a
+// network manager set it. Neighbours keep sending to the old address until the new one is announced.
 
 import NodeBase
 
 struct HardwareWatch: Sendable {
     private var known: [String: [UInt8]] = [:]
 
-    /// - Returns: those whose address isn't the one that they had at the last call.
+    /// - Returns: the interfaces whose MAC address changed since the last call.
     mutating func changes(of interfaces: some Sequence<String>) -> [String] {
         Set(interfaces).sorted().filter { name in
             guard let found = Subprocess.interface(name), found.ethernet != 0 else { return false }

@@ -1,12 +1,13 @@
-// KernelSettings: settings of this machine that keep clients from an IPv4 VIP although the address is there (the kernel's ip-sysctl).
+// KernelSettings: detects sysctl settings that keep clients from an IPv4 VIP although it is present (see ip-sysctl).
 //
-//   arp_ignore 3, 8     nobody who asks for a VIP is answered (its scope is `host`)
-//   arp_ignore 2        only who shares a subnet with it is: nobody, where the interface has no other address there
-//   arp_announce 1, 2   where the interface has no address of its own, the kernel asks for its clients in the name of another
-//                       network, and not everybody answers that
-//   rp_filter 1         packets are dropped whose answers would leave by another interface
+//   arp_ignore 3, 8     no ARP request for a VIP is answered, because its scope is `host`
+//   arp_ignore 2        only requests from the same subnet are answered: none, if the interface has no other
+//                       address in that subnet
+//   arp_announce 1, 2   on an interface without its own address, ARP requests get a source in another subnet,
+//                       which some clients ignore
+//   rp_filter 1         packets are dropped if their replies would leave through another interface
 //
-// The larger one of the interface's value and that of `all` counts. It reads files of /proc and changes nothing.
+// The effective value is the maximum of the interface's and that of `all`. This type only reads /proc.
 
 import Proxy
 import NodeBase
@@ -17,13 +18,13 @@ enum KernelSettings {
         return (try? Disk().read(path, limit: 64)).flatMap { Int(String(decoding: $0, as: UTF8.self).trimmed) }
     }
 
-    /// `sysctl` has slashes for dots and dots for slashes: `eth0.100` is `eth0/100`.
+    /// Builds the `sysctl` command for a setting. In its keys, `eth0.100` is written `eth0/100`.
     static func command(_ name: String, _ value: Int, on interface: String, isIPv6: Bool = false) -> String {
         let place = interface.split(separator: ".", omittingEmptySubsequences: false).joined(separator: "/")
         return "sysctl -w net.\(isIPv6 ? "ipv6" : "ipv4").conf.\(place).\(name)=\(value)"
     }
 
-    /// Why nobody who asks for this VIP is answered; nil when that isn't so.
+    /// Explains why ARP requests for this VIP aren't answered; nil if they are.
     /// - Parameter isAlone: no other address on its interface is in its subnet.
     static func silence(of vip: FenceAddress, isAlone: Bool) -> String? {
         let value = effective("arp_ignore", vip.interface)
@@ -32,10 +33,10 @@ enum KernelSettings {
             + remedy("arp_ignore", vip.interface, over: 1)
     }
 
-    /// What may keep the owner from some of its clients.
+    /// Describes settings that may cut the owner off from some clients.
     /// - Parameters:
     ///   - isNameless: the interface has no address of its own.
-    ///   - drops: packets have been dropped for the way that their answers would take.
+    ///   - drops: the reverse path filter has recently dropped packets.
     static func hindrances(of vip: FenceAddress, isNameless: Bool, drops: Bool) -> [String] {
         if vip.address.isIPv6 { return [] }
         var found: [String] = []
@@ -59,14 +60,14 @@ enum KernelSettings {
         max(value(name, of: "all") ?? 0, value(name, of: interface) ?? 0)
     }
 
-    /// For the interface, for `all`, or for both: wherever the value is too large.
+    /// The `sysctl` commands that lower the value for the interface, for `all`, or for both, as needed.
     private static func remedy(_ name: String, _ interface: String, over most: Int) -> String {
         ["all", interface].filter { value(name, of: $0) ?? 0 > most }
             .map { command(name, most, on: $0) }.joined(separator: "; ")
     }
 }
 
-/// Whether the kernel has dropped packets for their way back (IPReversePathFilter) since the last look.
+/// Detects whether the reverse path filter has dropped packets (IPReversePathFilter) since the last check.
 struct FilterDrops: Sendable {
     private var count: Int?
 
@@ -77,7 +78,7 @@ struct FilterDrops: Sendable {
         return count.map { now > $0 } ?? false
     }
 
-    /// A line of names, and below it one of numbers.
+    /// Parses /proc/net/netstat, where each line of counter names is followed by a line of values.
     static func count(in text: String) -> Int {
         let lines = text.split(separator: "\n").map { $0.split(separator: " ") }
         for (names, numbers) in zip(lines, lines.dropFirst()) {

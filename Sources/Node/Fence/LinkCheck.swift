@@ -1,8 +1,8 @@
-// LinkCheck: which hosts are on the link of an interface, by the routes that the kernel has.
+// LinkCheck: uses the kernel's routes to check whether a host is on an interface's link.
 //
-// A gate hands packets of kept connections to another node's Ethernet address, so that one has to be a neighbour on the
-// VIP's interface: reached through it, and not through a router. The thread that made it uses it; no call waits, and
-// nothing is changed.
+// The gate forwards packets of existing connections to another node's MAC address, so that node must be reachable
+// through the VIP's interface without a router. Use an instance only on the thread that created it. No call blocks or
+// changes anything.
 
 import Glibc
 package import Proxy
@@ -16,14 +16,14 @@ package struct LinkCheck: ~Copyable {
 
     deinit { System.close(question) }
 
-    /// The way that the kernel would send something.
+    /// The route that the kernel would use for a destination.
     package struct Route: Equatable {
         package var interface: UInt32
-        /// Straight to the host, not by way of a router.
+        /// The route has no gateway.
         var isDirect: Bool
         /// The address is this machine's own.
         package var isLocal: Bool
-        /// What it would send it from.
+        /// The source address that the kernel would use.
         package var source: SocketAddress?
         package var router: SocketAddress?
     }
@@ -33,8 +33,8 @@ package struct LinkCheck: ~Copyable {
         route(to: host).map { $0.isDirect && $0.interface == interface } ?? false
     }
 
-    /// RTM_GETROUTE, without naming an interface: where the kernel is told one, it takes everybody to be on its link.
-    /// - Returns: nil when there is no way.
+    /// Sends RTM_GETROUTE without an interface: given one, the kernel would assume that every host is on its link.
+    /// - Returns: nil if there is no route.
     package mutating func route(to host: SocketAddress) -> Route? {
         sequence += 1
         // rtmsg: family 1, bits of destination 1 and source 1, then tos, table, protocol, scope, type, flags 4; RTA_DST.

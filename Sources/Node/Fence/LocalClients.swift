@@ -1,15 +1,14 @@
-// LocalClients: ends connections between a VIP and programs on this machine that can't go on, when the VIP leaves and when it
-// comes.
+// LocalClients: closes local programs' connections to a VIP, which break when the VIP leaves or arrives.
 //
-// What the machine sends to an address of its own never gets to the network, and what comes from the network in the name of such
-// an address is dropped. So where the VIP's owner changes, a program here that waits for an answer would wait for as long as
-// it has patience. The kernel ends a connection on request (SOCK_DESTROY of sock_diag(7), with CONFIG_INET_DIAG_DESTROY), and
-// the program may connect again, to the new owner. Connections of other machines are never touched: one whose client is here
-// has both its ends in the kernel's list.
+// Packets to a local address never reach the network, and incoming packets with a local source address are dropped. So
+// when the VIP's owner changes, a local client would hang until its own timeout. The kernel closes a connection on
+// request (SOCK_DESTROY in sock_diag(7), with CONFIG_INET_DIAG_DESTROY), and the client can reconnect to the new owner.
+// Remote clients are never affected: a local client's connection is recognised by having both ends in the kernel's
+// list.
 //
-// The kernel goes through all connections of the machine to answer, 3 to 15 ms where the table is large, and nothing else runs on
-// that processor meanwhile. The fence can't wait for that, so a thread of its own does it, which lives as long as there is something
-// to do; and it begins a moment after the VIP has moved, when clients outside are served again.
+// To list them, the kernel walks all connections of the machine, which occupies one CPU for 3 to 15 ms with a large
+// table. The fence can't block for that long, so a temporary thread does the work. It starts shortly after the move,
+// when remote clients are being served again.
 
 import Glibc
 import Gossip
@@ -21,7 +20,7 @@ final class LocalClients: Sendable {
     /// One end of a connection.
     struct End: Equatable, Sendable {
         let family: UInt8
-        /// inet_diag_sockid, which names this socket and no later one.
+        /// inet_diag_sockid, which identifies this socket and can't match a later one.
         let id: [UInt8]
         let flow: Flow
     }
@@ -46,11 +45,11 @@ final class LocalClients: Sendable {
 
     private let work = Mutex(Work())
 
-    /// Has what can't go on looked for and ended.
-    /// - Parameter hasLeft: the VIP is gone from this machine; else it has come.
+    /// Schedules a search for broken connections, and closes them.
+    /// - Parameter hasLeft: true if the VIP left this machine, false if it arrived.
     func look(_ vip: SocketAddress, hasLeft: Bool) {
         work.withLock { work in
-            // What was to be looked for before is out of date.
+            // This request supersedes an earlier one for the same VIP.
             work.looks.removeAll { $0.vip == vip }
             work.looks.append(Look(vip: vip, hasLeft: hasLeft))
             if work.isRunning { return }
@@ -59,10 +58,10 @@ final class LocalClients: Sendable {
         }
     }
 
-    /// Waits until all is done.
+    /// Waits until the thread has finished.
     func finish() { work.withLock { $0.thread }?.join() }
 
-    /// That the kernel can't do it.
+    /// Returns a pending warning that the kernel can't close connections.
     func takeComplaint() -> String? { work.withLock { $0.complaint.take() } }
 
     private func run() {
@@ -85,13 +84,13 @@ final class LocalClients: Sendable {
         }
     }
 
-    /// Of the ends that the kernel lists of connections from and to a VIP, those that wait in vain.
+    /// Selects the sockets whose connection from or to the VIP was broken by the move.
     static func stranded(_ ends: [End], _ vip: SocketAddress, hasLeft: Bool) -> [End] {
         let flows = Set(ends.map(\.flow))
         return ends.filter { end in
             let isInside = flows.contains(Flow(remote: end.flow.local, local: end.flow.remote))
             let (isFromVIP, isToVIP) = (end.flow.local.hasSameHost(as: vip), end.flow.remote.hasSameHost(as: vip))
-            // A program that connected to the VIP while that was here was given the VIP as its own address, too.
+            // A program that connected while the VIP was here also got the VIP as its source address.
             if hasLeft { return isInside || (isFromVIP && isToVIP) }
             return !isInside && !isFromVIP && isToVIP
         }
@@ -99,7 +98,7 @@ final class LocalClients: Sendable {
 
     private static func find(_ vip: SocketAddress) -> [End] {
         var ends: [End] = []
-        // An IPv4 connection of a socket that is open for both is listed with IPv6.
+        // An IPv4 connection on a dual-stack socket is listed under IPv6.
         for family in vip.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] {
             guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { continue }
             defer { System.close(socket) }
@@ -114,7 +113,7 @@ final class LocalClients: Sendable {
         return ends
     }
 
-    /// An errno, or 0. One that has ended by itself meanwhile is no problem.
+    /// Closes the socket, and returns an errno or 0. A socket that has closed in the meantime is harmless.
     private static func destroy(_ end: End, on socket: Int32) -> Int32 {
         var body: [UInt8] = [end.family, UInt8(IPPROTO_TCP), 0, 0]
         Netlink.append(UInt32.max, to: &body)

@@ -1,8 +1,8 @@
-// Netlink: the form of what is said to the kernel and heard from it over netlink sockets: messages and attributes.
+// Netlink: encodes and decodes netlink messages and attributes.
 //
 // netlink(7): nlmsghdr (length 4, type 2, flags 2, sequence 4, port 4), a header that depends on the type, attributes
-// (length 2, type 2, value, padded to 4); integers in the machine's order unless said otherwise. What is cut short is
-// left out. The fence's one thread uses it; nothing waits.
+// (length 2, type 2, value, padded to 4). Integers are in host byte order unless noted. Truncated messages and
+// attributes are skipped. No call blocks.
 
 import CLinux
 import Glibc
@@ -17,9 +17,9 @@ package struct NetlinkMessage {
     static let flagAcknowledge: UInt16 = 0x4
     static let flagDump: UInt16 = 0x300
     static let flagCreate: UInt16 = 0x400
-    /// Something changed while the kernel was listing it: what it listed may lack an entry (NLM_F_DUMP_INTR).
+    /// NLM_F_DUMP_INTR: the data changed during the dump, so an entry may be missing.
     private static let flagInterrupted: UInt16 = 0x10
-    /// How often a list is asked for again that was interrupted; the last one is taken as it is.
+    /// Maximum attempts for an interrupted dump. The last result is used even if it was interrupted.
     static let dumpsMax = 8
 
     let kind: UInt16
@@ -49,9 +49,9 @@ package struct NetlinkMessage {
         return bytes
     }
 
-    /// Everything of a kind that there is: asks, and takes in what is answered.
-    /// - Parameter limit: no more messages than about this many; the rest is left unread, so that `socket` is of no
-    ///   more use then.
+    /// Requests a dump, and returns its messages.
+    /// - Parameter limit: the approximate maximum number of messages. The rest stays unread, which makes `socket`
+    ///   unusable.
     package static func dump(
         _ kind: UInt16, body: [UInt8], sequence: UInt32, on socket: Int32, limit: Int
     ) throws(SystemError) -> [NetlinkMessage] {
@@ -64,7 +64,7 @@ package struct NetlinkMessage {
         return try dumpOnce(kind, body: body, sequence: sequence, on: socket, limit: limit).filter { $0.kind != done }
     }
 
-    /// The message that ends the list is a part of it, since it may be the one that says it was interrupted.
+    /// The result includes the final `done` message, which may be the one with the interruption flag.
     private static func dumpOnce(
         _ kind: UInt16, body: [UInt8], sequence: UInt32, on socket: Int32, limit: Int
     ) throws(SystemError) -> [NetlinkMessage] {
@@ -89,7 +89,7 @@ package struct NetlinkMessage {
         return messages
     }
 
-    /// Of an `error` message: the errno, 0 for an acknowledgement.
+    /// The errno of an `error` message; 0 for an acknowledgement or any other kind.
     var errorCode: Int32 {
         guard kind == Self.error, body.count >= 4 else { return 0 }
         return 0 &- Int32(bitPattern: Netlink.word(body))
@@ -110,11 +110,11 @@ package enum Netlink {
     }
 
     package struct Attribute {
-        /// Without the bits that say nested or byte order.
+        /// The attribute type, without the nested and byte-order flags.
         package let kind: UInt16
         package let value: ArraySlice<UInt8>
 
-        /// A name, without the zero at its end.
+        /// The value as a string, without the terminating NUL.
         var text: String { String(decoding: value.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
@@ -124,7 +124,7 @@ package enum Netlink {
         }
     }
 
-    /// What stands one after the other, each padded to 4 bytes and with its length in front, which counts the header.
+    /// Splits a sequence of length-prefixed records. Each is padded to 4 bytes, and its length includes the header.
     fileprivate static func parts(
         _ bytes: ArraySlice<UInt8>, lengthBytes: Int, headerBytes: Int
     ) -> [ArraySlice<UInt8>] {

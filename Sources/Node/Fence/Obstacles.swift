@@ -1,32 +1,31 @@
-// Obstacles: what keeps clients from a VIP on this machine although `ip` and `nft` do what they are told, in words with the
-// remedy. A node that has one is no owner for the VIP until it is gone.
+// Obstacles: detects local conditions that keep clients from a VIP although `ip` and `nft` work, and describes the
+// remedy. A node with an obstacle is unfit to own the VIP until the obstacle is gone.
 //
 //  - IPv6 is switched off on the interface of an IPv6 VIP.
-//  - The kernel is told not to answer for an IPv4 VIP (KernelSettings).
-//  - A gate of another name (GateTable) stands before the VIP. It is closed, as a fence leaves it that was killed, and nobody
-//    tends it any more, since the node or the cluster has been renamed.
+//  - A sysctl suppresses ARP replies for an IPv4 VIP (KernelSettings).
+//  - A closed gate table with another name (GateTable) blocks the VIP. A killed fence left it, and the node or cluster
+//    was renamed afterwards, so no fence manages it.
 //
-// It reads a file of /proc and asks the kernel for nftables' tables; it changes nothing. The fence's one thread uses it; no call
-// waits.
+// This type only reads /proc and lists nftables tables. The fence's single thread uses it, and no call blocks.
 
 import Glibc
 import Proxy
 import NodeBase
 
 struct Obstacles {
-    /// Where the kernel has no nftables, each question would have it look for the module.
+    /// False once the kernel is known to lack nftables. Each further query would make it search for the module.
     private var hasTables = true
-    /// WHY it stays open as long as the process lives: to close a socket to nftables takes 5 to 30 ms after somebody changed a
-    /// table, since the kernel first clears away what was removed.
+    /// WHY the socket is never closed: closing an nftables socket blocks for 5 to 30 ms after a table changed, because
+    /// the kernel first frees the removed objects.
     private let socket = try? Netlink.socket(Netlink.netfilter)
 
     /// - Parameters:
-    ///   - table: our own gate's.
+    ///   - table: the name of this node's gate table.
     ///   - own: the machine's addresses besides the VIPs.
     mutating func find(_ vips: [FenceAddress], gateTable table: String, own: OwnAddresses) -> Obstacle? {
         let lacking = vips.indices.filter { index in
             let vip = vips[index]
-            // An interface that isn't there is another problem.
+            // A missing interface is reported elsewhere.
             return vip.address.isIPv6 && Subprocess.interface(vip.interface) != nil
                 && FencePreflight.lacksIPv6(vip.interface)
         }
@@ -70,7 +69,7 @@ struct Obstacles {
         return nil
     }
 
-    /// Whether a rule compares something with an address: NFTA_DATA_VALUE with its bytes.
+    /// Whether a rule matches on the address, that is, contains its bytes as an NFTA_DATA_VALUE.
     private static func compares(_ rule: [UInt8], with address: SocketAddress) -> Bool {
         rule.firstRange(of: Netlink.attribute(1, address.hostBytes)) != nil
     }

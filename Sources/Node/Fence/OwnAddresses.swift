@@ -1,13 +1,12 @@
-// OwnAddresses: the addresses that this machine has besides the VIPs, as far as they tell what has to go with a VIP:
-// whether its interface keeps its routes without it, and whether another address leads to its subnet. Pure; FenceProcess
-// tells it what the kernel says.
+// OwnAddresses: this machine's permanent addresses, excluding the VIPs. They determine whether a VIP's interface needs
+// a placeholder address or a subnet route (FenceLines). Pure; FenceProcess feeds it the kernel's notifications.
 
 import Proxy
 
 struct OwnAddresses: Sendable {
     private var entries: [AddressEntry] = []
 
-    /// All there are now, without VIPs.
+    /// Replaces the list. `found` must not contain VIPs.
     mutating func replace(_ found: [AddressEntry]) { entries = found.filter(\.isLasting) }
 
     mutating func appeared(_ entry: AddressEntry) {
@@ -33,7 +32,7 @@ struct OwnAddresses: Sendable {
         entries.first { $0.address.hasSameHost(as: address) }?.interfaceIndex
     }
 
-    /// Whether the kernel knows the way to a VIP's subnet by another address.
+    /// Whether another address on the interface already provides a route to the VIP's subnet.
     func leads(to vip: FenceAddress, on interface: UInt32) -> Bool {
         entries.contains {
             $0.interfaceIndex == interface && $0.prefix <= vip.prefix

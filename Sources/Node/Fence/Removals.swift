@@ -1,10 +1,10 @@
-// Removals: what is said when somebody else removes a VIP that is held here: each time, until it is clear that he goes on. Then
-// it is one problem, and no longer an event each time: a program that manages the interface may remove it 40 times a second.
+// Removals: rate-limits the reports that another program removed a held VIP. The first removals are reported as events,
+// and further ones as one ongoing problem: a program that manages the interface may remove the VIP 40 times a second.
 
 import Gossip
 
 struct Removals: Sendable {
-    /// This many in a row, each within `pause` of the last, are said one by one.
+    /// This many consecutive removals, each within `pause` of the previous one, are reported individually.
     static let saidMax = 10
     static let pause: Duration = .seconds(10)
 
@@ -12,7 +12,7 @@ struct Removals: Sendable {
     private var lastAt = Instant(nanoseconds: 0)
     private var toldAt: Instant?
 
-    /// The VIP is back; nil: nothing new.
+    /// Call when the VIP was re-added. Returns the report to send, if any.
     mutating func restored(_ vip: String, _ now: Instant) -> FenceAnswer? {
         if lastAt.duration(to: now) >= Self.pause { count = 0 }
         lastAt = now

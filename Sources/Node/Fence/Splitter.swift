@@ -1,6 +1,6 @@
 // Splitter: the shell around SplitState. It has an `nft` of its own, so the gate's lines never wait behind those of a split.
 //
-// The fence's one thread owns it, and no call waits.
+// The fence's single thread owns it, and no call blocks.
 
 import Gossip
 import NodeBase
@@ -14,7 +14,7 @@ struct Splitter: ~Copyable {
     private let tableName: String
     private let token: Token
 
-    /// - Parameter token: what the reactor reports this type's descriptors with.
+    /// - Parameter token: the reactor token for this type's descriptors.
     init(gate: String, token: Token) {
         tableName = SplitTable.name(gate: gate)
         self.token = token
