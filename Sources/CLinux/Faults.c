@@ -1,5 +1,5 @@
-// Faults: see the header. All that `fault` does runs in a process that is broken: it calls the kernel and nothing else,
-// allocates nothing, and whatever fails there leaves the process to end by the signal, as it would without this file.
+// Faults: restarts a process in place after a crash; see Faults.h. The handler `fault` runs in a corrupt process, so it
+// makes only system calls and allocates nothing. If any step fails, the process dies by the original signal.
 #define _GNU_SOURCE
 #include "Faults.h"
 
@@ -22,16 +22,16 @@
 
 #include "CLinux.h"
 
-/// What others keep in the memory file begins there.
+/// Offset in the memory file of the data that clinux_faults_write stores.
 enum { kept_offset = 4096 };
 
 static const uint64_t mark = 0x7472696164303031;
-/// The last one is that of clinux_faults_expect.
+/// The last signal comes from the timer of clinux_faults_expect.
 static const int signals[] = {SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGVTALRM};
 enum { signal_count = sizeof signals / sizeof *signals };
 
-/// A life should last for so long. What is missing adds up: beyond `patience` the next life begins later by as much, and beyond
-/// `haste_max` there is none.
+/// Crash loop limits, in nanoseconds. Each run's shortfall from `due` accumulates in `haste`. The excess over
+/// `patience` delays the next run, and above `haste_max` the process exits instead of restarting.
 static const int64_t due = 500000000, patience = 1500000000, haste_max = 4000000000;
 
 __thread struct clinux_request clinux_request_in_hand;
@@ -41,7 +41,7 @@ static int memory = -1;
 static struct clinux_fault life;
 static volatile int finishes;
 static int usual_nice;
-/// What else would be done about each signal: Swift's runtime writes a backtrace.
+/// The previous handler of each signal. The Swift runtime's handler writes a backtrace.
 static struct sigaction former[signal_count];
 static char **arguments;
 static char **environment;
@@ -56,7 +56,7 @@ __attribute__((constructor)) static void remember(int count, char **values, char
 
 static void fault(int number, siginfo_t *info, void *machine);
 
-/// A signal that comes when a thread's own stack is full needs another one.
+/// Installs an alternate signal stack, so that the handler can run after a stack overflow.
 static void give_stack(void) {
     static char stack[64 << 10] __attribute__((aligned(16)));
     stack_t present;
@@ -73,9 +73,9 @@ static void await_faults(void) {
     for (int index = 0; index < signal_count; index++) sigaction(signals[index], &action, &former[index]);
 }
 
-/// The memory file of the life before; -1 when there is none.
+/// Returns the memory file inherited from the previous run, or -1.
 static int find_memory(struct clinux_fault *last) {
-    // Whoever started this process may have left descriptors open, too; only a memory file has seals.
+    // The parent may have left other descriptors open. F_GET_SEALS succeeds only on memory files.
     for (int descriptor = 3; descriptor < 64; descriptor++)
         if (fcntl(descriptor, F_GET_SEALS) >= 0 && pread(descriptor, last, sizeof *last, 0) == sizeof *last &&
             last->mark == mark && last->process == getpid())
@@ -141,12 +141,12 @@ ssize_t clinux_faults_read(void *bytes, size_t length, uint32_t offset) {
     return pread(memory, bytes, length, kept_offset + (off_t)offset);
 }
 
-/// Copies from an address that may be none.
+/// Copies through the kernel, so that an invalid address fails instead of crashing.
 static int copy(void *to, uintptr_t from, size_t length) {
     return pwrite(memory, (const void *)from, length, 0) == (ssize_t)length && pread(memory, to, length, 0) == (ssize_t)length;
 }
 
-/// No more than method and path: what a query says may be secret.
+/// Records only the method and the path, because a query string may contain secrets.
 static void note_request(void) {
     life.request = clinux_request_in_hand;
     size_t length = life.request.length < sizeof life.target ? life.request.length : sizeof life.target - 1;
@@ -160,7 +160,7 @@ static void note_request(void) {
     memset(life.target + end, 0, sizeof life.target - end);
 }
 
-/// Swift and C keep a chain of frames here: each begins with the caller's frame and the address to go back to.
+/// Walks the frame pointers. Each Swift or C frame starts with the caller's frame pointer and the return address.
 static void note_frames(const ucontext_t *machine) {
 #if defined(__x86_64__)
     uintptr_t at = (uintptr_t)machine->uc_mcontext.gregs[REG_RIP], frame = (uintptr_t)machine->uc_mcontext.gregs[REG_RBP];
@@ -178,7 +178,7 @@ static void note_frames(const ucontext_t *machine) {
     }
 }
 
-/// For ps and pgrep: this is no node.
+/// Overwrites the command line, so that ps and pgrep don't show the backtrace writer as a node.
 static void rename_process(const char *name) {
     char *end = arguments[0];
     for (char **argument = arguments; *argument; argument++) end = *argument + strlen(*argument);
@@ -194,12 +194,12 @@ static void end_by(int number) {
     sigaddset(&only, number);
     sigprocmask(SIG_UNBLOCK, &only, NULL);
     kill(getpid(), number);
-    // The first process of a container isn't ended by its own signals.
+    // PID 1 of a container isn't killed by its own signals.
     _exit(128 + number);
 }
 
-/// A copy of this process writes the backtrace, which takes seconds, and ends by the signal, with a core dump where those are
-/// wanted. One at a time. Returns when the copy has given up all that this process holds.
+/// Forks a child that writes the backtrace, which takes seconds, and then dies by the signal, with a core dump if
+/// enabled. Only one such child runs at a time. Returns once the child has closed the inherited descriptors.
 static void leave_copy(const struct sigaction *writer, int number, siginfo_t *info, void *machine) {
     int closed[2];
     struct rlimit core;
@@ -211,7 +211,7 @@ static void leave_copy(const struct sigaction *writer, int number, siginfo_t *in
     if (life.writer != 0) {
         close(closed[1]);
         struct pollfd end = {.fd = closed[0]};
-        // Without a processor it would keep ports and the data directory from the next life.
+        // A child that gets no CPU time would keep the ports and the data directory locked for the next run.
         if (poll(&end, 1, 500) == 0 && life.writer > 0) {
             kill(life.writer, SIGKILL);
             poll(&end, 1, 500);
@@ -219,7 +219,8 @@ static void leave_copy(const struct sigaction *writer, int number, siginfo_t *in
         close(closed[0]);
         return;
     }
-    // It reads no keys, costs others little, and says all at once, so that the lines of the log stay whole.
+    // The child detaches from the terminal, lowers its priority, and buffers its output so that log lines don't
+    // interleave.
     enum { open_end = 3, log = 4, text = 2 };
     setsid();
     rename_process("backtrace");
@@ -244,9 +245,9 @@ static void leave_copy(const struct sigaction *writer, int number, siginfo_t *in
     end_by(number);
 }
 
-/// Returns when that can't be.
+/// Resets the scheduling priority and executes the program. Returns only on failure.
 static void become(const char *program) {
-    // Without CAP_SYS_NICE the flag has to stay.
+    // Without CAP_SYS_NICE, SCHED_RESET_ON_FORK can't be cleared.
     struct sched_param ordinary = {0};
     if (sched_setscheduler(0, SCHED_OTHER, &ordinary) != 0)
         sched_setscheduler(0, SCHED_OTHER | SCHED_RESET_ON_FORK, &ordinary);
@@ -255,7 +256,7 @@ static void become(const char *program) {
 }
 
 static void start_again(const ucontext_t *machine) {
-    // What others sent to the process meanwhile waits for the next life.
+    // Restore the signal mask. Blocked signals that arrived meanwhile stay pending for the next run.
     sigprocmask(SIG_SETMASK, &machine->uc_sigmask, NULL);
     fcntl(memory, F_SETFD, 0);
     become("/proc/self/exe");
@@ -263,17 +264,17 @@ static void start_again(const ucontext_t *machine) {
 
 void clinux_begin_anew(const char *program) {
     become(program);
-    // The kernel still has this one, also where its file is gone.
+    // Fall back to the running binary, which the kernel keeps even if its file was deleted.
     become("/proc/self/exe");
 }
 
 static void fault(int number, siginfo_t *info, void *machine) {
     static int taken;
-    // Other threads wait for the end.
+    // Other threads that crash wait here until the exec or exit.
     while (__atomic_exchange_n(&taken, 1, __ATOMIC_SEQ_CST) != 0) pause();
     life.ended_at = clinux_boot_nanoseconds();
     life.signal = number;
-    // A sender outside of this container has the number 0.
+    // A sender outside this container has PID 0.
     int isSent = info->si_code <= 0 && info->si_pid != getpid();
     life.sender = isSent ? info->si_pid : 0;
     life.haste += due - (int64_t)(life.ended_at - life.began_at);
@@ -284,7 +285,7 @@ static void fault(int number, siginfo_t *info, void *machine) {
     memcpy(life.work, work_in_hand, sizeof life.work);
     for (int index = 0; index < signal_count; index++)
         if (signals[index] == number) leave_copy(&former[index], number, info, machine);
-    // Who sends SIGABRT from outside, as a watchdog does, waits for the end of the process.
+    // A watchdog that sends SIGABRT expects the process to exit.
     int isToEnd = finishes || life.haste > haste_max || (number == SIGABRT && isSent);
     int isNoted = pwrite(memory, &life, sizeof life, 0) == sizeof life;
     if (isNoted && !isToEnd) start_again(machine);

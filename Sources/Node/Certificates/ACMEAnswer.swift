@@ -1,32 +1,32 @@
-// ACMEAnswer: what an authority says (RFC 8555), read. Pure but for the time of day.
+// ACMEAnswer: parses the responses of an ACME CA (RFC 8555). Pure, except that it reads the wall clock.
 //
-// Authorities are trusted with certificates, not with this process: a number or date that makes no sense counts as not said.
+// Responses are untrusted input: an invalid number or date is treated as absent.
 
 import Proxy
 import NodeBase
 
-/// What an authority refuses, or why it can't be asked.
+/// An error returned by the CA, or a failure to reach it.
 struct ACMEProblem: Error, Equatable, CustomStringConvertible {
     var description: String
-    /// The last word of the problem's type (RFC 8555, 6.7): `rateLimited`.
+    /// The last component of the problem type (RFC 8555, 6.7), such as `rateLimited`.
     var kind = ""
-    /// Asking again sooner is in vain.
+    /// The minimum delay before a retry, from Retry-After.
     var retryAfter: Duration?
-    /// It says nothing against the order, which can go on later.
+    /// The error is transient: the order stays valid and can be resumed.
     var isPassing = false
 
-    /// Another node leads, and does the rest.
+    /// Another node has become the leader and continues the order.
     static let overtaken = ACMEProblem(
         description: "another node continues the order", kind: "overtaken", isPassing: true)
 }
 
 struct ACMEAnswer {
-    /// Of what was made, or where it is now.
+    /// The Location header: the URL of the resource that was created or found.
     let url: String?
     let body: [UInt8]
     let json: JSONValue
     let retryAfter: Duration?
-    /// Where a long list goes on.
+    /// The URL of the next page of a list.
     let next: String?
 
     init(_ answer: HTTPAnswer) {
@@ -39,7 +39,7 @@ struct ACMEAnswer {
         }
     }
 
-    /// Seconds, or a date (RFC 9110, 10.2.3); at most 30 days.
+    /// Parses Retry-After, which is seconds or a date (RFC 9110, 10.2.3). Capped at 30 days.
     private static func patience(_ answer: HTTPAnswer) -> Duration? {
         guard let text = answer.field("retry-after") else { return nil }
         let asked = UInt32(text).map { Duration.seconds($0) }
@@ -47,7 +47,7 @@ struct ACMEAnswer {
         return (asked ?? date).map { min($0, .seconds(30 * 86_400)) }
     }
 
-    /// What the authority says is wrong, in its own words (RFC 7807).
+    /// Parses an error response (RFC 7807).
     static func problem(_ answer: HTTPAnswer, at url: String) -> ACMEProblem {
         let json = JSONValue(JSON5.parse(answer.body).value)
         let kind = json["type"].text?.split(separator: ":").last.map(String.init) ?? ""
@@ -59,7 +59,7 @@ struct ACMEAnswer {
 
     private static let detailBytesMax = 300
 
-    /// The words of a problem; nil when there is none.
+    /// The type and details of a problem document; nil if it has neither.
     static func text(_ problem: JSONValue) -> String? {
         let details = [[problem], problem["subproblems"].elements].joined().compactMap { $0["detail"].text }
         let text = details.joined(separator: "; ")
@@ -67,7 +67,7 @@ struct ACMEAnswer {
         return text.isEmpty && kind.isEmpty ? nil : String("\(kind)\(text)".printable.cut(toBytes: detailBytesMax))
     }
 
-    /// When the authority suggests to renew (RFC 9773, 4.2), in milliseconds since 1970; nil: it doesn't say, or nothing that can be.
+    /// The CA's suggested renewal window (RFC 9773, 4.2), in Unix milliseconds; nil if it is absent or invalid.
     var window: ClosedRange<Int64>? {
         func time(_ name: String) -> Int64? { json["suggestedWindow"][name].text.flatMap { WallTime.ms($0) } }
         guard let start = time("start"), let end = time("end"), start <= end else { return nil }

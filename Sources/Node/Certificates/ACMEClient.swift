@@ -1,6 +1,7 @@
-// ACMEClient: signed requests to an authority (RFC 8555, 6), one after the other. It blocks, so it belongs to a thread that may wait.
+// ACMEClient: sends signed requests to an ACME CA (RFC 8555, 6), one at a time. Blocks, so use it on a background
+// thread.
 //
-// An authority refuses a request whose nonce it doesn't like, and says so with a new one: then it is sent again.
+// When the CA rejects a nonce, the request is retried with the new nonce from that response.
 
 import Gossip
 import Proxy
@@ -11,7 +12,7 @@ struct ACMEClient {
     private enum Limit {
         static let timeoutMs = 15_000
         static let nonceAttempts = 12
-        /// Of an answer; a chain of certificates has a hundredth.
+        /// Maximum size of a response body. A certificate chain needs about 1% of it.
         static let bodyBytes = 1 << 20
     }
 
@@ -20,13 +21,13 @@ struct ACMEClient {
     private let authorities: CABundle?
     private var directory = JSONValue(nil)
     private var account: String?
-    /// Where the account's orders are listed, if the authority does that.
+    /// The URL of the account's order list, if the CA provides one.
     private(set) var orders: String?
     private var nonce: String?
-    /// By host, so that sessions are resumed.
+    /// TLS clients by host, kept so that sessions are resumed.
     private var connections: [String: TLSClient] = [:]
 
-    /// Asks what the authority can do.
+    /// Fetches the CA's directory.
     init(directory url: String, authorities: CABundle?, key: SigningKey) throws(ACMEProblem) {
         (directoryURL, self.authorities, self.key) = (url, authorities, key)
         let answer = try request(url, nil)
@@ -37,13 +38,13 @@ struct ACMEClient {
         }
     }
 
-    /// Where the authority does that; nil: it can't.
+    /// The URL of a resource in the CA's directory; nil if the CA doesn't offer it.
     func resource(_ name: String) -> String? { directory[name].text }
 
     // MARK: the account
 
-    /// Finds the key's account, or makes one. Using an authority means accepting its terms.
-    /// - Parameter emails: where it may write to.
+    /// Finds or creates the account for the key. Configuring a CA implies accepting its terms of service.
+    /// - Parameter emails: the account's contact addresses.
     mutating func signIn(emails: [String], external: Configuration.ExternalAccount?) throws(ACMEProblem) {
         let url = directory["newAccount"].text ?? ""
         var answer: ACMEAnswer
@@ -52,7 +53,7 @@ struct ACMEClient {
             writer.object { $0.field("onlyReturnExisting", true) }
             answer = try post(url, writer.bytes)
         } catch {
-            // Some want with this question, too, what makes an account: a contact (ZeroSSL) or the binding (HARICA).
+            // Some CAs require the registration fields even for a lookup: a contact (ZeroSSL) or the binding (HARICA).
             if error.isPassing || error.kind == "rateLimited" { throw error }
             answer = try register(url, emails, external)
         }
@@ -73,7 +74,8 @@ struct ACMEClient {
         writer.array("contact") { writer in for contact in contacts(emails) { writer.element(contact) } }
     }
 
-    /// Makes the account, or finds it where the authority answers no other question. Others refuse the binding for one that they know.
+    /// Creates the account, or finds it at CAs that reject a plain lookup. The lookup comes first because other CAs
+    /// reject a binding for an existing account.
     private mutating func register(
         _ url: String, _ emails: [String], _ external: Configuration.ExternalAccount?
     ) throws(ACMEProblem) -> ACMEAnswer {
@@ -92,7 +94,7 @@ struct ACMEClient {
         return try post(url, writer.bytes)
     }
 
-    /// Says with the authority's own key that the account is that one's (RFC 8555, 7.3.4).
+    /// Builds the external account binding: the account's public key, signed with the CA's MAC key (RFC 8555, 7.3.4).
     private func binding(_ external: Configuration.ExternalAccount, _ url: String) -> SignedText {
         var head = JSONWriter()
         head.object { writer in
@@ -103,7 +105,7 @@ struct ACMEClient {
         return SignedText(head.bytes, keyObject) { HMAC(key: external.key).tag($0) }
     }
 
-    /// The public key (RFC 7517), its members in the order in which its thumbprint has them (RFC 7638).
+    /// The public key as a JWK (RFC 7517), with its members in thumbprint order (RFC 7638).
     private var keyObject: [UInt8] {
         var writer = JSONWriter()
         writer.object(nil, writeKey)
@@ -118,15 +120,15 @@ struct ACMEClient {
         writer.field("y", Base64.urlText(y))
     }
 
-    /// The answer to a question: the token, and what names this account's key (RFC 8555, 8.1).
+    /// The key authorization for a challenge: the token and the account key's thumbprint (RFC 8555, 8.1).
     func authorization(of token: String) -> String { "\(token).\(Base64.urlText(SHA256.digest(keyObject)))" }
 
     // MARK: requests
 
-    /// Reads what only the account may read.
+    /// Fetches a resource with POST-as-GET.
     mutating func get(_ url: String) throws(ACMEProblem) -> ACMEAnswer { try post(url, nil) }
 
-    /// - Parameter payload: JSON; nil: the resource is only read.
+    /// - Parameter payload: JSON; nil for POST-as-GET.
     mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> ACMEAnswer {
         var last = ACMEProblem(description: "\(url) rejected every nonce")
         for _ in 0..<Limit.nonceAttempts {
@@ -138,7 +140,7 @@ struct ACMEClient {
         throw last
     }
 
-    /// Asks without an account.
+    /// Fetches a resource with an unauthenticated GET.
     func read(_ url: String) throws(ACMEProblem) -> ACMEAnswer {
         var copy = self
         let answer = try copy.request(url, nil)
@@ -176,7 +178,7 @@ struct ACMEClient {
         }
     }
 
-    /// Any nonce that comes back is for the next request.
+    /// Sends one HTTP request, and keeps the response's nonce for the next one.
     private mutating func request(_ text: String, _ body: [UInt8]?) throws(ACMEProblem) -> HTTPAnswer {
         guard let url = WebAddress(text) else {
             throw ACMEProblem(
@@ -191,7 +193,7 @@ struct ACMEClient {
             let client = try connection(to: url.host)
             for address in try NameLookup.servers(of: HostName(name: url.host, port: url.port)) {
                 do throws(HTTPProblem) {
-                    // One address may be dead.
+                    // Each address gets its own timeout, because one may be unreachable.
                     let deadline = HTTPCall.deadline(afterMs: Limit.timeoutMs)
                     let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
                         head, body, to: address, over: client, deadline: deadline)
@@ -219,7 +221,7 @@ struct ACMEClient {
     }
 }
 
-/// A text with its signature (RFC 7515, 7.2.2).
+/// A JWS in the flattened JSON serialization (RFC 7515, 7.2.2).
 private struct SignedText {
     private let head: String
     private let payload: String

@@ -1,10 +1,10 @@
-// ACMEOrder: gets one certificate from an authority (RFC 8555, 7.4), and survives its leader.
+// ACMEOrder: obtains one certificate from an ACME CA (RFC 8555, 7.4). An order survives a change of leader.
 //
-//   the cluster knows of it, and has the new key ─▶ the authority, too ─▶ all nodes have the proofs ─▶ the authority looks
-//     ─▶ the request is signed ─▶ all nodes have the certificate
+//   replicate the new key ─▶ place the order ─▶ replicate the challenge responses ─▶ the CA validates
+//     ─▶ finalize ─▶ replicate the certificate
 //
-// Each step begins when all nodes know the one before. So the next leader goes on with the same order: it never finds an authority with
-// an order whose key is lost. If it can't know whether the authority has heard of the order, it asks.
+// Each step starts only when the previous one is replicated, so a new leader can resume the order and its key is never
+// lost. If the new leader can't tell whether the order was placed, it queries the CA.
 
 import Glibc
 import Gossip
@@ -15,19 +15,19 @@ import NodeConfiguration
 struct ACMEOrder {
     private enum Limit {
         static let pollMicroseconds: ClosedRange<UInt32> = 250_000...5_000_000
-        /// Until an authority has looked, or issued.
+        /// Timeout for the CA to validate or issue.
         static let patienceNanoseconds: UInt64 = 300_000_000_000
         static let askedMicrosecondsMax: UInt32 = 60_000_000
-        /// For nodes to show the proofs that they have.
+        /// Time for the nodes to start serving the challenge responses that they have received.
         static let proofMicroseconds: UInt32 = 200_000
-        /// For an authority that is still at work with a request whose sender has died.
+        /// Time for the CA to finish a request from a leader that has died.
         static let doubtMicroseconds: UInt32 = 1_000_000
-        /// More looks at a name that the authority couldn't reach, with that pause between them.
+        /// Validation retries for a name that the CA couldn't reach, `doubtMicroseconds` apart.
         static let retries = 5
-        /// Of an account's orders.
+        /// Limits for searching an account's orders: pages listed, and orders fetched.
         static let pages = 50
         static let looks = 40
-        /// Names that an authority may want shown for one order: more don't fit the order's document.
+        /// Maximum authorizations per order. More wouldn't fit in the order's document.
         static let proofs = 100
         static let dnsTimeoutMs = 60_000
     }
@@ -35,15 +35,16 @@ struct ACMEOrder {
     let store: CertificateStore
     let plan: SitePlan
     let acme: Configuration.ACMESection
-    /// Where the authority may write to.
+    /// The account's contact addresses.
     let emails: [String]
-    /// How names can be shown to lead here, the best first.
+    /// The usable challenge types, in order of preference.
     let ways: [ACMEProof.Way]
-    /// This node leads.
+    /// Returns whether this node is still the leader.
     let mayGoOn: () -> Bool
 
     private(set) var order: AgreedOrder
-    /// Of its document: who writes with an older one is refused, such as a leader that doesn't know yet that it isn't any more.
+    /// The revision of the order's document. A write based on an older revision, such as a deposed leader's, is
+    /// rejected.
     private var revision: UInt64
 
     init(
@@ -56,14 +57,14 @@ struct ACMEOrder {
         revision = plan.orderRevision
     }
 
-    /// Begins, or goes on with what a leader before began.
-    /// - Returns: the certificate, which all live nodes have.
+    /// Starts the order, or resumes one that an earlier leader started.
+    /// - Returns: the certificate, once all live nodes have it.
     mutating func run() throws(ACMEProblem) -> TLSCertificate {
         let isNew = order.key.isEmpty
         if isNew {
             order.key = try Self.own { () throws(TLSError) -> [UInt8] in try SigningKey().bytes }
             try save()
-            // Whatever the cluster agreed before that is known by now.
+            // After that write, this node has seen all earlier commits. Abort if one of them changed the certificate.
             guard store.state.certificate(plan.id)?.revision == plan.certificate?.revision else {
                 revision = try Self.write(store, AgreedOrder.name(of: plan.id), nil, replacing: revision)
                 throw ACMEProblem.overtaken
@@ -92,8 +93,8 @@ struct ACMEOrder {
         return try install(try client.get(place).body)
     }
 
-    /// Writes down why it failed, and when to try again.
-    /// - Returns: the pause.
+    /// Records the failure and the time of the next attempt.
+    /// - Returns: the backoff until that attempt.
     mutating func note(_ problem: ACMEProblem) throws(ACMEProblem) -> Duration {
         if problem.isPassing {
             order.silences += 1
@@ -110,7 +111,7 @@ struct ACMEOrder {
 
     // MARK: the order
 
-    /// The account's key is the cluster's before the authority hears of it.
+    /// Signs in at the CA. A new account key is replicated before the CA sees it.
     private func client() throws(ACMEProblem) -> ACMEClient {
         let id = DocumentID.make([plan.directory, acme.account?.id ?? ""])
         let key: SigningKey
@@ -125,15 +126,15 @@ struct ACMEOrder {
         return client
     }
 
-    /// Asks for the certificate.
-    /// - Returns: the order's address.
+    /// Places the order.
+    /// - Returns: the order's URL.
     private func place(by client: inout ACMEClient) throws(ACMEProblem) -> String {
         try goOn()
         let replaced = client.resource("renewalInfo") == nil ? nil : plan.certificate?.certificate.renewalID
         do {
             return try place(replacing: replaced, by: &client)
         } catch {
-            // It was renewed elsewhere already, or another account ordered it: then it is a new one.
+            // The certificate was already replaced, or belongs to another account. Retry without `replaces`.
             if replaced == nil || error.isPassing || error.kind == "rateLimited" { throw error }
             return try place(replacing: nil, by: &client)
         }
@@ -160,15 +161,15 @@ struct ACMEOrder {
         return place
     }
 
-    /// The order that a leader placed whose successor this node is, if the authority has it and says so. One that doesn't list orders
-    /// gives the same one again when it is asked for the same names (Let's Encrypt).
+    /// Searches the account's orders for one that the previous leader placed. A CA without an order list (Let's
+    /// Encrypt) returns the existing order when the same names are ordered again.
     private func find(by client: inout ACMEClient) throws(ACMEProblem) -> String? {
         usleep(Limit.doubtMicroseconds)
         guard var page = client.orders else { return nil }
         var urls: [String] = []
         for _ in 0..<Limit.pages {
             let answer = try client.get(page)
-            // step-ca gives the list alone.
+            // step-ca returns a bare array.
             urls += [answer.json["orders"], answer.json].flatMap(\.elements).compactMap(\.text)
             guard let next = answer.next, next != page else { break }
             page = next
@@ -183,7 +184,7 @@ struct ACMEOrder {
         return nil
     }
 
-    // MARK: the proofs
+    // MARK: the challenges
 
     private mutating func prove(_ authorizations: [String], by client: inout ACMEClient) throws(ACMEProblem) {
         guard authorizations.count <= Limit.proofs else {
@@ -222,8 +223,9 @@ struct ACMEOrder {
         }
     }
 
-    /// What the authority makes of a name. One that couldn't look leaves it pending, and looks again when it is asked to (RFC 8555, 8.2).
-    /// - Parameter asked: the challenges that it was told of.
+    /// Waits for the result of an authorization. A CA that couldn't connect may leave it pending, and retries when the
+    /// challenge is posted again (RFC 8555, 8.2).
+    /// - Parameter asked: the URLs of the challenges that were posted.
     private func verdict(
         on url: String, _ asked: [String], by client: inout ACMEClient
     ) throws(ACMEProblem) -> ACMEAnswer {
@@ -234,7 +236,7 @@ struct ACMEOrder {
             retries += 1
             for challenge in answer.json["challenges"].elements.compactMap({ $0["url"].text })
             where asked.contains(challenge) {
-                // Its refusal says less than why it couldn't look.
+                // Ignore a failure here: the validation error is more informative.
                 _ = try? client.post(challenge, Array("{}".utf8))
             }
             usleep(Limit.doubtMicroseconds)
@@ -242,20 +244,21 @@ struct ACMEOrder {
         }
     }
 
-    /// Why the authority doesn't go on by itself. One that is still trying says why it did so far (RFC 8555, 8.2); some leave a name
-    /// pending that they couldn't look at.
+    /// The error of a challenge that the CA has stopped retrying. Errors of challenges in `processing` are provisional
+    /// (RFC 8555, 8.2). Some CAs leave the authorization pending after such an error.
     private static func error(of authorization: JSONValue) -> String? {
         authorization["challenges"].elements.lazy.filter { $0["status"].text != "processing" }
             .compactMap { ACMEAnswer.text($0["error"]) }.first
     }
 
-    /// After a failure another way comes first: some networks let only one through.
+    /// Chooses a challenge. The type rotates after each rejection, because some networks allow only port 80 or only
+    /// 443.
     private func choose(
         _ authorization: JSONValue, _ client: ACMEClient
     ) throws(ACMEProblem) -> (ACMEProof, JSONValue) {
         let name = authorization["identifier"]["value"].text ?? ""
         let offered = authorization["challenges"].elements
-        // No record belongs to an address.
+        // An IP address can't be validated through DNS.
         let ways = ways == [.dns] && SocketAddress(address: name, port: 0) != nil ? [.tls, .http] : ways
         let first = ways.isEmpty ? 0 : order.refusals % ways.count
         for way in [ways.dropFirst(first), ways.prefix(first)].joined() {
@@ -273,7 +276,7 @@ struct ACMEOrder {
                     ? "add a frontend with TLS or one on port 80" : "add acme: { dns: { command: [\"…\"] } }"))
     }
 
-    /// Letters, digits, `-` and `_` (RFC 8555, 8.1): it becomes part of a path, a text and a certificate.
+    /// Validates a token as base64url (RFC 8555, 8.1), because it is used in a path, a response body and a certificate.
     private static func isToken(_ text: String) -> Bool {
         1...256 ~= text.utf8.count
             && text.unicodeScalars.allSatisfy {
@@ -281,7 +284,7 @@ struct ACMEOrder {
             }
     }
 
-    /// Has the operator's command set or remove the records.
+    /// Runs the `acme.dns` command to add or remove the TXT records.
     private func writeRecords(_ verb: String) throws(ACMEProblem) {
         guard let dns = acme.dns else { return }
         for proof in order.proofs where proof.way == .dns {
@@ -321,7 +324,7 @@ struct ACMEOrder {
         let certificate = try Self.own { () throws(TLSError) in
             try TLSCertificate("the CA's response", pem: Array(pem.utf8))
         }
-        // Else it was written by the leader before, which didn't come to the next line.
+        // The previous leader may have stored the certificate and died before it deleted the order.
         if store.state.certificate(plan.id)?.certificate != certificate {
             let agreed = AgreedCertificate(names: order.names, directory: order.directory, pem: pem)
             _ = try Self.write(store, AgreedCertificate.name(of: plan.id), agreed.bytes)
@@ -332,7 +335,7 @@ struct ACMEOrder {
 
     // MARK: -
 
-    /// Asks again and again until `isOver`.
+    /// Polls the URL until `isOver` returns true.
     private func wait(
         _ url: String, by client: inout ACMEClient, until isOver: (JSONValue) -> Bool
     ) throws(ACMEProblem) -> ACMEAnswer {

@@ -1,4 +1,4 @@
-// AgreedState: what the agreed documents come to: certificates, orders, accounts. Pure but for OpenSSL's part of it.
+// AgreedState: the certificates, orders and accounts decoded from the replicated documents. Pure, apart from OpenSSL.
 
 package import Gossip
 package import Proxy
@@ -21,27 +21,28 @@ package struct AgreedState: Sendable {
     package private(set) var certificates: [Certificate] = []
     private(set) var orders: [Order] = []
     private(set) var accounts: [String: SigningKey] = [:]
-    /// What the first of the gossip keys didn't seal, and what it says.
+    /// Documents that aren't encrypted with the current gossip key, with their plaintext.
     package private(set) var aged: [(document: Document, bytes: [UInt8])] = []
-    /// Names of documents that no key opens.
+    /// Names of the documents that no known key decrypts.
     package private(set) var unreadable: [String] = []
-    /// Why this node can't use what others say.
+    /// Why documents that were decrypted can't be used on this node.
     package private(set) var problems: [String] = []
-    /// By name, of all documents.
+    /// The revision of every document, by name.
     package private(set) var revisions: [String: UInt64] = [:]
-    /// What those say that could be read.
+    /// The plaintext of the readable documents, by name.
     private var texts: [String: [UInt8]] = [:]
 
     private static let configuration = "configuration"
 
     package init() {}
 
-    /// - Parameter former: what was known before: certificates are read once, and a key that went out of the file too early takes
-    ///   nothing away.
+    /// - Parameter former: the previous state. It avoids parsing certificates again, and keeps documents readable whose
+    ///   key was removed from the configuration too early.
     init(_ documents: [Document], _ vault: Vault, former: AgreedState) {
         for document in documents {
             revisions[document.name] = document.revision
-            // Revisions of the configuration: a single node without a key doesn't seal them, and nobody needs them to serve clients.
+            // The configuration's revision history isn't needed to serve clients, and a single node without a key
+            // doesn't encrypt it.
             let isNeeded = document.name != Self.configuration
             let isKnown = isNeeded && former.revisions[document.name] == document.revision
             let known = isKnown ? former.texts[document.name] : nil
@@ -56,7 +57,7 @@ package struct AgreedState: Sendable {
         certificates.sort { ($0.certificate.validFrom, $0.revision) > ($1.certificate.validFrom, $1.revision) }
     }
 
-    /// nil: it is known now. Kinds of a later version are left alone.
+    /// Decodes a document into this state, and returns the problem if that fails. Unknown kinds are ignored.
     private mutating func take(_ document: Document, _ bytes: [UInt8], _ former: AgreedState) -> String? {
         let parts = document.name.split(separator: ".", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return nil }
@@ -90,6 +91,6 @@ package struct AgreedState: Sendable {
 
     func order(_ id: String) -> Order? { orders.first { $0.id == id } }
 
-    /// What authorities are answered, whichever node they ask.
+    /// The challenge responses that every node serves.
     package var proofs: [ACMEProof] { orders.flatMap(\.order.proofs) }
 }

@@ -1,10 +1,10 @@
-// CertificateDocuments: what the agreed documents about certificates say. Pure.
+// CertificateDocuments: the formats of the replicated documents for certificates. Pure.
 //
-//   certificate.ID   a certificate with its key, ordered or given by an operator
-//   order.ID         one that is being ordered or has to be renewed, or why that failed
-//   account.ID       the key of the account at an authority
+//   certificate.ID   a certificate with its key, obtained by ACME or added by an operator
+//   order.ID         an order in progress, a scheduled renewal, or the last failure
+//   account.ID       the key of the account at a CA
 //
-// Each begins with its form's number. A later version adds at the end, where this one doesn't look.
+// Each document starts with a format number. Later versions may append fields, which this version ignores.
 
 import Gossip
 import Proxy
@@ -17,13 +17,13 @@ private enum Layout {
     static let latestMs: Int64 = 253_402_300_799_999
 }
 
-/// A certificate as the cluster has it.
+/// A certificate as the cluster replicates it.
 struct AgreedCertificate: Sendable, Equatable {
-    /// The names that were asked for.
+    /// The requested names.
     var names: [String]
-    /// The authority's directory; empty: an operator gave it.
+    /// The CA's directory URL; empty if an operator added the certificate.
     var directory: String
-    /// Certificate, issuers' and key.
+    /// The certificate, its chain and its private key.
     var pem: String
 
     static func name(of id: String) -> String { "certificate.\(id)" }
@@ -51,7 +51,7 @@ struct AgreedCertificate: Sendable, Equatable {
     }
 }
 
-/// What an authority asks, and the answer (RFC 8555, 8).
+/// An ACME challenge and its response (RFC 8555, 8).
 package struct ACMEProof: Sendable, Equatable {
     package enum Way: String, Sendable, CaseIterable {
         case http = "http-01"
@@ -63,30 +63,30 @@ package struct ACMEProof: Sendable, Equatable {
     /// The host name, without `*.`.
     var name: String
     package var token: String
-    /// The token with what names the account's key.
+    /// The key authorization: the token and the account key's thumbprint.
     package var authorization: String
 
-    /// What a record or a certificate says of it.
+    /// The SHA-256 of the key authorization, as used by dns-01 and tls-alpn-01.
     var digest: [UInt8] { SHA256.digest(Array(authorization.utf8)) }
 }
 
-/// One order, as it has to go on at the next leader.
+/// The state of one order, with everything that a new leader needs to resume it.
 package struct AgreedOrder: Sendable, Equatable {
     var names: [String]
     var directory: String
-    /// Of the certificate. Made before the authority hears of the order, so that whoever goes on with it has it. Empty: nothing is
-    /// under way.
+    /// The certificate's private key; empty if no order is in progress. Replicated before the order is placed, so that
+    /// any leader can finish it.
     var key: [UInt8] = []
-    /// The order's address; nil: nobody knows whether the authority has it.
+    /// The order's URL; nil if it is unknown whether the order was placed.
     var url: String?
     var proofs: [ACMEProof] = []
-    /// Attempts in a row that the authority refused; and those since then that didn't come to an answer.
+    /// Consecutive attempts that the CA rejected. `silences` counts the transient failures since the last of them.
     var refusals = 0
     var silences = 0
-    /// Why the last one failed, and when the next one may be: milliseconds since 1970.
+    /// Why the last attempt failed, and the earliest time of the next one in Unix milliseconds.
     var problem = ""
     var notBeforeMs: Int64 = 0
-    /// An operator wants a new certificate although the old one is good.
+    /// An operator requested a renewal although the certificate isn't due.
     package var isWanted = false
 
     var failures: Int { refusals +| silences }
@@ -134,7 +134,7 @@ package struct AgreedOrder: Sendable, Equatable {
     }
 }
 
-/// The key of an account. The authority finds the account by it.
+/// An account's private key, by which the CA identifies the account.
 enum AgreedAccount {
     static func name(of id: String) -> String { "account.\(id)" }
 
@@ -145,13 +145,13 @@ enum AgreedAccount {
     }
 }
 
-/// Names documents by what they are about.
+/// Derives a document's ID from a hash of its subject.
 enum DocumentID {
     static func make(_ parts: [String]) -> String {
         SHA256.digest(Array(parts.joined(separator: "\n").utf8)).prefix(10).hexadecimal()
     }
 
-    /// Of the certificate that an authority issues for these names, in whatever order.
+    /// The ID of a CA's certificate for these names. Their order doesn't matter.
     static func site(_ names: [String], directory: String) -> String {
         make([[directory], names.sorted()].flatMap(\.self))
     }

@@ -1,5 +1,5 @@
-// CertificateOperations: what operators do with certificates (`triad certificates add`, `remove`, `renew`). Each runs on a thread of its
-// own, since it waits for all nodes.
+// CertificateOperations: executes `triad certificates add`, `remove` and `renew`. Each operation runs on its own
+// thread, because it waits for all nodes.
 
 import Gossip
 package import Proxy
@@ -7,7 +7,7 @@ import Synchronization
 package import NodeConfiguration
 
 package enum CertificateOperation: Sendable, Equatable {
-    /// Certificate, issuers' and key.
+    /// The PEM text holds the certificate, its chain and its private key.
     case add(pem: String)
     case remove(name: String)
     case renew(name: String)
@@ -16,7 +16,7 @@ package enum CertificateOperation: Sendable, Equatable {
 package final class CertificateOperations<Ticket: Sendable>: Sendable {
     package init() {}
 
-    /// What an operator is told.
+    /// The response to an operator's request.
     struct Answer: Sendable {
         let ticket: Ticket
         let status: Int
@@ -26,8 +26,8 @@ package final class CertificateOperations<Ticket: Sendable>: Sendable {
     private let answers = Mutex<[Answer]>([])
 
     /// - Parameters:
-    ///   - sites: what the file orders.
-    ///   - directory: the authority's.
+    ///   - sites: the ACME certificates in the configuration.
+    ///   - directory: the CA's directory URL.
     package func begin(
         _ operation: CertificateOperation, _ ticket: Ticket, _ store: CertificateStore, sites: [OrderedSite],
         directory: String
@@ -39,7 +39,7 @@ package final class CertificateOperations<Ticket: Sendable>: Sendable {
         }
     }
 
-    /// Hands out what there is to be said.
+    /// Passes each finished operation's response to `tell`.
     package func answer(_ tell: (Ticket, Int, String) -> Void) {
         let ready = answers.withLock { answers in
             defer { answers = [] }
@@ -50,12 +50,12 @@ package final class CertificateOperations<Ticket: Sendable>: Sendable {
 }
 
 extension CertificateOperation {
-    /// The leader may change the same document at the same moment.
+    /// Operations are retried, because the leader may change the same document concurrently.
     private static let attempts = 3
     private static let certificatesMax = 256
 
-    /// - Parameter plans: what the file orders, as of now.
-    /// - Returns: as `StatusServer.answer` has it.
+    /// - Parameter plans: returns the current state of the configured ACME certificates.
+    /// - Returns: the HTTP status and text for `StatusServer.answer`.
     fileprivate func run(_ store: CertificateStore, _ plans: () -> [SitePlan]) -> (status: Int, text: String) {
         var problem = ""
         for _ in 0..<Self.attempts {
@@ -82,7 +82,7 @@ extension CertificateOperation {
         if let objection = certificate.objection(now: Int(System.wallMilliseconds() / 1_000)) {
             return (409, objection)
         }
-        // One for each kind of key: clients that don't know the one get the other.
+        // The ID includes the key type, so that RSA and ECDSA certificates for the same names can coexist.
         let id = DocumentID.make(["", certificate.keyKind.rawValue] + certificate.names.sorted())
         let state = store.state
         if state.certificate(id) == nil, state.certificates.count >= certificatesMax {

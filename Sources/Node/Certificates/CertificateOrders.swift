@@ -1,5 +1,5 @@
-// CertificateOrders: the leader's part: a thread of its scout that orders certificates, renews them, and puts the agreed documents in
-// order. On the other nodes it sleeps.
+// CertificateOrders: a thread in the leader's scout process that orders and renews certificates, and re-encrypts and
+// deletes documents. On other nodes it is idle.
 
 import Glibc
 import Gossip
@@ -15,13 +15,13 @@ package final class CertificateOrders: Sendable {
         static let pauseWithoutCluster: UInt32 = 5_000_000
     }
 
-    /// What there is to do, by the file.
+    /// The work that the configuration and this node's role require.
     package struct Duty: Sendable, Equatable {
         package var leads: Bool
         package var sites: [OrderedSite]
         package var acme: Configuration.ACMESection
         package var ways: [ACMEProof.Way]
-        /// First names of certificates that aren't ordered for now.
+        /// The first name of each certificate whose order is quarantined.
         package var leftOut: [String]
 
         package init(
@@ -33,7 +33,7 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    /// What became of an order.
+    /// The outcome of an order.
     package struct News: Sendable, Equatable {
         package var text: String
         package var isGood: Bool
@@ -53,7 +53,7 @@ package final class CertificateOrders: Sendable {
 
     deinit { System.close(wake) }
 
-    /// A thread is there from the first time on that this node leads and has something to do.
+    /// Sets the duty. The thread starts the first time that this node is the leader and has work.
     package func take(_ fresh: Duty, hasDocuments: Bool) throws(SystemError) {
         let (isNew, needsThread) = duty.withLock { duty in
             let isNew = duty.current != fresh
@@ -86,7 +86,7 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    /// One round: everything that is due, one after the other.
+    /// Runs everything that is due, one order at a time.
     private func work(_ duty: Duty, _ advice: inout RenewalAdvice) {
         reseal()
         while self.duty.withLock({ $0.current == duty }) {
@@ -99,7 +99,7 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    /// The gossip key has changed. With the last document that is done, the old one can go out of the file.
+    /// Re-encrypts documents after the gossip key changed. Once all are done, the old key can be removed.
     private func reseal() {
         for (document, bytes) in store.state.aged {
             _ = try? store.write(document.name, bytes, replacing: document.revision)
@@ -118,7 +118,7 @@ package final class CertificateOrders: Sendable {
                 "\(name): \(certificate.issuer) issued a certificate, valid until \(certificate.lastDay)", isGood: true)
         } catch {
             guard error.kind != ACMEProblem.overtaken.kind, leads else {
-                // What the others have changed is here in a moment.
+                // Give the new leader's changes time to arrive.
                 usleep(Limit.pauseForOthers)
                 return
             }
@@ -131,7 +131,7 @@ package final class CertificateOrders: Sendable {
             let pause = StatusText.span(try order.note(problem).milliseconds / 1_000)
             tell("\(name): no certificate yet: \(problem); next attempt in \(pause)", isGood: false)
         } catch {
-            // Nobody knows that it failed, so it is tried again; not at once.
+            // The failure couldn't be recorded, so the order is still due. Pause before it is retried.
             usleep(Limit.pauseWithoutCluster)
         }
     }

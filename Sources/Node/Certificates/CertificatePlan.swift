@@ -1,18 +1,18 @@
-// CertificatePlan: which certificates the cluster has to order, when, and which it can forget. Pure. Times are in milliseconds since 1970.
+// CertificatePlan: decides which certificates to order, when, and which to delete. Pure. Times are Unix milliseconds.
 
 import Proxy
 package import NodeConfiguration
 
-/// One certificate that the file has the cluster order, and how far that has come.
+/// One configured ACME certificate, and the state of its order.
 package struct SitePlan: Sendable, Equatable {
     package let site: OrderedSite
     package let id: String
-    /// The authority's.
+    /// The CA's directory URL.
     package let directory: String
     package let certificate: AgreedState.Certificate?
     package let order: AgreedState.Order?
-    /// Of the order's document, also of one that can't be read; 0: there is none. Who changes the document by this plan names it, so
-    /// that nobody's change in the meantime is lost.
+    /// The revision of the order's document, even if that is unreadable; 0 if there is none. Writes based on this plan
+    /// pass it, so that they can't overwrite a concurrent change.
     let orderRevision: UInt64
 
     package init(_ site: OrderedSite, directory: String, _ state: AgreedState) {
@@ -22,44 +22,44 @@ package struct SitePlan: Sendable, Equatable {
         orderRevision = state.revisions[AgreedOrder.name(of: id)] ?? 0
     }
 
-    /// What keeps it from a certificate; empty when nothing does.
+    /// Why the last attempt failed; empty if it didn't.
     package var problem: String { order?.order.problem ?? "" }
     package var failures: Int { order?.order.failures ?? 0 }
 
-    /// When the next attempt is due. What an authority advised, or a failure delays, is in the order.
+    /// When the next attempt is due. The order holds the CA's suggested renewal time, or the backoff after a failure.
     package var dueMs: Int64 {
         if let order { return order.order.notBeforeMs }
         return certificate.map { Self.renewalMs($0.certificate) } ?? 0
     }
 
-    /// With a third of its life left.
+    /// The default renewal time: when a third of the lifetime remains.
     private static func renewalMs(_ certificate: TLSCertificate) -> Int64 {
         Int64(certificate.validUntil - (certificate.validUntil - certificate.validFrom) / 3) * 1_000
     }
 
-    /// An order has begun, and goes on.
+    /// An order is in progress.
     package var isUnderWay: Bool { order.map { !$0.order.key.isEmpty } ?? false }
 
-    /// When to renew, of the window that the authority suggests (RFC 9773, 4.2): somewhere in it, and always at the same place, so that
-    /// neither all certificates of an authority nor all leaders come at once. Not for a new certificate: an authority that always says
-    /// "now" would be asked without end.
+    /// Picks a renewal time in the CA's suggested window (RFC 9773, 4.2). The fingerprint determines it, so renewals
+    /// are spread out and every leader picks the same time. A new certificate is never renewed: a CA that always
+    /// suggests "now" would cause an endless loop.
     static func renewalMs(from start: Int64, to end: Int64, of certificate: TLSCertificate) -> Int64 {
         let place = Double(UInt32(certificate.fingerprint.prefix(8), radix: 16) ?? 0) / Double(UInt32.max)
         let advised = start + Int64(Double(max(0, end - start)) * place)
         return max(advised, Int64(certificate.validFrom + youthSeconds) * 1_000)
     }
 
-    /// Some authorities date certificates back by an hour.
+    /// The minimum age for a renewal. Some CAs backdate certificates by an hour.
     private static let youthSeconds = 2 * 3_600
 }
 
 struct CertificatePlan: Sendable {
-    /// Without those that are left out.
+    /// The configured certificates, except quarantined ones.
     let sites: [SitePlan]
-    /// Documents that nobody needs any more.
+    /// Names of the documents that can be deleted.
     let superfluous: [String]
 
-    /// - Parameter leftOut: first names of certificates that are neither ordered nor given up.
+    /// - Parameter leftOut: the first name of each quarantined certificate. These are neither ordered nor deleted.
     init(
         _ sites: [OrderedSite], directory: String, _ state: AgreedState, nowMs: Int64, leftOut: [String] = []
     ) {
@@ -67,7 +67,8 @@ struct CertificatePlan: Sendable {
         self.sites = all.filter { plan in !leftOut.contains { $0 == plan.site.names.first } }
         let ids = Set(all.map(\.id))
         let orders = state.orders.filter { !ids.contains($0.id) }.map { AgreedOrder.name(of: $0.id) }
-        // What the file doesn't name any more is served until something else covers its names: nobody loses HTTPS by an edit.
+        // A certificate that is no longer configured is kept until it expires or newer ones cover its names, so that an
+        // edit can't break HTTPS.
         let certificates = state.certificates.enumerated().filter { place, entry in
             guard !entry.agreed.directory.isEmpty, !ids.contains(entry.id) else { return false }
             let isCovered = entry.certificate.names.allSatisfy { name in
@@ -75,25 +76,26 @@ struct CertificatePlan: Sendable {
             }
             return isCovered || Int64(entry.certificate.validUntil) * 1_000 < nowMs
         }.map { AgreedCertificate.name(of: $0.element.id) }
-        // Then the cluster has no documents left, and could go back to a version that knows none.
+        // Delete the accounts when ACME is unused. A cluster without documents can be downgraded to a version that
+        // lacks them.
         let isOver = sites.isEmpty && state.certificates.allSatisfy { $0.agreed.directory.isEmpty }
         superfluous = orders + certificates + (isOver ? state.accounts.keys.sorted().map(AgreedAccount.name) : [])
     }
 
-    /// The one whose turn it is.
+    /// The certificate that has been due for the longest time, if any.
     func next(nowMs: Int64) -> SitePlan? { sites.filter { $0.dueMs <= nowMs }.min { $0.dueMs < $1.dueMs } }
 }
 
-/// How long an order waits after one that failed.
+/// The backoff after a failed order.
 enum OrderPatience {
-    /// Authorities count failures: Let's Encrypt allows five for a name within an hour.
+    /// Steps after a rejection. Let's Encrypt allows five failures per name and hour.
     private static let minutes = [1, 5, 15, 60, 180, 360, 720, 1_440]
-    /// When the authority couldn't be asked, which costs nothing.
+    /// Steps after a transient failure, which doesn't count against rate limits.
     private static let seconds = [5, 10, 20, 40, 80, 160, 320, 600]
 
     /// - Parameters:
-    ///   - refusals: in a row, this one included if it is one.
-    ///   - silences: likewise.
+    ///   - refusals: consecutive rejections, including this failure if it is one.
+    ///   - silences: consecutive transient failures, counted the same way.
     static func after(_ problem: ACMEProblem, refusals: Int, silences: Int) -> Duration {
         func pause(_ steps: [Int], _ count: Int) -> Duration { .seconds(steps[min(max(1, count), steps.count) - 1]) }
         let own = problem.isPassing ? pause(seconds, silences) : pause(minutes, refusals) * 60

@@ -1,9 +1,9 @@
-// CertificateStore: the agreed certificates, as all threads of a node see them.
+// CertificateStore: gives all threads of a node access to the replicated certificates.
 //
-//   control thread ── documents, gossip keys ──▶ a thread of its own opens them ── AgreedState ──▶ control thread, orders, commands
+//   control thread ── documents, keys ──▶ decrypting thread ── AgreedState ──▶ control thread, orders, commands
 //
-// Whoever changes a document waits until all live nodes have it, and until it is in this node's `state`: so nobody decides by what
-// was true before his own change.
+// A write waits until all live nodes have it and it appears in this node's `state`. So a writer always reads its own
+// writes.
 
 import Glibc
 package import Gossip
@@ -28,7 +28,7 @@ package final class CertificateStore: Sendable {
 
     private let challenges: TLSChallenges
 
-    /// - Parameter challenges: where frontends find what authorities are shown.
+    /// - Parameter challenges: receives the tls-alpn-01 certificates that the frontends present to the CA.
     package init(challenges: TLSChallenges) throws(SystemError) {
         self.challenges = challenges
         descriptor = try System.eventDescriptor()
@@ -43,7 +43,7 @@ package final class CertificateStore: Sendable {
 
     package var state: AgreedState { shared.withLock { $0.state } }
 
-    /// What they say counts from now on. A thread is there from the first document on.
+    /// Replaces the documents and keys. The decrypting thread starts with the first document.
     package func update(_ documents: [Document], _ vault: Vault) throws(SystemError) {
         let needsThread = shared.withLock { shared in
             if documents == shared.documents, vault == shared.vault { return false }
@@ -55,7 +55,7 @@ package final class CertificateStore: Sendable {
         if needsThread { _ = try BackgroundThread(name: "documents") { [self] in run() } }
     }
 
-    /// If it is new.
+    /// Returns the state if it changed since the last call.
     package func take() -> AgreedState? {
         System.drain(descriptor)
         return shared.withLock { shared in
@@ -65,8 +65,8 @@ package final class CertificateStore: Sendable {
     }
 
     /// - Parameters:
-    ///   - bytes: nil: it is to go.
-    ///   - replaced: the revision that the writer has seen; nil: what `state` has.
+    ///   - bytes: the new content; nil deletes the document.
+    ///   - replaced: the revision that the writer has seen; nil uses the one in `state`.
     @discardableResult
     func write(
         _ name: String, _ bytes: [UInt8]?, replacing replaced: UInt64? = nil

@@ -1,15 +1,16 @@
-// DocumentWriteQueue: how threads that may wait change agreed documents. They hand in what a document is to say and wait; the control
-// thread takes it to the cluster (Runtime+Documents), and says what became of it. The scout has a desk, too, whose changes it passes on.
+// DocumentWriteQueue: lets background threads write replicated documents. A thread queues a change and blocks. The
+// control thread proposes the change to the cluster (Runtime+Documents) and returns the result. The scout process has
+// its own queue, whose changes it forwards to the main process.
 
 import Glibc
 import Gossip
 import Proxy
 import Synchronization
 
-/// Why a document is as it was.
+/// Why a write failed.
 package struct DocumentProblem: Error, Equatable, CustomStringConvertible {
     package var description: String
-    /// Somebody else has changed it.
+    /// Another writer changed the document first.
     package var isOvertaken: Bool
 
     package init(description: String, isOvertaken: Bool = false) {
@@ -17,25 +18,25 @@ package struct DocumentProblem: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// A change that the cluster has agreed.
+/// A write that the cluster has committed.
 package struct WrittenDocument: Sendable, Equatable {
-    /// 0 when it has gone.
+    /// 0 if the document was deleted.
     package var revision: UInt64
-    /// All live nodes have it.
+    /// All live nodes have the change.
     package var isEverywhere: Bool
 
     package init(revision: UInt64, isEverywhere: Bool) { (self.revision, self.isEverywhere) = (revision, isEverywhere) }
 }
 
-/// What somebody waits for.
+/// A queued write.
 package struct DocumentChange: Sendable, Equatable {
     package let number: UInt64
     package let name: String
-    /// nil: it is to go.
+    /// The new content; nil deletes the document.
     package let bytes: [UInt8]?
     /// The revision that the writer has seen; 0: none.
     package let replaced: UInt64
-    /// The process whose desk it comes from; nil: this one.
+    /// The PID of the scout that queued the change; nil for this process.
     package var scout: Int32?
 
     package init(number: UInt64, name: String, bytes: [UInt8]?, replaced: UInt64) {
@@ -61,7 +62,8 @@ package final class DocumentWriteQueue: Sendable {
 
     deinit { System.close(descriptor) }
 
-    /// Waits until all live nodes have the document as it is to be, for some seconds. Any thread but the control thread.
+    /// Writes a document, and waits up to a few seconds until all live nodes have it. Never call it on the control
+    /// thread.
     package func change(
         _ name: String, to bytes: [UInt8]?, replacing replaced: UInt64
     ) throws(DocumentProblem) -> WrittenDocument {
@@ -78,10 +80,10 @@ package final class DocumentWriteQueue: Sendable {
         throw DocumentProblem(description: "timed out waiting for the cluster to commit the change")
     }
 
-    /// Takes the news in; `next` has them.
+    /// Resets `descriptor`. Fetch the queued changes with `next`.
     package func clear() { System.drain(descriptor) }
 
-    /// The oldest that nobody has begun with.
+    /// Removes and returns the oldest queued change.
     package func next() -> DocumentChange? { state.withLock { $0.waiting.isEmpty ? nil : $0.waiting.removeFirst() } }
 
     package func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {

@@ -1,21 +1,21 @@
-// RenewalAdvice: asks the authority when certificates should be renewed (ACME Renewal Information, RFC 9773). One that has to revoke
-// certificates says so by that.
+// RenewalAdvice: queries the CA for renewal times (ACME Renewal Information, RFC 9773). This is also how a CA announces
+// that it must revoke a certificate.
 
 import Proxy
 import NodeConfiguration
 
 struct RenewalAdvice {
-    /// Between two questions about a certificate, unless the authority says otherwise.
+    /// The query interval per certificate. The CA may shorten it with Retry-After.
     private static let intervalMs: Int64 = 6 * 3_600_000
     private static let intervalMsMin: Int64 = 60_000
-    /// After one that wasn't answered.
+    /// The backoff after the CA couldn't be reached.
     private static let pauseMs: Int64 = 3_600_000
 
-    /// By certificate: when to ask again.
+    /// The time of the next query, by certificate fingerprint.
     private var dueMs: [String: Int64] = [:]
     private var resumesMs: Int64 = 0
 
-    /// Writes into the orders what is advised.
+    /// Runs the queries that are due, and stores the suggested times in the order documents.
     mutating func take(_ plan: CertificatePlan, _ acme: Configuration.ACMESection, _ store: CertificateStore) {
         let nowMs = System.wallMilliseconds()
         let asked = plan.sites.filter { site in
@@ -34,7 +34,7 @@ struct RenewalAdvice {
                 try ask(client, site, store, nowMs)
             }
         } catch {
-            // A silent authority would hold up the orders, too.
+            // Back off: an unreachable CA would block this thread, which also runs the orders.
             resumesMs = nowMs +| Self.pauseMs
         }
     }

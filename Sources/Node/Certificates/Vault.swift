@@ -1,16 +1,16 @@
-// Vault: encrypts what the agreed documents say, so that neither a recorded datagram nor a node's disk gives a private key away.
+// Vault: encrypts replicated documents, so that neither captured gossip nor a node's disk reveals a private key.
 //
-// The key follows from the gossip key, which all nodes have. When that is changed, documents are read with any of the known keys and
-// sealed anew with the first one (`CertificateOrders`), before the old key goes out of the file.
+// The encryption key is derived from the gossip key. During a key rotation, any known key decrypts, and the leader
+// re-encrypts the documents with the first key (`CertificateOrders`) before the old one is removed.
 
 package import Gossip
 import Proxy
 
 package struct Vault: Sendable, Equatable {
-    /// The first one seals.
+    /// The first key encrypts. All keys decrypt.
     private let keys: [[UInt8]]
 
-    /// - Parameter purpose: each has a key of its own: who learns one of them knows nothing of the others.
+    /// - Parameter purpose: selects an independent key, so that leaking one purpose's key doesn't reveal the others.
     package init(gossipKeys: [[UInt8]], purpose: String = "documents") {
         keys = gossipKeys.map { HMAC(key: $0).tag(Array("triad \(purpose) 1".utf8)) }
     }
@@ -20,8 +20,7 @@ package struct Vault: Sendable, Equatable {
         keys.first.flatMap { SealedBytes.seal(bytes, key: $0, context: Array(name.utf8)) }
     }
 
-    /// nil when none of the keys fits.
-    /// - Returns: what it says, and whether the first key sealed it.
+    /// - Returns: the plaintext, and whether the first key encrypted it; nil if no key decrypts it.
     package func open(_ document: Document) -> (bytes: [UInt8], isCurrent: Bool)? {
         for (place, key) in keys.enumerated() {
             if let bytes = SealedBytes.open(document.bytes, key: key, context: Array(document.name.utf8)) {
@@ -31,7 +30,7 @@ package struct Vault: Sendable, Equatable {
         return nil
     }
 
-    /// What was sealed as that; nil when none of the keys fits.
+    /// Decrypts bytes that were sealed under `name`; nil if no key decrypts them.
     package func open(_ bytes: [UInt8], as name: String) -> [UInt8]? {
         open(Document(name: name, revision: 0, bytes: bytes))?.bytes
     }

@@ -1,11 +1,11 @@
-// CrashMemory: records that this process's next life finds after a fault (CLinux, Faults.c). Each has a checksum, so that one that the
-// fault left half written doesn't count. Control thread only.
+// CrashMemory: records that survive a crash, for the next run of this process (CLinux, Faults.c). Each has a checksum,
+// so a partly written record is ignored. Control thread only.
 
 import CLinux
 import Gossip
 
 enum CrashMemory {
-    /// Where a record begins: far enough from the next one.
+    /// The offset of each record. Records are `recordBytesMax` apart.
     enum Place: UInt32 {
         case promises = 0
         case laterPromises = 0x1000
@@ -14,7 +14,7 @@ enum CrashMemory {
 
     private static let recordBytesMax = 0x1000
 
-    /// False when it can't be kept, or is too long.
+    /// Returns false if the write fails or the record is too long.
     static func write(_ bytes: [UInt8], at place: Place) -> Bool {
         var writer = ByteWriter()
         writer.block(bytes)
@@ -23,7 +23,7 @@ enum CrashMemory {
             && clinux_faults_write(record, record.count, place.rawValue) == record.count
     }
 
-    /// nil: there is none.
+    /// Returns nil if there is no valid record.
     static func read(_ place: Place) -> [UInt8]? {
         var record = [UInt8](repeating: 0, count: recordBytesMax)
         guard clinux_faults_read(&record, record.count, place.rawValue) > 0 else { return nil }

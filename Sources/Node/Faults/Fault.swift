@@ -1,22 +1,23 @@
-// Fault: how a process of triad's ended that met one, as it noted itself (CLinux, Faults.c). Control thread only.
+// Fault: the crash report that a Triad process wrote in its signal handler (CLinux, Faults.c). Control thread only.
 
 import CLinux
 import Glibc
 import Proxy
 
 struct Fault {
-    /// Signal and place, for people.
+    /// The signal, thread and stack addresses, formatted for the log.
     let cause: String
     let endedAt: UInt64
-    /// The fence that it had started; 0 for none.
+    /// The PID of the crashed process's fence; 0 if it had none.
     let fence: Int32
-    /// What the thread worked on that met the fault; nil when it was no request.
+    /// The request that the crashing thread was handling, if any.
     let request: (text: String, frontend: Int)?
-    /// What it was, if not a request: `check api/api_1`; empty when it has no name.
+    /// Other work of the crashing thread, such as `check api/api_1`; empty if unknown.
     let work: String
 
-    /// - Parameter file: another process's; nil: this one's from its life before, and from now on a fault starts it again.
-    /// - Returns: nil when no fault ended it.
+    /// - Parameter file: the crash file of another process. With nil, this reads the report of this process's previous
+    ///   run, and enables restart after a crash.
+    /// - Returns: nil if there was no crash.
     init?(notedIn file: Int32?) {
         guard let fault = file == nil ? clinux_faults_begin() : clinux_faults_left(file ?? -1) else { return nil }
         let end = fault.pointee

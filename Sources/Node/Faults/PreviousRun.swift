@@ -1,5 +1,5 @@
-// PreviousRun: what this process knows of its life before, when that ended by a fault. DESIGN.md has the whole story; what is done
-// in the broken process itself is in CLinux (Faults.c). Control thread, before anything else of a node is there.
+// PreviousRun: what this process knows about its previous run, if that crashed. The crash handler is in CLinux
+// (Faults.c), and DESIGN.md explains the design. Used on the control thread, before the rest of the node starts.
 
 import CLinux
 import Glibc
@@ -8,20 +8,20 @@ import Proxy
 import NodeBase
 
 struct PreviousRun {
-    /// nil: what it promised is forgotten.
+    /// The election promises of the previous run; nil if they were lost.
     let promises: Promises?
     private let fault: Fault
 
-    /// From now on a fault starts this process again.
-    /// - Returns: nil when that isn't what has just happened.
+    /// Enables restart after a crash.
+    /// - Returns: nil unless this run follows a crash.
     static func begin() -> PreviousRun? {
         Fault(notedIn: nil).map { PreviousRun(promises: PromiseMemory.read(), fault: $0) }
     }
 
-    /// Becomes the same program with the same arguments, as after a fault: who started this process knows no other one. Returns when
-    /// that can't be.
+    /// Re-executes the binary with the same arguments, so that the supervisor keeps seeing the same process. Returns
+    /// only on failure.
     static func startAgain() {
-        // The fence has been told to end, and holds nothing.
+        // Reap the fence, which has been told to exit and holds no VIP.
         for _ in 0..<30 {
             while waitpid(-1, nil, WNOHANG) > 0 {}
             usleep(10_000)
@@ -29,7 +29,7 @@ struct PreviousRun {
         clinux_begin_anew("/proc/self/exe")
     }
 
-    /// Its fence may not act beside the next one. As a rule it has let go of the VIP and ended long before.
+    /// Kills the previous run's fence, which must not act alongside the new one. Normally it has already exited.
     func endFence() {
         for _ in 0..<200 where fault.fence > 0 && !Subprocess.reap(fault.fence) {
             kill(fault.fence, SIGKILL)
@@ -37,8 +37,8 @@ struct PreviousRun {
         }
     }
 
-    /// What people are told.
-    /// - Parameter frontends: their names, in the file's order.
+    /// The text of the `restarted` event. Keep "; it worked on ": the text is cut there for anonymous readers.
+    /// - Parameter frontends: the frontends' names, in configuration order.
     func text(frontends: [String]) -> String {
         let away = (System.bootNanoseconds() - fault.endedAt) / 1_000_000
         let work = fault.request.map { request in

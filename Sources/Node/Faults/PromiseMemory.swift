@@ -1,7 +1,8 @@
-// PromiseMemory: what binds this node as a member, in memory that outlives a fault (CrashMemory). Control thread only.
+// PromiseMemory: keeps this node's election promises in memory that survives a crash (CrashMemory). Control thread
+// only.
 //
-// Two places take turns, with a number each: when a fault leaves one half written, the one before counts. What the step in between
-// would have promised was never sent.
+// Writes alternate between two numbered records. If a crash leaves one partly written, the older one is used. That is
+// safe, because the newer promises were never sent.
 
 import CLinux
 import Gossip
@@ -10,7 +11,7 @@ struct PromiseMemory {
     private var last: Promises?
     private var number = Self.latest()?.number ?? 0
 
-    /// To be called before anything is sent that these promises cover.
+    /// Call before sending any message that these promises cover.
     mutating func keep(_ promises: Promises) {
         guard promises != last else { return }
         last = promises
@@ -18,11 +19,12 @@ struct PromiseMemory {
         var writer = ByteWriter()
         writer.fixed64(number)
         writer.raw(promises.encode())
-        // Forgotten is safe, as after any other end; an older promise is not.
+        // If the write fails, a crash must end the process: losing all promises is safe, but restoring stale ones is
+        // not.
         if !CrashMemory.write(writer.bytes, at: number % 2 == 0 ? .promises : .laterPromises) { clinux_faults_finish() }
     }
 
-    /// nil: nothing is known.
+    /// Returns nil if no promises are stored.
     static func read() -> Promises? { latest()?.promises }
 
     private static func latest() -> (number: UInt64, promises: Promises)? {

@@ -1,5 +1,6 @@
-// AddressTurns: a server by name has one address, also where its name has several: those of both families, or of machines that come and
-// go. While nobody reaches it there, the leader has it tried at the others, one after the other, and then where it was. Pure.
+// AddressTurns: rotates a down server through the addresses of its host name. A server uses one address at a time, even
+// if its name resolves to several. While the server is down, the leader moves it to each other address in turn, and
+// then back to the original one. Pure.
 
 import Gossip
 import Proxy
@@ -7,20 +8,20 @@ import NodeBase
 import NodeConfiguration
 
 struct AddressTurns {
-    /// The longest time that a server which answers nowhere stays where it was before the others are tried again.
+    /// The maximum backoff at the original address between two rounds.
     private static let waitMaxMs: UInt64 = 60_000
 
     private struct Turn {
-        /// Where the server was when it went down, and most likely returns.
+        /// The address that the server had when it went down, where it is most likely to come back.
         var home: String
         var rounds: UInt64 = 0
-        /// When it may leave that.
+        /// The earliest time to leave `home` again.
         var nextMs: UInt64 = 0
     }
     private var turns: [ServerID: Turn] = [:]
 
-    /// Where servers are to be tried from now on.
-    /// - Parameter isDownHere: this node's own checks failed, too, and at the address that the server has now.
+    /// Returns the servers that should move to their next address.
+    /// - Parameter isDownHere: whether this node's own health checks also failed at the server's current address.
     mutating func places(
         of configuration: Configuration, by answers: [HostName: NameAnswer], _ table: BackendTable, nowMs: UInt64,
         isDownHere: (ServerID) -> Bool

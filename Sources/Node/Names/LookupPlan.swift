@@ -1,24 +1,24 @@
-// LookupPlan: which name is looked up next, and whether another thread has to begin. Pure.
+// LookupPlan: schedules DNS lookups, and decides when to start another lookup thread. Pure.
 //
-// One thread looks up one name after the other, and ends when none is due. If nothing has moved for a moment while names are due, their
-// name server is silent, and a further thread goes on with the rest: each name waits for its own server alone.
+// A thread resolves names one at a time, and exits when none is due. If no lookup makes progress while names are due, a
+// name server is assumed to be unresponsive, and another thread takes over the rest. So it delays only its own names.
 
 import Proxy
 import NodeBase
 
 struct LookupPlan {
-    /// Between two lookups of a name.
+    /// The interval between two lookups of a name.
     static let intervalMs: UInt64 = 3_000
-    /// How long a lookup holds up the others.
+    /// How long a lookup may block the others before another thread starts.
     static let patienceMs: UInt64 = 50
-    /// Lookups at one time; and of names that didn't come quickly the last time, so that there is always room for the others.
+    /// The maximum number of concurrent lookups. Names that were slow last time may use only `slowMax` of them.
     static let threadsMax = 64
     static let slowMax = 48
-    /// What takes longer isn't quick.
+    /// A lookup that takes this long marks its name as slow.
     private static let quickMs: UInt64 = 1_000
 
     private struct Entry {
-        /// `.max` while it is looked up.
+        /// `.max` while a lookup is in progress.
         var dueMs: UInt64 = 0
         var isQuick = false
     }
@@ -29,14 +29,15 @@ struct LookupPlan {
 
     private var entries: [HostName: Entry] = [:]
     private var underWay: [HostName: Lookup] = [:]
-    /// Names whose turn it is, the next one last.
+    /// The names that are due. The last one is next.
     private var queue: [HostName] = []
     private var threads = 0
     /// When a lookup last began or ended.
     private var movedMs: UInt64 = 0
 
-    /// From now on these.
-    /// - Parameter isAfresh: what was found so far says nothing of what is found now.
+    /// Replaces the set of names.
+    /// - Parameter isAfresh: discard the schedule and resolve all names again, for example because the resolvers
+    ///   changed.
     mutating func take(_ names: Set<HostName>, isAfresh: Bool) {
         var next: [HostName: Entry] = [:]
         for name in names { next[name] = isAfresh ? Entry() : entries[name] ?? Entry() }
@@ -44,7 +45,7 @@ struct LookupPlan {
         queue = []
     }
 
-    /// Whether a thread is to begin now; it is counted.
+    /// Returns whether the caller should start a thread now, and counts that thread as running.
     mutating func beginsThread(nowMs: UInt64) -> Bool {
         let isStuck = threads == 0 || nowMs >= movedMs +| Self.patienceMs
         guard isStuck, threads < Self.threadsMax, hasWork(nowMs) else { return false }
@@ -53,14 +54,14 @@ struct LookupPlan {
         return true
     }
 
-    /// When to ask again whether one begins.
+    /// The delay until `beginsThread` should be called again.
     func waitMs(nowMs: UInt64) -> UInt64 {
         if hasWork(nowMs) { return Self.patienceMs }
         let due = entries.values.lazy.map(\.dueMs).filter { $0 > nowMs }.min() ?? .max
         return min(Self.intervalMs, due -| nowMs)
     }
 
-    /// What a thread does next; nil: it ends.
+    /// Returns the next name for a thread to resolve; nil if the thread should exit.
     mutating func begin(nowMs: UInt64) -> HostName? {
         if queue.isEmpty {
             let due = entries.filter { $0.value.dueMs <= nowMs && underWay[$0.key] == nil }
@@ -80,17 +81,17 @@ struct LookupPlan {
         return nil
     }
 
-    /// It couldn't begin.
+    /// Call when the thread that `beginsThread` requested couldn't be started.
     mutating func threadFailed() { threads -= 1 }
 
-    /// The lookup of this name is over.
-    /// - Returns: whether somebody still wants to know.
+    /// Records that the lookup of this name has finished.
+    /// - Returns: whether the name is still watched.
     mutating func end(_ name: HostName, nowMs: UInt64) -> Bool {
         movedMs = nowMs
         let began = underWay.removeValue(forKey: name)?.beganMs ?? nowMs
         guard var entry = entries[name] else { return false }
         entry.isQuick = nowMs -| began < Self.quickMs
-        // Otherwise it is wanted afresh.
+        // If the entry was reset during the lookup, it stays due.
         if entry.dueMs == .max { entry.dueMs = nowMs +| Self.intervalMs }
         entries[name] = entry
         return true

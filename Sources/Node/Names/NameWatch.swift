@@ -1,34 +1,35 @@
-// NameWatch: looks names up again and again on threads of its own, and tells its owner when one leads elsewhere.
+// NameWatch: resolves host names periodically on background threads, and signals its owner when a result changes.
 //
-// Nothing that a resolver does takes a server away at once: without an answer the last addresses stay, and one that an answer
-// leaves out stays for a while, since many name servers give another part of a long list each time.
+// A DNS response never removes a server at once. After a failed lookup the previous addresses stay. An address that is
+// missing from a response stays for a while, because many name servers return a different subset of a long list each
+// time.
 
 import Glibc
 import Proxy
 import Synchronization
 import NodeBase
 
-/// Where a name leads.
+/// The addresses that a name resolves to.
 struct NameAnswer: Sendable, Equatable {
-    /// In the last answer.
+    /// The addresses in the last response.
     var latest: [SocketAddress] = []
-    /// In one of the last answers.
+    /// The addresses in any recent response.
     var recent: [SocketAddress] = []
-    /// What SRV records say of `recent`.
+    /// The SRV weights and priorities of `recent`.
     var shares: [SocketAddress: ServerShare] = [:]
-    /// Why there is no newer one; nil: there is.
+    /// Why the last lookup failed; nil if it succeeded.
     var problem: String?
 }
 
-/// What is remembered of a name. Pure.
+/// Merges the successive lookup results for one name. Pure.
 struct NameMemory {
-    /// An address that is left out for so long is gone, in milliseconds.
+    /// An address is dropped after it has been missing from responses for this long.
     static let goneAfterMs: UInt64 = 30_000
 
     private(set) var answer: NameAnswer
     private var namedMs: [SocketAddress: UInt64]
 
-    /// - Parameter answer: what was known before.
+    /// - Parameter answer: the initial result.
     init(_ answer: NameAnswer = NameAnswer(), nowMs: UInt64 = 0) {
         self.answer = answer
         namedMs = Dictionary(answer.recent.map { ($0, nowMs) }) { first, _ in first }
@@ -71,10 +72,10 @@ final class NameWatch: Sendable {
         System.close(wake)
     }
 
-    /// Looks these up from now on. A thread is there from the first name on, for as long as the process.
+    /// Replaces the set of watched names. The scheduler thread starts with the first name, and never exits.
     /// - Parameters:
     ///   - resolvers: as in `NameLookup`.
-    ///   - known: what another watch has found out about names that are new here.
+    ///   - known: results of an earlier watch, used for names that this one hasn't resolved yet.
     func watch(
         _ names: Set<HostName>, asking resolvers: [SocketAddress] = [], known: [HostName: NameAnswer] = [:]
     ) throws(SystemError) {
@@ -98,7 +99,7 @@ final class NameWatch: Sendable {
         }
     }
 
-    /// All answers, if one of them is new.
+    /// Returns all results if any of them changed since the last call.
     func take() -> [HostName: NameAnswer]? {
         System.drain(descriptor)
         return shared.withLock { shared in
@@ -109,7 +110,7 @@ final class NameWatch: Sendable {
 
     private static var nowMs: UInt64 { System.bootNanoseconds() / 1_000_000 }
 
-    /// Has other threads look up what is due.
+    /// The scheduler loop, which starts lookup threads when names are due.
     private func run() {
         while true {
             System.drain(wake)

@@ -1,44 +1,44 @@
-// AddressCourse: what to ask a platform next, so that it leads a VIP to the node that has it. Pure: no process, no clock.
+// AddressCourse: decides which call to make next so that a cloud platform routes a VIP to its owner. Pure.
 //
-//   elected ──▶ where ──▶ it leads here: `where` again after 1, 2, 4 … seconds, later once a minute
+//   elected ──▶ where ──▶ routed here: `where` again after 1, 2, 4 … seconds, up to once a minute
 //               ▲   │
-//               │   └───▶ elsewhere, or no answer: take, once this node has the VIP
+//               │   └───▶ elsewhere, or no response: take, once this node holds the VIP
 //               │           │ accepted: at once; refused: after 1, 2, 4 … seconds
 //               └───────────┘
 //
-// Only the node that has the VIP takes. A former owner's call may take effect late, even after its program was ended. So the
-// looks come soonest when that is likeliest, and what they find is taken back. A node that stands by asks now and then: people
-// learn of missing rights before it is elected.
+// Only the VIP's owner calls `take`. A former owner's call may take effect late, even after its script was killed, so a
+// new owner checks often at first and reclaims the address if needed. A standby node also calls `where` occasionally,
+// so that missing permissions are reported before it is elected.
 
 import Gossip
 
-/// Where a platform leads an address.
+/// Where a platform routes an address.
 enum AddressPlace: Sendable, Equatable {
     case here
-    /// In the platform's words.
+    /// The platform's name for the other machine.
     case elsewhere(String)
     case nowhere
 }
 
 struct AddressCourse: Sendable {
     enum Limit {
-        /// For the first answer after an election: without it the address is taken, which does no harm.
+        /// Timeout for the first `where` after an election. After it the node calls `take`, which is harmless.
         static let firstLook = Duration.seconds(5)
-        /// Platforms have answered after a minute.
+        /// Timeout for other calls. Cloud APIs can take a minute to respond.
         static let call = Duration.seconds(120)
         static let betweenLooks = Duration.seconds(60)
         static let betweenAttempts = Duration.seconds(30)
         static let standby = Duration.seconds(900)
-        /// Looks until an accepted `take` counts as lost: platforms change their networks behind the answer.
+        /// Checks before an accepted `take` counts as failed. Platforms apply the change after they respond.
         static let looksAfterTake = 3
     }
 
-    /// What this node is to the VIP.
+    /// This node's role for the VIP.
     enum Stage: Sendable {
-        /// It never has it.
+        /// The node only votes, and never owns the VIP.
         case votes
         case standsBy
-        /// It is elected, and yet to get the VIP.
+        /// The node is elected, but doesn't hold the VIP yet.
         case leads
         case owns
     }
@@ -49,32 +49,33 @@ struct AddressCourse: Sendable {
     }
 
     enum Answer: Sendable, Equatable {
-        /// - Parameter remark: for people; empty: all is well.
+        /// - Parameter remark: a problem to show to the operator; empty if there is none.
         case leads(AddressPlace, remark: String)
-        /// To `take`.
+        /// The platform accepted a `take`.
         case accepted
         case refused(String)
     }
 
     enum News: Sendable, Equatable {
-        /// The address leads here, so long after it was to.
+        /// The platform routes the address here, after this delay.
         case arrived(Duration)
-        /// It led here, and doesn't any more.
+        /// The platform no longer routes the address here.
         case strayed(AddressPlace)
     }
 
     private(set) var stage = Stage.votes
-    /// Changes when what was asked before counts no more.
+    /// Incremented when the results of earlier calls become obsolete.
     private(set) var tenure = 0
-    /// What the platform said last in this tenure.
+    /// The last result of `where` in this tenure.
     private(set) var place: AddressPlace?
-    /// Since when it leads there; until it has led here, since when it is to.
+    /// Since when the address has been routed to `place`. Before it first arrives here, since when this node has
+    /// waited.
     private(set) var since = Instant(nanoseconds: 0)
-    /// Why the latest call failed, or what the platform remarked.
+    /// Why the last call failed, or the script's remark.
     private(set) var problem: String?
     private var news: [News] = []
     private var due: (call: Call, at: Instant)?
-    /// The next one takes twice as long.
+    /// The backoff exponent.
     private var pauses = 0
     private var looksLeft = 0
 
@@ -83,7 +84,7 @@ struct AddressCourse: Sendable {
         guard stage != before else { return }
         self.stage = stage
         if stage == .owns, before == .leads {
-            // What was asked meanwhile counts.
+            // Calls made since the election stay valid.
             if place != .here { since = now }
             return
         }
@@ -98,7 +99,7 @@ struct AddressCourse: Sendable {
 
     func isDue(now: Instant) -> Bool { due.map { now >= $0.at && ($0.call == .look || stage == .owns) } ?? false }
 
-    /// What is due, if anything is. Its answer comes by `hear`, unless the tenure has changed.
+    /// Returns the call that is due, if any. Pass its result to `hear`, unless the tenure has changed.
     mutating func begin(now: Instant) -> (call: Call, patience: Duration)? {
         guard isDue(now: now), let call = due?.call else { return nil }
         due = nil
@@ -125,7 +126,7 @@ struct AddressCourse: Sendable {
         }
     }
 
-    /// Once each.
+    /// Returns the events since the last call.
     mutating func takeNews() -> [News] {
         defer { news = [] }
         return news
@@ -143,7 +144,7 @@ struct AddressCourse: Sendable {
         since = now
     }
 
-    /// After a look.
+    /// Schedules the next call after a `where`.
     private mutating func goOn(now: Instant) {
         if stage == .standsBy {
             plan(.look, at: now.advanced(by: Limit.standby))

@@ -1,5 +1,5 @@
-// PlatformCheck: what `triad check` says of the programs that move VIPs (`vip.platform`), and with `--platform`, what they say
-// themselves: whether credentials and rights suffice, before a node needs them.
+// PlatformCheck: the part of `triad check` that verifies the scripts in `vip.platform`. With `--platform` it also runs
+// them, to test credentials and permissions before a failover needs them.
 
 import Glibc
 import NodeBase
@@ -8,7 +8,7 @@ import NodeReport
 import Proxy
 
 package enum PlatformCheck {
-    /// What the node couldn't run that this machine is; nil: it is none.
+    /// Reports missing scripts and exposed credentials. `node` is this machine's index; nil if it isn't a node.
     package static func problems(of configuration: Configuration, on node: Int?) -> [ConfigurationProblem] {
         guard configuration.hasPlatform, let node,
             !configuration.nodes[node].votesOnly
@@ -26,10 +26,10 @@ package enum PlatformCheck {
         }
     }
 
-    /// Asks each program, as this machine's node would, where the VIP leads. Programs that can also try whether they may move it, find
-    /// TRIAD_CHECK=1.
-    /// - Parameter place: the node that this machine is, as far as its addresses tell.
-    /// - Returns: whether all is well.
+    /// Runs each script's `where` as this machine's node would. TRIAD_CHECK=1 tells the script to also test whether it
+    /// may move the VIP.
+    /// - Parameter place: the index of the node that has this machine's address, if any.
+    /// - Returns: whether all checks passed.
     package static func ask(_ configuration: Configuration, on place: Int?) -> Bool {
         guard configuration.hasPlatform else {
             let example = "vip: { …, platform: \"\(Configuration.VIP.platformExample)\" }"

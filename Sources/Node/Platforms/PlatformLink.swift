@@ -1,8 +1,8 @@
-// PlatformLink: keeps a platform leading one VIP to this node while it has that. The control thread says what the node is to the
-// VIP and never waits; a thread for each burst of calls runs the program, one call after the other.
+// PlatformLink: keeps one VIP routed to this node by its cloud platform while the node owns it. The control thread sets
+// the node's role and never blocks. A temporary thread runs the script, one call at a time.
 //
-// When the VIP goes, the call that runs is ended with all of its process group. If this process dies, a client that the
-// program started goes on.
+// When the node loses the VIP, the running script's process group is killed. If this process dies, a child of the
+// script keeps running.
 
 import Gossip
 import Proxy
@@ -12,7 +12,7 @@ final class PlatformLink: Sendable {
     private struct State {
         var program: PlatformScript
         var course = AddressCourse()
-        /// There is a thread.
+        /// A thread is running calls.
         var isBusy = false
     }
 
@@ -29,8 +29,8 @@ final class PlatformLink: Sendable {
 
     func use(_ program: PlatformScript) { state.withLock { $0.program = program } }
 
-    /// Starts what is due. A few times a second, and at once when the stage changes.
-    /// - Returns: how it stands, and what happened since the last call.
+    /// Starts any call that is due. Call it a few times a second, and at once when the stage changes.
+    /// - Returns: the current state, and the events since the last call.
     func follow(_ stage: AddressCourse.Stage, now: Instant) -> (course: AddressCourse, news: [AddressCourse.News]) {
         let (course, news, mustStart) = state.withLock { state in
             state.course.enter(stage, now: now)
@@ -49,7 +49,7 @@ final class PlatformLink: Sendable {
                 while let job = next() { run(job) }
             }
         } catch {
-            // There is no room for a thread now; the next look tries again.
+            // The thread couldn't be started. The next `follow` retries.
             state.withLock { $0.isBusy = false }
         }
     }

@@ -1,5 +1,5 @@
-// PlatformScript: the program that asks a platform, for one VIP, where it leads that, and has it lead the VIP to this node
-// (`vip.platform`). How to write one: cluster/CLOUDS.md.
+// PlatformScript: runs the script in `vip.platform`, which queries a cloud API for a VIP's route (`where`) or reassigns
+// the VIP to this node (`take`). cluster/CLOUDS.md explains how to write one.
 
 import NodeBase
 import NodeConfiguration
@@ -10,8 +10,8 @@ struct PlatformScript: Sendable, Equatable {
     /// `NAME=value`
     var environment: [String]
 
-    /// Runs it until it ends, its time is over, or nobody wants to know any more; any thread but the control thread. After an election, when
-    /// clients wait for the answer, it finds TRIAD_AWAITED=1.
+    /// Runs the script until it exits, times out, or `isWanted` returns false. Never call it on the control thread. The
+    /// first call after an election gets TRIAD_AWAITED=1, because clients are waiting for it.
     func ask(
         _ call: AddressCourse.Call, within patience: Duration, while isWanted: () -> Bool = { true }
     ) -> AddressCourse.Answer {
@@ -30,7 +30,8 @@ struct PlatformScript: Sendable, Equatable {
         }
     }
 
-    /// What `where` prints: `here`, `elsewhere NAME` or `nowhere`. What follows `here` and `nowhere` is for people.
+    /// Parses the output of `where`: `here`, `elsewhere NAME` or `nowhere`. Text after `here` or `nowhere` is a remark
+    /// for the operator.
     static func place(_ text: String) -> AddressCourse.Answer? {
         let word = text.prefix { $0 != " " }
         let rest = String(text.dropFirst(word.count).trimmed)
@@ -44,15 +45,15 @@ struct PlatformScript: Sendable, Equatable {
 }
 
 extension Configuration {
-    /// A platform leads a VIP to its owner.
+    /// Whether any VIP is routed by a cloud platform.
     var hasPlatform: Bool { vips.contains { $0.platform != nil } }
 
-    /// The programs by VIP; nil where ARP moves it.
+    /// The script for each VIP; nil for a VIP that moves by ARP alone.
     /// - Parameters:
-    ///   - node: the one that runs them; nil: this machine is none.
+    ///   - node: the index of the node that runs the scripts; nil if this machine isn't a node.
     ///   - inherited: this process's own environment.
     func platformPrograms(on node: Int?, inherited: [String]) -> [PlatformScript?] {
-        // The keys and tokens of the node are nobody else's.
+        // Don't pass the node's keys and tokens to the script.
         let others = inherited.filter { !$0.hasPrefix("TRIAD_") }
         return vips.map { vip -> PlatformScript? in
             guard let path = vip.platform else { return nil }

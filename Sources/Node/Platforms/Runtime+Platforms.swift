@@ -1,4 +1,4 @@
-// Runtime+Platforms: has the platforms lead the VIPs to this node while it has them, and tells where they lead.
+// Runtime+Platforms: makes cloud platforms route the VIPs to this node while it owns them, and reports their routes.
 
 import Gossip
 import NodeBase
@@ -6,28 +6,29 @@ import NodeConfiguration
 import NodeReport
 import Proxy
 
-/// The VIPs that platforms lead to their owner.
+/// The state of the VIPs that cloud platforms route.
 struct Platforms {
     fileprivate static let look = Duration.milliseconds(200)
 
-    /// This process's.
+    /// The environment of this process.
     fileprivate let environment = Environment.all
-    /// By VIP; nil where ARP moves it.
+    /// One per VIP; nil for a VIP that moves by ARP alone.
     fileprivate var links: [PlatformLink?] = []
-    /// How they stood at the last look.
+    /// Each link's state at the last poll.
     fileprivate var courses: [AddressCourse?] = []
-    /// What the programs were made from: each VIP with its program's path.
+    /// Each VIP with its script's path. With `digest`, this detects when the links must be rebuilt.
     fileprivate var programs: [String?] = []
     fileprivate var digest = ""
     fileprivate var stage = AddressCourse.Stage.votes
     fileprivate var nextLook = Instant(nanoseconds: 0)
 
-    /// Programs are told addresses and interfaces, which change when the cluster says so.
+    /// Forces a rebuild, because scripts are passed addresses and interfaces that the cluster can change.
     mutating func outdate() { digest = "" }
 }
 
 extension Runtime {
-    /// In every turn: the address is asked for at once when this node is elected, and taken when it gets the VIP.
+    /// Call in every loop iteration, so that `where` runs as soon as this node is elected and `take` as soon as it
+    /// holds the VIP.
     func followPlatforms(now: Instant) {
         guard configuration.hasPlatform || platforms.links.contains(where: { $0 != nil }) else { return }
         let stage: AddressCourse.Stage =
@@ -43,12 +44,12 @@ extension Runtime {
         }
     }
 
-    /// After the start, and after a change.
+    /// Builds the links at startup and after a configuration change.
     private func adoptPlatforms() {
         let wanted = configuration.vips.map { vip in vip.platform.map { "\(vip.host) \($0)" } }
         guard (wanted, configuration.digest) != (platforms.programs, platforms.digest) else { return }
         let programs = configuration.platformPrograms(on: me.index, inherited: platforms.environment)
-        // Where each was before, if it was there.
+        // The previous index of each VIP, if it had one.
         let places = wanted.map { name in name.flatMap { platforms.programs.firstIndex(of: $0) } }
         let links = zip(programs, places).map { program, place -> PlatformLink? in
             guard let program else { return nil }
@@ -56,7 +57,7 @@ extension Runtime {
             link.use(program)
             return link
         }
-        // A program that isn't asked any more ends.
+        // Stop the scripts of links that were removed.
         for link in platforms.links where !links.contains(where: { $0 === link }) {
             _ = link?.follow(.votes, now: Self.now())
         }
@@ -74,7 +75,7 @@ extension Runtime {
         }
     }
 
-    // MARK: What is told
+    // MARK: Status
 
     func platformFacts(now: Instant) -> [PlatformFact] {
         guard configuration.hasPlatform else { return [] }

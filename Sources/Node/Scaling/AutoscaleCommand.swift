@@ -1,6 +1,6 @@
-// AutoscaleCommand: `triad autoscale`: reads from any node how many servers a backend should have, and has them started and
-// stopped by a command of the operator's. One thread; what it does next is ScalingPlan's to say, and everything that it has to
-// remember is in the cluster.
+// AutoscaleCommand: `triad autoscale` reads each backend's desired server count from a node's status, and runs the
+// operator's script to start and stop servers. Single-threaded. ScalingPlan chooses the steps, and all durable state is
+// in the cluster.
 
 import Glibc
 import Gossip
@@ -60,7 +60,7 @@ package enum AutoscaleCommand {
 
 struct ScalingExecutor {
     private static let lookMs: UInt64 = 500
-    /// With `--once`: an election is over by then.
+    /// With `--once`, give up after this many failed polls, which is longer than an election takes.
     private static let looksInVainMax = 4
 
     private struct Child {
@@ -78,7 +78,7 @@ struct ScalingExecutor {
     private var urls: [StatusURL]
     private var plans: [String: ScalingPlan] = [:]
     private var children: [Child] = []
-    /// What was said last, so that it is said once.
+    /// The last message, kept to suppress repetitions.
     private var said = ""
     private var hasFailed = false
     private var looksInVain = 0
@@ -101,12 +101,12 @@ struct ScalingExecutor {
             let isDone = look()
             if isOnce, children.isEmpty, isDone || hasFailed { return hasFailed ? 1 : 0 }
             var entry = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)
-            // Commands that run go on without us: they change nothing that another one wouldn't.
+            // On a signal, leave running scripts alone: a restarted `triad autoscale` would take the same steps.
             if poll(&entry, 1, Int32(Self.lookMs)) > 0 { return 0 }
         }
     }
 
-    /// One look and what follows from it. True when nothing is left to do.
+    /// Polls the status once and starts the resulting steps. Returns true when nothing is left to do.
     private mutating func look() -> Bool {
         reap(now: Runtime.now())
         guard let report = ask() else {
@@ -153,9 +153,9 @@ struct ScalingExecutor {
         return isDone
     }
 
-    // MARK: What it asks
+    // MARK: Requests
 
-    /// Of the first node that answers and is in touch with a majority; that one is asked first from then on.
+    /// Fetches the status from the first node that responds and has a quorum. That node is tried first next time.
     private mutating func ask() -> StatusReport? {
         var problems: [String] = []
         for (place, url) in urls.enumerated() {
@@ -242,7 +242,7 @@ struct ScalingExecutor {
         Console.error("\(clock) \(backend): \(step) failed: \(problem)\(again)")
     }
 
-    // MARK: What it says
+    // MARK: Output
 
     private var clock: String { StatusText.time(System.wallMilliseconds()) }
 

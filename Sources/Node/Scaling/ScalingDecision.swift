@@ -1,33 +1,35 @@
-// ScalingDecision: how many servers a backend should have for the load it has. Pure: a sample a second in, a number out.
+// ScalingDecision: computes a backend's desired server count from its load. Pure: one sample per second in, a count
+// out.
 //
-// Up at once: as soon as the mean of `window` needs more servers than are wanted. Down late, to the largest number that was
-// needed at any moment of `coolDown`, counted as if each server took only `fill` of its share. So a short lull changes nothing,
-// and a number isn't left for one that would be left again at once. Down in one step, not one server at a time: what was
-// enough for the whole of that time is enough. `upCoolDown` lies between any two changes, so that what was asked for can begin.
+// It scales up as soon as the mean load over `window` needs more servers. It scales down only to the largest count
+// needed at any time during `coolDown`, assuming that each server takes only `fill` of its share. So a short lull
+// changes nothing, and the count doesn't flap. Scaling down is a single step, because that count was enough for the
+// whole period. Any two changes are at least `upCoolDown` apart, so that new servers have time to start.
 //
-// Nothing is decided while metrics aren't complete, and a gap of more than `gapMax` begins window and cool-down anew.
+// No decision is made while the metrics are incomplete. A gap longer than `gapMax` restarts the window and the
+// cool-down.
 
 import Gossip
 import NodeBase
 import NodeConfiguration
 
 struct ScalingDecision: Sendable {
-    /// In the order of time, at most one a second for the longest cool-down.
+    /// Oldest first: at most one sample per second, covering the cool-down and one window.
     private var samples: [(at: Instant, load: Double, enough: Int)] = []
-    /// When samples without a gap began.
+    /// The start of the current unbroken series of samples.
     private var since: Instant?
-    /// What was wanted when it was last asked, and since when.
+    /// The desired count at the last `decide`, and since when it has had that value.
     private var wanted: (count: Int?, since: Instant)?
-    /// The mean of the window; nil while it isn't full.
+    /// The mean load over the window; nil until the window is full.
     private(set) var load: Double?
 
-    /// Without a sample for longer what came before tells nothing any more: a node's start takes less, or an election.
+    /// A longer gap discards the earlier samples. A node restart or an election takes less time.
     static let gapMax = Duration.seconds(5)
 
-    /// The metrics aren't complete now.
+    /// Suspends decisions, because the metrics are incomplete.
     mutating func interrupt() { load = nil }
 
-    /// Takes in the load of a moment; call it once a second.
+    /// Adds a load sample. Call it once a second.
     mutating func note(_ load: Double, _ rules: ScalingRules, now: Instant) {
         if let last = samples.last, last.at.duration(to: now) > Self.gapMax {
             samples = []
@@ -48,9 +50,9 @@ struct ScalingDecision: Sendable {
         return recent.isEmpty ? 0 : recent.reduce(0) { $0 + $1.load } / Double(recent.count)
     }
 
-    /// What should be wanted from now on; nil: what is wanted already.
+    /// Returns the new desired count and the reason; nil if the count stays the same.
     /// - Parameters:
-    ///   - current: what the cluster agreed on; nil: nothing yet.
+    ///   - current: the cluster's agreed count; nil if there is none yet.
     ///   - serving: servers that take requests now.
     mutating func decide(current: Int?, serving: Int, _ rules: ScalingRules, now: Instant) -> (
         count: Int, reason: String
@@ -61,7 +63,7 @@ struct ScalingDecision: Sendable {
         let told =
             "\(JSONWriter.text(load, decimals: load < 10 ? 1 : 0)) \(rules.share.unit), \(rules.share.perServer) per server"
         guard let current else {
-            // It begins with what is there.
+            // The first decision starts from the servers that are already serving.
             return (rules.clamped(Swift.max(need, serving)), "starting from \(serving) serving: \(told)")
         }
         if current < rules.min { return (rules.min, "the configured minimum is \(rules.min)") }

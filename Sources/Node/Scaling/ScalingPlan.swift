@@ -1,16 +1,16 @@
-// ScalingPlan: what `triad autoscale` does next so that a backend has as many servers as the cluster wants. Pure: what a status
-// says and what became of earlier steps in, steps out. All that matters is in the cluster's state, so it may be stopped at any
-// moment, and another one goes on from there.
+// ScalingPlan: chooses the steps with which `triad autoscale` brings a backend to its desired server count. Pure: the
+// status and the results of earlier steps in, steps out. All durable state is in the cluster, so the command can be
+// stopped and restarted at any time.
 //
-//   a server that is     and there are   gets
-//   down                 too few         start, and when it is up: ready
-//   drained and up       too few         ready: nothing to start
-//   up and ready         too many        drain, the file's last ones first
-//   drained and up       enough          stop, when nothing is under way there any more, or after `drainTimeout`
-//   drained and down     –               ready, so that it serves when it is started by anyone
+//   server state       serving count   step
+//   down               too low         start, then ready once it is up
+//   drained and up     too low         ready
+//   ready and up       too high        drain, starting from the end of the configured list
+//   drained and up     sufficient      stop, when it has no sessions left or after `drainTimeout`
+//   drained and down   any             ready, so that it serves if it is started by other means
 //
-// Servers in `maint` and backups are nobody's business here. Nothing is drained or stopped unless the rest that serve are
-// as many as are wanted.
+// Backup servers and servers in `maint` are ignored. A server is drained or stopped only if the remaining ones meet the
+// desired count.
 
 import Gossip
 
@@ -19,14 +19,14 @@ struct ScalingPlan {
     struct Server: Equatable {
         var id: String
         var isUp: Bool
-        /// Its health isn't known yet, or it asks to be drained by itself: neither serves nor can be started.
+        /// The server's health is unknown, or it requested a drain itself. It neither serves nor can be started.
         var isUnknown = false
         var admin: AdminState
-        /// All nodes' together.
+        /// The total over all nodes.
         var sessions = 0
         var isBackup = false
 
-        /// Whether it is started and stopped here at all.
+        /// Whether autoscaling manages this server.
         var isOurs: Bool { !isBackup && admin != .maint }
         var serves: Bool { isUp && admin == .ready }
     }
@@ -42,11 +42,11 @@ struct ScalingPlan {
     }
 
     struct Options: Equatable {
-        /// How long requests under way may keep a server from being stopped.
+        /// How long to wait for open requests before a server is stopped anyway.
         var drainTimeout: Duration = .seconds(30)
         /// How long a server that was started may take to be up.
         var startTimeout: Duration = .seconds(60)
-        /// Between a drain and the first look at what is under way: nodes tell it once a second.
+        /// The minimum drain time before the session count is trusted. Nodes report it once a second.
         var drainMin: Duration = .seconds(3)
     }
 
@@ -56,18 +56,18 @@ struct ScalingPlan {
     private enum Phase: Equatable {
         /// A step is being carried out.
         case busy(Step)
-        /// It was started, and isn't up yet.
+        /// The server was started, but isn't up yet.
         case starting(until: Instant)
-        /// It was stopped, and counts as up still.
+        /// The server was stopped, but is still reported as up.
         case stopping(until: Instant)
         case draining(since: Instant)
-        /// A step failed; none before then.
+        /// A step failed, and the server is in backoff.
         case resting(until: Instant)
     }
 
     private struct Work {
         var phase: Phase?
-        /// After the next failure.
+        /// The backoff after the next failure.
         var pause = ScalingPlan.pauseMin
     }
 
@@ -76,7 +76,7 @@ struct ScalingPlan {
 
     init(options: Options = Options()) { self.options = options }
 
-    /// The steps to begin now. Each is reported to `ended` before the next one for its server.
+    /// Returns the steps to start now. A server gets no further step until its current one is reported to `ended`.
     mutating func steps(wanted: Int, servers: [Server], now: Instant) -> [Step] {
         let ours = servers.filter(\.isOurs)
         works = works.filter { work in ours.contains { $0.id == work.key } }
@@ -106,14 +106,14 @@ struct ScalingPlan {
         return steps
     }
 
-    /// Exactly as many serve as are wanted, and nothing is under way.
+    /// Whether exactly the desired number of servers is serving, and no step is in progress.
     func isDone(wanted: Int, servers: [Server]) -> Bool {
         let ours = servers.filter(\.isOurs)
         let serving = ours.count(where: \.serves)
         return serving == wanted && !ours.contains { $0.admin == .drain } && works.values.allSatisfy { $0.phase == nil }
     }
 
-    /// A step is over.
+    /// Records the result of a step.
     mutating func ended(_ step: Step, succeeded: Bool, now: Instant) {
         guard succeeded else { return fail(step.server, now: now) }
         var work = works[step.server] ?? Work()
@@ -126,7 +126,7 @@ struct ScalingPlan {
         works[step.server] = work
     }
 
-    /// How long nothing will be tried with a server after its last failure.
+    /// The remaining backoff of a server after a failed step.
     func pause(of server: String, now: Instant) -> Duration? {
         guard case .resting(let until)? = works[server]?.phase else { return nil }
         return now.duration(to: until)
@@ -139,7 +139,7 @@ struct ScalingPlan {
         works[server] = work
     }
 
-    /// What the status says of a server, against what was done with it.
+    /// Updates a server's phase from its reported status.
     private mutating func look(at server: Server, now: Instant) {
         var work = works[server.id] ?? Work()
         switch work.phase {
@@ -158,13 +158,13 @@ struct ScalingPlan {
             if !server.isUp || server.admin != .drain { work.phase = nil }
         case .busy: break
         case nil:
-            // Somebody else drained it, or a former life of this command.
+            // An operator or an earlier run of this command drained the server.
             if server.isUp, server.admin == .drain { work.phase = .draining(since: now) }
         }
         works[server.id] = work
     }
 
-    /// Started, by this command or the one before a failover of it, and not serving yet.
+    /// Whether the server is being started or set to ready, and isn't serving yet.
     private func isComing(_ server: Server) -> Bool {
         switch works[server.id]?.phase {
         case .starting: true
