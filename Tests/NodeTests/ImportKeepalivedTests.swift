@@ -24,7 +24,7 @@ import Testing
             """
         let result = try convert(backend("server a 10.0.1.1:80"), keepalived)
         #expect(try load(result).nodes.map(\.priority) == priorities)
-        let asks = result.text?.contains("DECIDE: its priority, from its own keepalived.conf") == true
+        let asks = result.text?.contains("DECIDE: this node's priority, from its own keepalived.conf") == true
         #expect(asks == (priorities[1] > 0))
     }
 

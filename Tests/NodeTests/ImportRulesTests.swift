@@ -91,7 +91,7 @@ import Testing
         let result = try convert(routing(line))
         #expect(try rules(result) == expected.split(separator: "|").map(String.init))
         // Rules that ask for the client's address trust no proxy, and refusals take all spellings of a path: both are named.
-        let named = ["trustedProxies is []", "refused in any case"]
+        let named = ["trustedProxies is []", "deny rules ignore case"]
         #expect(
             !result.notes.contains { note in note.isLost && !named.contains { "\(note)".contains($0) } },
             "\(result.notes.filter(\.isLost))")

@@ -115,8 +115,8 @@ struct ImportServersTests: ImportSuite {
 
     @Test func ownAddressesAreAskedAbout() throws {
         let result = try convert(backend("server a 127.0.0.1:9000 check"))
-        #expect(result.text?.contains("DECIDE: 127.0.0.1 is each node's own") == true)
-        #expect(result.notes.contains { "\($0)".contains("write the machine's address") })
+        #expect(result.text?.contains("DECIDE: 127.0.0.1 is local to each node") == true)
+        #expect(result.notes.contains { "\($0)".contains("use the machine's address") })
     }
 
     // MARK: Checks
@@ -180,7 +180,7 @@ struct ImportServersTests: ImportSuite {
 
     @Test func lostExpectationsAreAskedAbout() throws {
         let lines = "option tcp-check\n  tcp-check expect rstring role:.*\n  server a 10.0.1.1:80 check"
-        #expect(try convert(backend(lines)).text?.contains("DECIDE: line 8 isn't asked") == true)
+        #expect(try convert(backend(lines)).text?.contains("DECIDE: line 8 isn't converted") == true)
     }
 
     @Test(arguments: [

@@ -24,10 +24,10 @@ struct ImportSyntaxTests {
     }
 
     @Test(arguments: [
-        ("a \"b", "f:1: a \" is never closed"), ("a 'b", "f:1: a ' is never closed"),
-        ("bind :80\nfrontend a", "f:1: \"bind\" stands before any section"), ("# nothing", "f:1: holds no section"),
-        ("{ cluster: 1 }", "f:1: \"{\" stands before any section"),
-        ("global\n" + String(repeating: "a ", count: 300), "f:2: has 300 words"),
+        ("a \"b", "f:1: unclosed \""), ("a 'b", "f:1: unclosed '"),
+        ("bind :80\nfrontend a", "f:1: \"bind\" is outside any section"), ("# nothing", "f:1: no section found"),
+        ("{ cluster: 1 }", "f:1: \"{\" is outside any section"),
+        ("global\n" + String(repeating: "a ", count: 300), "f:2: the line has 300 words"),
     ])
     func refuses(_ text: String, _ message: String) {
         do {
@@ -91,11 +91,11 @@ struct ImportSyntaxTests {
     }
 
     @Test(arguments: [
-        ("a {", "f:1: this { is never closed"), ("}", "f:1: a } without its {"),
-        ("{ a }", "f:1: a { with nothing before it"),
-        ("a {\n}\n}", "f:3: a } without its {"), ("a \"b", "f:1: a \" is never closed"),
-        ("# a", "f:1: holds no statement"),
-        (String(repeating: "a { ", count: 20), "f:1: blocks are more than 16 deep"),
+        ("a {", "f:1: unclosed {"), ("}", "f:1: unexpected } without a matching {"),
+        ("{ a }", "f:1: unexpected { without a statement before it"),
+        ("a {\n}\n}", "f:3: unexpected } without a matching {"), ("a \"b", "f:1: unclosed \""),
+        ("# a", "f:1: no statement found"),
+        (String(repeating: "a { ", count: 20), "f:1: blocks are nested more than 16 levels deep"),
     ])
     func refusesBlocks(_ text: String, _ message: String) {
         do {

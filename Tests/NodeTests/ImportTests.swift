@@ -355,7 +355,7 @@ struct ImportTests: ImportSuite {
         #expect(configuration.timeouts[.tunnel] == .seconds(1800))
         let week = try convert("listen db\n  bind :5432\n  timeout client 7d\n  server a 10.0.1.1:5432 check\n")
         let told = try outcome(week, "timeout client 7d")
-        #expect("\(told)".contains("1d is the longest there is"))
+        #expect("\(told)".contains("capped at the maximum of 1d"))
     }
 
     @Test func theOldForm() throws {

@@ -1,30 +1,31 @@
-// HAProxyAction: what a rule of haproxy's does (`http-request`, `http-response`, `tcp-request`, `redirect`), as members of a rule here.
+// HAProxyAction: converts the action of an haproxy rule (`http-request`, `http-response`, `tcp-request`, `redirect`) to
+// the members of a Triad rule.
 
 import Proxy
 import NodeConfiguration
 
 struct HAProxyAction {
-    /// `answer: 403`
+    /// Members of the rule as JSON5 text, such as `answer: 403`.
     var members: [String] = []
     var fields: [ImportDraft.Rule.Field] = []
-    /// Its requests get no further: whatever of it is lost, they stay outside.
+    /// The action denies access. It fails closed: its requests stay denied even if it can't be converted exactly.
     var keepsOut = false
-    /// Later rules of its list aren't for its requests.
+    /// The action exempts its requests from the later rules of the same list (`allow`, `accept`).
     var spares = false
-    /// What of it is lost, or why all of it is.
+    /// Describes the part of the action that isn't converted, or why none of it is.
     var loss: String?
     var remark: String?
-    /// What somebody can write in place of a 403.
+    /// A hint on what the operator can write instead of the 403.
     var advice: String?
-    /// Why nothing has to be done.
+    /// Why the action is not needed.
     var needless: String?
-    /// What later conditions find changed.
+    /// The parts of the request that the action modifies. Later haproxy conditions see the modified values.
     var changes: Set<HAProxyScene.Part> = []
 
     var isNothing: Bool { members.isEmpty && fields.isEmpty && !keepsOut && !spares }
-    /// Its requests go to no server.
+    /// The proxy responds itself, so the request reaches no server.
     var answers: Bool { members.contains { $0.hasPrefix("redirect: ") || $0.hasPrefix("answer: ") } }
-    /// All that is left of it is that clients can't write the header.
+    /// The header's value can't be converted. The rule only removes the header, so that clients can't forge it.
     var losesValue: Bool { loss != nil && !fields.isEmpty }
 
     static let refused = "answer: 403"
@@ -35,12 +36,12 @@ struct HAProxyAction {
         (self.loss, self.changes) = (loss, changes)
     }
 
-    /// - Parameter words: behind the keyword, without the condition. What isn't understood stays there.
+    /// - Parameter words: the words after the keyword, without the condition. Unrecognized words are left in it.
     init(_ words: inout ImportWords, _ scene: HAProxyScene) {
         switch words.keyword {
         case "http-response" where words.next == "deny", "http-after-response" where words.next == "deny":
             self.init(refusing: &words, status: 502)
-            loss = "responses can't be asked"
+            loss = "rules can't test responses"
         case "http-response" where words.next == "allow", "http-after-response" where words.next == "allow":
             self.init()
             spares = words.take() != nil
@@ -53,7 +54,7 @@ struct HAProxyAction {
         case "tcp-response":
             _ = words.take()
             self.init(connection: &words)
-            if !spares { loss = "what servers send isn't looked at" }
+            if !spares { loss = "Triad doesn't inspect what servers send" }
         default: self.init(request: &words, scene)
         }
     }
@@ -69,21 +70,21 @@ struct HAProxyAction {
         case "deny": self.init(refusing: &words, status: 403)
         case "tarpit":
             self.init(refusing: &words, status: 500)
-            loss = "nobody is kept waiting: the answer comes at once"
+            loss = "Triad has no tarpit: it responds immediately"
         case "reject", "silent-drop":
             self.init(refusing: &words, status: 403)
-            loss = "a request is answered, its connection isn't closed"
+            loss = "Triad responds to the request instead of closing the connection"
         case "auth":
             self.init(refusing: &words, status: 403)
             if words.take("realm") { _ = words.take() }
             loss = "passwords aren't copied"
-            advice = "users: \"staff.htpasswd\" in place of answer, a file that `htpasswd -B` makes"
+            advice = "replace answer with users: \"staff.htpasswd\", a file created by `htpasswd -B`"
         case "return": self.init(returning: &words)
         case "use-service",
             _ where verb.hasPrefix("lua."):
-            // It may ask who the client is, or answer what no server should.
+            // A service or script may authenticate the client, or handle requests that must not reach a server.
             self.init(refusing: &words, status: 403)
-            loss = "there are no services and scripts in the proxy"
+            loss = "Triad has no built-in services or Lua scripts"
             _ = words.takeAll()
         case "redirect":
             _ = words.take()
@@ -91,11 +92,11 @@ struct HAProxyAction {
         case "replace-path", "set-path": self.init(path: &words, scene)
         case "set-nice", "wait-for-handshake":
             self.init()
-            needless = "requests are served in turn, when TLS is complete"
+            needless = "Triad has no request priorities, and always waits for the TLS handshake"
             _ = words.takeAll()
         case "disable-l7-retry":
-            self.init(lost: "what can be repeated safely is, when a server fails: retries: { max: 0 } ends that")
-        case "set-src", "set-src-port": self.init(lost: "the client's address is that of the connection", [.source])
+            self.init(lost: "Triad retries requests that are safe to repeat; retries: { max: 0 } disables this")
+        case "set-src", "set-src-port": self.init(lost: "rules can't change the client's address", [.source])
         case "set-method": self.init(lost: Self.rewriting, [.method])
         case "set-query": self.init(lost: Self.rewriting, [.query])
         case "set-uri", "set-pathq", "replace-uri", "replace-pathq", "normalize-uri":
@@ -104,12 +105,13 @@ struct HAProxyAction {
             let name = words.rest.dropFirst().first?.lowercased() ?? ""
             self.init(lost: Self.rewriting, [name == "host" ? .host : .field(name)])
         case _ where verb.hasPrefix("track-sc") || verb.hasPrefix("sc-"):
-            self.init(lost: "limits for each client are frontends[].perSource")
+            self.init(lost: "configure per-client rate limits in frontends[].perSource")
         default: self.init(change: &words, "Request", scene)
         }
     }
 
-    private static let rewriting = "rules change headers and beginnings of paths: see rules in CONFIGURATION.md"
+    private static let rewriting =
+        "rules can only change headers and path prefixes; see rules in cluster/docs/configuration.md"
 
     private init(refusing words: inout ImportWords, status: Int) {
         self.init()
@@ -117,15 +119,15 @@ struct HAProxyAction {
         keepsOut = true
         let status = words.take("deny_status") || words.take("status") ? words.takeNumber(200...599) ?? 0 : status
         members = ["answer: \(RuleAnswer.statuses.contains(status) ? status : 403)"]
-        if !RuleAnswer.statuses.contains(status) { loss = "an answer can't have the status \(status)" }
+        if !RuleAnswer.statuses.contains(status) { loss = "a rule can't respond with status \(status)" }
     }
 
     /// `return status 200 content-type text/plain string ok`
     private init(returning words: inout ImportWords) {
         self.init(refusing: &words, status: 200)
-        // Others are pages for everybody.
+        // A 2xx response is a public page, not a denial.
         keepsOut = !members.contains { $0.hasPrefix("answer: 2") }
-        if !words.rest.isEmpty { loss = "a rule answers with a status alone: its text is frontends[].errorPages" }
+        if !words.rest.isEmpty { loss = "a rule sets only the status; configure the body in frontends[].errorPages" }
     }
 
     // MARK: headers
@@ -143,23 +145,24 @@ struct HAProxyAction {
         guard token(name[...]) != nil, !Configuration.RequestRule.ownFields.contains(lower),
             message == "Response" || lower != "host" || verb == "set-header"
         else {
-            loss = "triad writes \(lower) itself"
+            loss = "Triad manages the header \(lower) itself"
             return
         }
         _ = (words.take(), words.take())
         let removal = ImportDraft.Rule.Field(key: "remove\(message)Headers", name: name)
         if verb == "del-header" {
-            // `-m beg`: others than this one.
-            if words.rest.isEmpty { fields = [removal] } else { loss = "a rule removes headers by their whole names" }
+            // With `-m beg` and similar options, haproxy removes every header whose name matches.
+            if words.rest.isEmpty { fields = [removal] } else { loss = "a rule can remove headers only by exact name" }
             return
         }
         var format = HAProxyFormat(scene)
         guard let value = words.next.flatMap({ format.text($0, inResponse: message == "Response") }) else {
-            loss = "its value can't be written: texts know {client}, {host}, {path}, {query} and {requestId}"
-            // Nobody else may write what servers believe to be haproxy's.
+            loss =
+                "the value can't be converted: the placeholders are {client}, {host}, {path}, {query} and {requestId}"
+            // Servers trust this header because haproxy sets it, so clients must not be able to forge it.
             if message == "Request", verb == "set-header", lower != "host" {
                 fields = [removal]
-                loss = "\(loss ?? ""). Clients' own are removed"
+                loss = "\(loss ?? ""). The header is removed from client requests"
             }
             _ = words.takeAll()
             return
@@ -174,12 +177,12 @@ struct HAProxyAction {
     /// `location URL`, `prefix URL` or `scheme https`, with `code` and `drop-query`.
     private init(redirection words: inout ImportWords, _ scene: HAProxyScene) {
         self.init()
-        advice = "redirect: \"…\" in place of answer"
+        advice = "replace answer with redirect: \"…\""
         var (kind, place, status, dropsQuery) = ("", "", 302, false)
         while let option = words.take() {
             switch option {
             case "location", "prefix", "scheme": (kind, place) = (option, words.take() ?? "")
-            // No target that can be written is empty.
+            // A target that can be converted is never empty.
             case "ignore-empty": break
             case "code": status = words.takeNumber(300...399) ?? 0
             case "drop-query": dropsQuery = true
@@ -192,10 +195,10 @@ struct HAProxyAction {
             !scene.hasChanged(.path) || kind == "location", kind != "scheme" || !scene.hasChanged(.host)
         else {
             members = [Self.refused]
-            loss = "such a redirection can't be written"
+            loss = "this redirect can't be expressed as a rule"
             return
         }
-        if kind == "scheme", ![80, 443].contains(scene.port) { remark = "the host is written without its port" }
+        if kind == "scheme", ![80, 443].contains(scene.port) { remark = "{host} doesn't include the port" }
         remark = remark ?? format.remark
         members = ["redirect: \(ImportText.quoted(target))", "status: \(status)"]
     }
@@ -206,7 +209,7 @@ struct HAProxyAction {
         case "location": if !target.contains("?") { target += "?" }
         case "prefix":
             if target == "/" { target = "" }
-            // A host alone keeps path and query anyway.
+            // A redirect to a bare host keeps the path and query by default.
             let isHost = target.firstRange(of: "://").map { !target[$0.upperBound...].contains("/") } ?? false
             if dropsQuery || !isHost { target += "{path}\(dropsQuery ? "?" : "")" }
         case "scheme": target += "://{host}\(dropsQuery ? "{path}?" : "")"
@@ -219,7 +222,7 @@ struct HAProxyAction {
         return (isPlace || isAddress) && target.utf8.allSatisfy { (33...126).contains($0) } ? target : nil
     }
 
-    /// `replace-path ^/api/(.*) /\1`, `set-path %[path,regsub(^/api/,/)]`: another beginning, or none.
+    /// Converts `replace-path ^/api/(.*) /\1` and `set-path %[path,regsub(^/api/,/)]`, which replace or strip a prefix.
     private init(path words: inout ImportWords, _ scene: HAProxyScene) {
         self.init(lost: Self.rewriting, [.path])
         let arguments = Array(words.rest.dropFirst())
@@ -234,7 +237,7 @@ struct HAProxyAction {
             let parts = arguments[0].dropFirst(14).dropLast(2).split(separator: ",", omittingEmptySubsequences: false)
             if parts.count == 2 { (from, to) = (String(parts[0]), String(parts[1])) }
         }
-        if from.hasPrefix("^") { from.removeFirst() } else { remark = "at the path's beginning alone" }
+        if from.hasPrefix("^") { from.removeFirst() } else { remark = "only the start of the path is matched" }
         let isUsual = { (path: String) in
             path.hasPrefix("/") && path.hasSuffix("/") && Configuration.Route.isPath(path)
                 && RequestPath.normalized(path) == path && !path.contains { "\\.[]()*+?|^$".contains($0) }
@@ -257,15 +260,16 @@ struct HAProxyAction {
             spares = words.take() != nil
         case "reject", "silent-drop", "close":
             self.init(refusing: &words, status: 403)
-            loss = "clients get an answer, their connections aren't closed"
-        // Its section is one of HTTP then.
+            loss = "Triad responds to clients instead of closing their connections"
+        // `HAProxyProxy.finish` switches the whole section to HTTP mode.
         case "switch-mode" where words.take("switch-mode", "http"):
             self.init()
             spares = true
-        case "set-src": self.init(lost: "the client's address is that of the connection", [.source])
+        case "set-src": self.init(lost: "rules can't change the client's address", [.source])
         case let verb where verb.hasPrefix("track-sc") || verb.hasPrefix("sc-"):
-            self.init(lost: "limits for each client are frontends[].perSource")
-        default: self.init(lost: "connections are accepted or not: see frontends[] in CONFIGURATION.md")
+            self.init(lost: "configure per-client rate limits in frontends[].perSource")
+        default:
+            self.init(lost: "Triad has no such connection action; see frontends[] in cluster/docs/configuration.md")
         }
     }
 }

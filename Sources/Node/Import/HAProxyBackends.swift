@@ -1,33 +1,34 @@
-// HAProxyBackends: haproxy's `backend` sections, and the servers of `listen`, as backends: names, one check for all servers, what
-// is said once for a backend here and for each server there.
+// HAProxyBackends: converts haproxy's `backend` sections, and the servers of `listen` sections, to backends. haproxy
+// sets checks and other options per server; Triad sets most of them per backend.
 
 import Proxy
 import NodeBase
 
 extension HAProxyReader {
-    /// Each backend's name here: other characters than letters, digits, `-`, `_` and `.` can't be in it, nor more than 64.
+    /// Assigns each backend its name in the result: at most 64 letters, digits, `-`, `_` and `.`.
     mutating func nameBackends(_ proxies: [HAProxyProxy]) {
         var names = ImportNames()
         for proxy in proxies where proxy.isBackend {
             if backendNames[proxy.name] != nil {
                 notes.add(
-                    proxy.line.number, proxy.line.text, .notConverted("another section has this name, and counts"))
+                    proxy.line.number, proxy.line.text,
+                    .notConverted("an earlier section has the same name and is used instead"))
                 continue
             }
             let name = names.add(proxy.name)
-            // Those of a `listen` are also for requests that other frontends send there.
+            // The rules of a `listen` section also apply to requests that other frontends send to it.
             let rules = proxy.rules
             backendNames[proxy.name] = HAProxyBackendName(
                 name: name, rules: rules, refuses: proxy.kind == "backend" && proxy.refuses)
             if name != proxy.name {
-                notes.add(proxy.line.number, proxy.line.text, .converted("backends[], by the name \(name)"))
+                notes.add(proxy.line.number, proxy.line.text, .converted("backends[], renamed to \(name)"))
             }
         }
         nobody = names.add("nobody")
     }
 
     mutating func backends(_ serving: [HAProxyProxy]) {
-        // The timeouts of the frontends that may lead to each.
+        // For each backend, the timeouts of the frontends that can route to it.
         var clients: [String: [HAProxyTimeouts]] = [:]
         for proxy in serving where proxy.kind != "backend" {
             let names = [proxy.name, proxy.defaultBackend?.words.last ?? ""] + proxy.choices.map { $0.line.words[1] }
@@ -42,7 +43,7 @@ extension HAProxyReader {
     private mutating func backend(_ proxy: HAProxyProxy, clients: [HAProxyTimeouts]) {
         var backend = ImportDraft.Backend(
             name: backendNames[proxy.name]?.name ?? proxy.name, balance: proxy.balance.name)
-        // haproxy itself goes back to roundrobin where there are no requests to look into.
+        // haproxy also falls back to roundrobin in TCP mode, where there is no request to hash.
         if proxy.isTCP, let key = proxy.balance.hashOn, key != "source" {
             backend.balance = "roundrobin"
         } else {
@@ -60,7 +61,7 @@ extension HAProxyReader {
         if certified.count > 1 { backend.tls?.name = nil }
         if backend.tls?.isVerified == true, certified.contains(nil) {
             backend.questions.append(
-                "the name in the servers' certificates (tls.name): haproxy looks at none, triad for what stands in `address`"
+                "the name in the servers' certificates (tls.name); haproxy didn't verify it, Triad by default expects the host in `address`"
             )
         }
         backend.slowStart = options.lazy.compactMap(\.slowStart).first
@@ -68,7 +69,7 @@ extension HAProxyReader {
         backend.neverReuses = !proxy.isTCP && (proxy.neverReuses || options.contains { $0.keepsNone })
         backend.speaksHTTP2 = !proxy.isTCP && options.contains(where: \.getsHTTP2)
         for server in proxy.allServers where proxy.isTCP && server.options.getsHTTP2 {
-            let remedy = "no protocol is offered to servers of mode tcp"
+            let remedy = "Triad doesn't negotiate a protocol with servers in mode tcp"
             notes.add(server.line.number, "server \(server.name) … alpn, proto", .notConverted(remedy))
         }
         backend.resetsWhenDown = options.contains { $0.resetsWhenDown }
@@ -77,7 +78,7 @@ extension HAProxyReader {
         backend.timeouts = proxy.timeouts.ofBackend(clients: clients)
         if proxy.isTCP, proxy.timeouts[.tunnel] == nil, Set(clients.map { $0[.client] }).count > 1 {
             let remedy =
-                "it differs among the frontends that lead here, and timeouts.tunnel is the backend's: the longest counts"
+                "timeouts.tunnel is set per backend, but this backend's frontends have different client timeouts; the longest is used"
             notes.add(proxy.line.number, "\(proxy.line.text) … timeout client", .notConverted(remedy))
         }
         backend.stickCookie = cookie(proxy)
@@ -90,36 +91,39 @@ extension HAProxyReader {
             differences(template, backend, first: first)
         }
         missing(proxy)
-        if proxy.check.hasPassword { backend.questions.append("check.passwordFile: a file with Redis' password") }
+        if proxy.check.hasPassword {
+            backend.questions.append("set check.passwordFile to a file that contains the Redis password")
+        }
         for line in proxy.check.unasked where !backend.servers.isEmpty {
             backend.questions.append(
-                "line \(line.number) isn't asked, so servers that fail it serve, too: \(line.text)")
+                "line \(line.number) isn't converted, so servers that would fail this check receive traffic: \(line.text)"
+            )
         }
         draft.backends.append(backend)
     }
 
-    /// Says which timeouts the section lacks.
+    /// Adds a note that lists the timeouts missing from the section.
     mutating func missing(_ proxy: HAProxyProxy) {
         let missing = proxy.timeouts.missing(kind: proxy.kind).map(\.rawValue)
         if missing.isEmpty { return }
-        let what = "1d, the longest there is, since haproxy waits without end; most want less, such as 50s"
+        let what = "set to the maximum of 1d, because haproxy waits indefinitely; consider a shorter value such as 50s"
         notes.add(
             proxy.line.number, "\(proxy.line.text) without timeout \(missing.joined(separator: ", "))", .converted(what)
         )
     }
 
-    /// nil where haproxy keeps nobody with a server.
+    /// The section's sticky session cookie; nil if haproxy wouldn't set one.
     private mutating func cookie(_ proxy: HAProxyProxy) -> ImportDraft.StickCookie? {
         guard !proxy.isTCP, let cookie = proxy.stickCookie else { return nil }
         let without = proxy.allServers.filter { !$0.options.hasCookie }
         if without.isEmpty || proxy.isCookieDynamic { return cookie }
         if without.count == proxy.allServers.count {
-            let why = "no server has a value for it, so haproxy sets none"
+            let why = "no server has a cookie value, so haproxy never sets the cookie"
             notes.add(proxy.line.number, "\(proxy.line.text): cookie \(cookie.name)", .notNeeded(why))
             return nil
         }
         for server in without {
-            let remedy = "a stickCookie is for all servers: clients stay with this one, too, which had no value for it"
+            let remedy = "stickCookie applies to all servers of a backend, so clients also stick to this one"
             notes.add(server.line.number, "server \(server.name) without cookie", .notConverted(remedy))
         }
         return cookie
@@ -136,7 +140,7 @@ extension HAProxyReader {
         let places = Set(checked.map { [$0.options.checkAddress ?? "", "\($0.options.checkPort ?? 0)"] })
         if places.count > 1 {
             let remedy =
-                "a backend's check goes to one port (check.port), or to each server's own: a connection to that is tried"
+                "all servers of a backend share one check.port; falling back to a TCP check of each server's own port"
             for server in checked where server.options.checkPort != nil || server.options.checkAddress != nil {
                 notes.add(server.line.number, "server \(server.name) … port, addr", .notConverted(remedy))
             }
@@ -149,7 +153,8 @@ extension HAProxyReader {
         return check
     }
 
-    /// `timeout check`: for an answer; a connection has `timeout connect`, and no longer than an interval.
+    /// Applies `timeout check`, which limits the wait for a response. A plain TCP check is limited by `timeout connect`
+    /// and by the interval instead.
     private mutating func limit(
         _ check: inout ImportDraft.Check, to timeout: Int, _ proxy: HAProxyProxy, _ first: HAProxyProxy.Server?
     ) {
@@ -160,8 +165,8 @@ extension HAProxyReader {
         check.timeout = max(timeout, 10)
         guard timeout > check.interval, let first else { return }
         let remedy =
-            "`timeout check` is longer, and a check must be over before the next begins: there is one each "
-            + "\(Quantity.text(.milliseconds(timeout))), and at once when a connection fails"
+            "`timeout check` exceeds the interval, and checks can't overlap: the check runs every "
+            + "\(Quantity.text(.milliseconds(timeout))), and immediately when a connection fails"
         let inter = Quantity.text(.milliseconds(check.interval))
         notes.add(first.line.number, "server \(first.name) … inter \(inter)", .notConverted(remedy))
         check.interval = min(timeout, 3_600_000)
@@ -177,14 +182,19 @@ extension HAProxyReader {
         let (line, options) = (server.line, server.options)
         let shown = "server \(server.name) \(line.words[2])"
         guard let address = server.address, !address.host.isEmpty else {
-            notes.add(line.number, shown, .notConverted("a server has an IP address and a TCP port of its own"))
+            notes.add(
+                line.number, shown,
+                .notConverted(
+                    "a server needs a TCP address; Unix sockets, port ranges and port offsets aren't supported"))
             return
         }
         var (added, outcome) = placed(server, address)
         added.id = names.add(server.name)
         if let address = added.address, !places.insert(address).inserted {
             notes.add(
-                line.number, shown, .notConverted("another server of this backend has this address: raise its weight"))
+                line.number, shown,
+                .notConverted("another server of this backend has the same address; raise that server's weight instead")
+            )
             return
         }
         notes.add(line.number, shown, outcome)
@@ -194,45 +204,48 @@ extension HAProxyReader {
         if let tls = backend.tls, tls.name == nil { added.tlsName = options.tls.name }
         if options.isDisabled {
             added.weight = 0
-            added.comments.append("disabled in haproxy.cfg: weight 0 gets no requests")
-            notes.add(line.number, "\(shown) … disabled", .converted("weight: 0; `triad weight` brings it back"))
+            added.comments.append("disabled in haproxy.cfg; a server with weight 0 receives no requests")
+            notes.add(
+                line.number, "\(shown) … disabled", .converted("weight: 0; re-enable the server with `triad weight`"))
         }
         differences(server, backend, first: first)
         backend.servers.append(added)
     }
 
-    /// The server with its address, or a question for it.
+    /// Converts the server's address. A missing port or a loopback address gets a DECIDE comment.
     private func placed(
         _ server: HAProxyProxy.Server, _ address: HAProxyAddress
     ) -> (ImportDraft.Server, ImportNote.Outcome) {
         var added = ImportDraft.Server(id: server.name, port: address.port)
         var text = "backends[].servers"
-        if !server.options.isChecked { text += "; it had no check, and has one here" }
+        if !server.options.isChecked { text += "; Triad checks this server, although haproxy didn't" }
         let host = address.host == "localhost" ? "127.0.0.1" : address.host
         let numeric = SocketAddress(address: host, port: 1) != nil ? host : resolve?(host)
         guard let port = address.port else {
-            let what = "the port: haproxy used the client's"
+            let what = "the server's port (haproxy used the port that the client connected to)"
             added.comments.append("DECIDE: \(what)")
-            return (added, .converted("\(text), with a placeholder: write \(what)"))
+            return (added, .converted("\(text), with a placeholder address: set \(what)"))
         }
         guard let numeric else {
             added.name = host.lowercased()
-            return (added, .converted("\(text); \(host) is looked up again and again"))
+            return (added, .converted("\(text); \(host) is resolved periodically"))
         }
         added.address = SocketAddress(address: numeric, port: port)
         if numeric != host {
-            added.comments.append("\(host) when this was made")
-            text += "; \(host) was looked up now, and is not while running"
+            added.comments.append("address of \(host) at import time")
+            text += "; \(host) was resolved once, and won't be resolved at run time"
         }
         if added.address?.isLoopback == true {
             added.comments.append(
-                "DECIDE: \(numeric) is each node's own; name the machine, unless every node runs this server")
-            text += "; \(numeric) is each node itself: write the machine's address, unless every node runs this server"
+                "DECIDE: \(numeric) is local to each node; use the machine's address unless every node runs this server"
+            )
+            text += "; \(numeric) is local to each node: use the machine's address unless every node runs this server"
         }
         return (added, .converted(text))
     }
 
-    /// What the server says, and only a backend can say here.
+    /// Notes the server's options that differ from the rest of the backend, where Triad has one setting for all
+    /// servers.
     private mutating func differences(
         _ server: HAProxyProxy.Server, _ backend: ImportDraft.Backend, first: HAProxyServerOptions
     ) {
@@ -240,29 +253,41 @@ extension HAProxyReader {
         var lost: [(what: String, remedy: String)] = []
         if options.isChecked, (options.interval, options.rise, options.fall) != (first.interval, first.rise, first.fall)
         {
-            lost.append(("inter, rise, fall", "a backend has one check: that of its first server"))
+            lost.append(
+                (
+                    "inter, rise, fall",
+                    "all servers of a backend share one check; the first checked server's settings are used"
+                ))
         }
         if !options.isChecked, backend.check.http != nil {
-            lost.append(("without check", "a backend has one check: this server must answer it, too, or is down"))
+            lost.append(
+                (
+                    "without check",
+                    "all servers of a backend share one check; this server is marked down unless it passes"
+                ))
         }
         if options.sendProxy != first.sendProxy {
-            lost.append(("send-proxy", "a backend has one sendProxy for all servers"))
+            lost.append(("send-proxy", "sendProxy applies to all servers of a backend"))
         }
         var tls = options.tls
         tls.name = first.tls.name
         if tls != first.tls {
-            lost.append(("ssl", "a backend's servers are reached alike: like its first checked one"))
+            lost.append(
+                ("ssl", "tls applies to all servers of a backend; the first checked server's settings are used"))
         }
         if options.resetsWhenDown != backend.resetsWhenDown {
             lost.append(
-                ("without on-marked-down", "a backend has one onDown for all servers: its sessions are reset, too"))
+                (
+                    "without on-marked-down",
+                    "onDown applies to all servers of a backend, so this server's sessions are also reset"
+                ))
         }
         if backend.speaksHTTP2, !options.getsHTTP2 {
-            lost.append(("without proto h2", "a backend's servers all get HTTP/2, or none does: http2"))
+            lost.append(("without proto h2", "http2 applies to all servers of a backend"))
         }
         let isCheckedElsewhere = options.checkPort != nil || options.checkAddress != nil
         if options.greetsInChecks, options.sendProxy == nil || isCheckedElsewhere {
-            let remedy = "a check has a PROXY header where requests have one, and only at the server's own port"
+            let remedy = "checks send a PROXY header only if sendProxy is set and they go to the server's own port"
             lost.append(("check-send-proxy", remedy))
         }
         for (what, remedy) in lost { notes.add(number, "server \(server.name) … \(what)", .notConverted(remedy)) }

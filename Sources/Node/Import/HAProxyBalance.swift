@@ -1,12 +1,12 @@
-// HAProxyBalance: `balance` and what belongs to it: how a server is chosen.
+// HAProxyBalance: converts `balance`, `hash-type` and `hash-balance-factor`, which select the load-balancing algorithm.
 
 import NodeConfiguration
 
 struct HAProxyBalance: Sendable, Equatable {
     var name = "roundrobin"
-    /// What `balance: "hash"` looks at.
+    /// The key that `balance: "hash"` hashes.
     var hashOn: String?
-    /// Of the mean load, in percent; nil: a key stays with its server whatever comes.
+    /// A server's maximum load, in percent of the mean; nil: a key stays on its server regardless of load.
     var bound: Int?
 
     mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
@@ -19,18 +19,20 @@ struct HAProxyBalance: Sendable, Equatable {
             guard words.take("consistent") || words.take("map-based") else { return .unknown }
             _ = words.take("sdbm") || words.take("djb2") || words.take("wt6") || words.take("crc32")
             _ = words.take("avalanche")
-            return .needless("a hash is always consistent, and a key's server another one than before")
+            return .needless("hashing is always consistent; keys map to different servers than in haproxy")
         default: return balance(&words)
         }
     }
 
-    /// What stands behind the algorithm means something else here, and is named.
+    /// Reads `balance`. Parameters of the algorithm are left in `words`, so they are reported as not converted.
     private mutating func balance(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         let algorithm = words.take() ?? ""
         let found = Self.balance(algorithm, words.next)
         (name, hashOn) = found ?? ("roundrobin", nil)
         guard let found else {
-            return .lost("\"roundrobin\" is taken; \"hash\" can look at the source, the URI, a header or a cookie")
+            return .lost(
+                "unsupported algorithm, using \"roundrobin\"; \"hash\" supports the source address, the URI, a header or a cookie"
+            )
         }
         if algorithm == "hash" { _ = words.take() }
         if algorithm == "uri" { _ = words.take("path-only") }
@@ -38,9 +40,9 @@ struct HAProxyBalance: Sendable, Equatable {
         return .converted("backends[].balance: \"\(found.0)\"\(key)")
     }
 
-    /// nil: there is nothing like it here.
+    /// Returns Triad's algorithm and hash key; nil if there is no equivalent.
     private static func balance(_ algorithm: String, _ next: String?) -> (String, String?)? {
-        // `balance hash req.cook(sid)` says in another way what the others say.
+        // `balance hash req.cook(sid)` is the generic spelling of the other hash algorithms.
         let text = algorithm == "hash" ? next ?? "" : algorithm
         let parts = text.split(separator: "(", maxSplits: 1)
         let argument = parts.count == 2 && parts[1].hasSuffix(")") ? parts[1].dropLast() : nil

@@ -1,4 +1,4 @@
-// HAProxyBind: one `bind` line: the addresses, and which of its many options change what listens.
+// HAProxyBind: parses one `bind` line: its addresses and the options that affect the listener.
 
 import Proxy
 
@@ -7,50 +7,51 @@ struct HAProxyBind: Sendable {
     var address: String?
     var port: UInt16
     var acceptsProxy = false
-    /// IPv4 clients aren't meant.
+    /// The line accepts only IPv6 clients.
     var isIPv6Only = false
-    /// IPv6 clients aren't.
+    /// The line accepts only IPv4 clients.
     var isIPv4Only = false
     static let everyIPv4 = "0.0.0.0"
     /// nil: clear text.
     var tls: HAProxyBindTLS?
-    /// `proto`; nil: what a client's first bytes say.
+    /// From `proto`; nil: the protocol is detected from the client's first bytes.
     var isHTTP2: Bool?
-    /// Why it would let in others than haproxy does.
+    /// Why the frontend must deny all clients: it would otherwise admit clients that haproxy denies.
     var closure: String?
     var line: ImportLine
-    /// As notes have it.
+    /// The line as it appears in notes.
     var text: String { line.text }
 
-    /// Why options can go, and whether they have a value.
+    /// Options that are not needed: whether each has a value, and the reason.
     private static let notNeeded: [String: (hasValue: Bool, why: String)] = {
-        let name = "it changes no answer"
-        let kernel = "the kernel's defaults are used"
-        let socket = "it is about Unix sockets"
-        let thread = "threads go where the kernel puts them"
+        let name = "this has no effect on traffic"
+        let kernel = "Triad uses the kernel's defaults"
+        let socket = "this applies only to Unix sockets"
+        let thread = "Triad leaves thread scheduling to the kernel"
         return [
             "name": (true, name), "id": (true, name), "backlog": (true, kernel), "tfo": (false, kernel),
             "defer-accept": (false, kernel), "tcp-ut": (true, kernel), "nice": (true, thread),
             "process": (true, thread),
             "thread": (true, thread), "shards": (true, thread), "user": (true, socket), "group": (true, socket),
             "mode": (true, socket), "uid": (true, socket), "gid": (true, socket),
-            "v4v6": (false, "a frontend without an address has every address"),
+            "v4v6": (false, "a frontend without an address listens on IPv4 and IPv6"),
         ]
     }()
-    /// Those that change who is answered, or how.
+    /// Unsupported options that affect which clients are served, or how.
     private static let lost: [String: (hasValue: Bool, remedy: String)] = [
-        "accept-netscaler-cip": (true, "PROXY headers are read: acceptProxy"),
-        "transparent": (false, "a frontend has addresses of this machine only"),
-        "maxconn": (true, "a limit is for the whole frontend: maxConnections"),
-        "level": (true, "who may act has the token of status.tokenFile"),
-        "severity-output": (true, "commands answer in plain words"), "expose-fd": (true, "sockets aren't passed on"),
-        "mss": (true, "the kernel chooses the size of segments: `ip route … advmss`"),
-        "quic-force-retry": (false, "there is no HTTP/3"),
+        "accept-netscaler-cip": (true, "only the PROXY protocol is supported; see acceptProxy"),
+        "transparent": (false, "transparent proxying isn't supported; a frontend listens only on local addresses"),
+        "maxconn": (true, "connection limits are set per frontend; use maxConnections"),
+        "level": (true, "admin access is controlled by the token in status.tokenFile"),
+        "severity-output": (true, "command output has no severity levels"),
+        "expose-fd": (true, "Triad doesn't pass listening sockets to other processes"),
+        "mss": (true, "the kernel chooses the segment size; set it with `ip route … advmss`"),
+        "quic-force-retry": (false, "HTTP/3 isn't supported"),
     ]
     private static let places =
-        "the frontend answers on every interface that its address is reached by: everybody is refused until you decide"
+        "a frontend can't be restricted to an interface or namespace; all clients are denied until you resolve the DECIDE comment"
 
-    /// Reads `addresses`, a list with commas, and notes what can't be had.
+    /// Parses the comma-separated `addresses` and the options in `words`, and notes whatever can't be converted.
     static func read(_ addresses: String, _ words: inout ImportWords, _ notes: inout ImportNotes) -> [HAProxyBind] {
         var model = HAProxyBind(port: 0, line: words.line)
         var (tls, isTLS) = (HAProxyBindTLS(), false)
@@ -62,12 +63,12 @@ struct HAProxyBind: Sendable {
             case "v6only": model.isIPv6Only = true
             case "proto" where words.take("h2"):
                 model.isHTTP2 = true
-                notes.add(number, "bind … proto h2", .notConverted("converted, but clients may use HTTP/1.1, too"))
+                notes.add(number, "bind … proto h2", .notConverted("converted, but clients can also use HTTP/1.1"))
             case "proto" where words.take("h1"):
                 model.isHTTP2 = false
                 tls.protocols = ["http/1.1"]
             case "interface", "namespace":
-                model.closure = "it was open on \(words.take() ?? "") alone"
+                model.closure = "haproxy listened only on \(words.take() ?? "")"
                 notes.add(number, "bind … \(option)", .notConverted(places))
             default:
                 if tls.read(option, &words, &notes) { continue }
@@ -75,7 +76,7 @@ struct HAProxyBind: Sendable {
                     if hasValue { _ = words.take() }
                     notes.add(number, "bind … \(option)", .notNeeded(why))
                 } else {
-                    let (hasValue, remedy) = lost[option] ?? (false, "a frontend has nothing like it")
+                    let (hasValue, remedy) = lost[option] ?? (false, "frontends have no equivalent option")
                     if hasValue { _ = words.take() }
                     notes.add(number, "bind … \(option)", .notConverted(remedy))
                 }
@@ -91,7 +92,8 @@ struct HAProxyBind: Sendable {
             let host = place?.host == "localhost" ? "127.0.0.1" : place?.host
             guard let port = place?.port, let host, host.isEmpty || SocketAddress(address: host, port: port) != nil
             else {
-                let remedy = "a frontend has one port and an IP address or none: write frontends for it by hand"
+                let remedy =
+                    "a frontend needs a single TCP port and, optionally, an IP address; add the frontends manually"
                 notes.add(number, "bind \(text)", .notConverted(remedy))
                 return nil
             }
@@ -106,13 +108,13 @@ struct HAProxyBind: Sendable {
 
 /// haproxy's addresses: `10.0.0.1:80`, `*:80`, `:80`, `[::1]:80`, `:::80`, `ipv4@10.0.0.1:80`, `web:80`.
 struct HAProxyAddress: Sendable, Equatable {
-    /// Empty for every address; else an IP address or a name.
+    /// An IP address or a host name; empty for the wildcard address.
     var host: String
     var port: UInt16?
-    /// `::`, too.
+    /// Also true for the wildcard `::`.
     var isIPv6 = false
 
-    /// nil for what is no TCP address: Unix sockets, descriptors, ranges of ports.
+    /// Fails for anything but a TCP address: Unix sockets, file descriptors, port ranges.
     init?(_ text: String) {
         var text = text[...]
         for family in ["ipv4@", "ipv6@", "tcp@", "tcp4@", "tcp6@"] where text.hasPrefix(family) {

@@ -1,20 +1,20 @@
-// HAProxyBranches: which lines between `.if` and `.endif` are read (2.4 of haproxy's manual).
+// HAProxyBranches: evaluates conditional blocks, `.if` to `.endif` (section 2.4 of haproxy's manual).
 
 struct HAProxyBranches {
     private struct Branch {
-        /// The lines around it are read.
+        /// The enclosing block is active.
         let isReached: Bool
         var isRead: Bool
-        /// One of its parts was read.
+        /// One of this block's branches has been taken.
         var isDone: Bool
     }
 
     private var branches: [Branch] = []
 
-    /// Whether lines are read here.
+    /// Whether the current line is in an active branch.
     var isRead: Bool { branches.last?.isRead ?? true }
 
-    /// Takes a line that begins with a dot.
+    /// Processes a directive that begins with a dot.
     mutating func read(_ line: ImportLine, isSet: (String) -> Bool) -> ImportNote.Outcome {
         let isReached = branches.last?.isReached ?? true
         var condition = HAProxyExpression(line.words.dropFirst().joined(separator: " "), isSet: isSet)
@@ -29,33 +29,36 @@ struct HAProxyBranches {
             branches[branches.count - 1].isDone = wasDone || holds
         case ".endif" where !branches.isEmpty:
             branches.removeLast()
-            return .notNeeded("it ends what .if began")
-        case ".notice", ".warning", ".diag": return .notNeeded("it only prints a message")
-        case ".alert" where !isRead: return .notNeeded("its lines aren't read")
-        case ".alert": return .notConverted("haproxy doesn't start with this: the file isn't for this machine")
-        default: return .notConverted("haproxy knows .if, .elif, .else and .endif, one after the other")
+            return .notNeeded("this only closes an .if block")
+        case ".notice", ".warning", ".diag": return .notNeeded("this only prints a message")
+        case ".alert" where !isRead: return .notNeeded("this is in an inactive branch")
+        case ".alert":
+            return .notConverted("haproxy refuses to start at this line; the file isn't meant for this environment")
+        default:
+            return .notConverted("unknown or misplaced directive; expected .if, .elif, .else and .endif, in that order")
         }
-        if condition.isOdd { return .notConverted("haproxy can't read this condition, and doesn't start") }
+        if condition.isOdd { return .notConverted("invalid condition; haproxy wouldn't start with it") }
         if condition.isGuess {
-            return .notConverted("haproxy's version and features aren't known here: taken for the newest with all")
+            return .notConverted(
+                "haproxy's version and features are unknown; assuming the latest version with all features")
         }
-        return .notNeeded(isRead ? "the lines behind it are read" : "the lines behind it aren't read")
+        return .notNeeded(isRead ? "the lines that follow are imported" : "the lines that follow are skipped")
     }
 }
 
-/// What stands behind `.if`.
+/// Evaluates the condition of an `.if` or `.elif`.
 private struct HAProxyExpression {
     private var rest: Substring
     private let isSet: (String) -> Bool
-    /// It asks what isn't known here.
+    /// The condition depends on haproxy's version or features, so the result is a guess.
     private(set) var isGuess = false
-    /// It isn't written as a condition.
+    /// The condition has a syntax error.
     private(set) var isOdd = false
     private static let depthMax = 32
 
     init(_ text: String, isSet: (String) -> Bool) {
         rest = text[...]
-        // The names that it may ask for are all in the text.
+        // Every variable that the condition can test appears in its text.
         let names = Set(text.split { !($0.isLetter || $0.isNumber || $0 == "_") }.map(String.init).filter(isSet))
         self.isSet = { names.contains($0) }
     }

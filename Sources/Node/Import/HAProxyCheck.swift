@@ -1,8 +1,8 @@
-// HAProxyCheck: how a section's servers are checked: `option httpchk` and its relatives, `http-check`, `tcp-check`.
+// HAProxyCheck: converts a section's health check: `option httpchk` and related options, `http-check`, `tcp-check`.
 //
-// haproxy goes by the last `option …-check` or `httpchk` of a section, whatever its defaults say; `http-check` lines mean
-// something to HTTP checks only, and a section that has some of its own forgets those of its defaults. What a check here
-// can't ask for becomes a `tcp` check: it finds fewer faults, and takes no server out that is well.
+// haproxy uses the last `option …-check` or `httpchk` of a section, overriding its defaults. `http-check` lines apply
+// only to HTTP checks, and a section's own lines replace those of its defaults. A check that Triad can't express
+// becomes a `tcp` check, which detects fewer failures but never marks a healthy server down.
 
 import Proxy
 import NodeConfiguration
@@ -14,33 +14,33 @@ struct HAProxyCheck: Sendable {
 
     private var kind = Kind.connection
     private var request = ImportDraft.Check.HTTP()
-    /// Statuses and text that were asked for; without any haproxy takes 200 to 399.
+    /// The expected statuses, followed by the expected body text. With neither, haproxy accepts 200 to 399.
     private var statuses: [ClosedRange<Int>]?
     private var text: String?
-    /// Why an HTTP check here would ask for something else.
+    /// Why the HTTP check can't be converted.
     private var obstacle: String?
-    /// `http-check` lines, noted when it is known whether they mean anything.
+    /// `http-check` lines. Their notes are added at the end of the section, when the check type is known.
     private var lines: [(words: ImportWords, outcome: ImportNote.Outcome)] = []
-    /// `http-check send` came, which says more than `option httpchk`.
+    /// The section has `http-check send`, which overrides the request of `option httpchk`.
     private var isSent = false
-    /// `expect` lines that can't be asked here.
+    /// `expect` lines that can't be converted.
     private var lost: [ImportLine] = []
-    /// What a check in another protocol says.
+    /// The check for a protocol other than HTTP.
     private var asked = ServiceCheck(.text)
-    /// `tcp-check send` and `expect`, which mean something with `option tcp-check`.
+    /// `tcp-check send` and `expect` lines, which apply only with `option tcp-check`.
     private var talk: [ImportLine] = []
     private var connects: [ImportWords] = []
     private var isTalk = false
-    /// The section's own lines began.
+    /// The section has check lines of its own, which have replaced those of its defaults.
     private var isOwn = false
     /// From `http-check connect port` or `tcp-check connect port`.
     private var connectPort: UInt16?
-    /// `connect ssl`: checks go over TLS, whatever requests do.
+    /// `connect ssl`: checks use TLS even if requests don't.
     private var isOverTLS = false
-    /// `http-check connect` came.
+    /// The section has `http-check connect`.
     private var isConnected = false
 
-    /// haproxy looks at lines with `connect`.
+    /// Whether `connect` lines apply to this check type.
     private var isAsked: Bool { kind == .http || kind == .connection && isTalk }
     var port: UInt16? { connects.count > 1 || !isAsked ? nil : connectPort }
     var usesTLS: Bool { isOverTLS && isAsked }
@@ -50,18 +50,18 @@ struct HAProxyCheck: Sendable {
         (lines, lost, talk, connects) = ([], [], [], [])
     }
 
-    /// Lines that servers had to pass, and needn't here: a replica may serve as if it were the primary.
+    /// Check lines that aren't converted. Without them, a replica may receive traffic as if it were the primary.
     var unasked: [ImportLine] {
         if kind == .http { return lost }
         let others = isTalk ? connects.dropFirst().map(\.line) : []
         return others + (isTalk && service == nil ? talk.filter { $0.words[1] == "expect" } : [])
     }
 
-    /// What is said in another protocol than HTTP; nil: nothing.
+    /// The check for a protocol other than HTTP; nil if there is none.
     var service: ServiceCheck? {
         if kind == .service { return asked }
         guard kind == .connection, isTalk, !talk.isEmpty else { return nil }
-        // However it is asked for, it is what this check is about.
+        // Any exchange that expects `role:master` is a check for the Redis primary.
         if talk.contains(where: { $0.words.last == "role:master" }) { return ServiceCheck(.redis) }
         var check = ServiceCheck(.text)
         for line in talk {
@@ -74,29 +74,29 @@ struct HAProxyCheck: Sendable {
         return check
     }
 
-    /// The server asks for a password, which has a file of its own here.
+    /// The check sends a Redis password, which Triad reads from a separate file.
     var hasPassword: Bool {
         service?.service == .redis && talk.contains { $0.words.count > 2 && $0.words[2].uppercased().hasPrefix("AUTH") }
     }
 
-    /// What is asked for; nil: a connection that opens is enough.
+    /// The HTTP check; nil if the check isn't HTTP or can't be converted.
     var http: ImportDraft.Check.HTTP? {
         guard kind == .http, obstacle == nil else { return nil }
         var http = request
-        // haproxy then looks at the text alone.
+        // With only an expected text, haproxy ignores the status.
         let ranges = statuses ?? [text == nil ? 200...399 : 200...599]
         http.expect = ranges.map { $0.count == 1 ? "\($0.lowerBound)" : "\"\($0.lowerBound)-\($0.upperBound)\"" }
         http.expectBody = text
-        // An answer to HEAD has no text.
+        // A response to HEAD has no body.
         if text != nil, http.method == "HEAD" { http.method = "GET" }
         return http
     }
 
-    /// Notes what the lines came to, when the section is complete.
+    /// Adds the notes for the check lines. Call it at the end of the section.
     func finish(_ notes: inout ImportNotes) {
-        let aside = ImportNote.Outcome.notNeeded("haproxy doesn't look at it without `option tcp-check`")
+        let aside = ImportNote.Outcome.notNeeded("haproxy ignores this without `option tcp-check`")
         for (place, words) in connects.enumerated() {
-            let only = "a check opens one connection, to one port"
+            let only = "a check can open only one connection, to one port"
             notes.settle(
                 words,
                 !isTalk
@@ -105,9 +105,9 @@ struct HAProxyCheck: Sendable {
                         ? .notConverted(only) : .converted("backends[].check of type \"tcp\""))
         }
         for line in talk {
-            // What is sent may be a password.
+            // Hide the text that is sent: it may contain a password.
             let shown = line.words[1] == "expect" ? line.text : "tcp-check \(line.words[1]) …"
-            let lost = "a check sends one text and expects one: send, receive; or asks Redis for its role"
+            let lost = "a check can only send one string and expect one (send, receive), or query a Redis server's role"
             notes.add(
                 line.number, shown,
                 !isTalk ? aside : service == nil ? .notConverted(lost) : .converted("backends[].check"))
@@ -115,9 +115,9 @@ struct HAProxyCheck: Sendable {
         for (words, outcome) in lines {
             if kind != .http {
                 notes.add(
-                    words.line.number, words.shown, .notNeeded("haproxy doesn't look at it without `option httpchk`"))
+                    words.line.number, words.shown, .notNeeded("haproxy ignores this without `option httpchk`"))
             } else if let obstacle, case .converted = outcome {
-                notes.settle(words, .notConverted("\(obstacle); servers are checked by whether a connection opens"))
+                notes.settle(words, .notConverted("\(obstacle); falling back to a TCP check"))
             } else {
                 notes.settle(words, outcome)
             }
@@ -143,9 +143,9 @@ struct HAProxyCheck: Sendable {
             kind = .service
             asked = ServiceCheck(services[second] ?? .smtp)
             if words.take("user") { asked.user = words.take() }
-            // What MySQL has spoken since 4.1.
+            // Selects the protocol of MySQL 4.1 and later.
             _ = words.take("post-41")
-            // haproxy asks whether it answers, not what it is.
+            // haproxy only checks that Redis responds, regardless of its role.
             if second == "redis-check" { asked.role = .any }
             return .converted("backends[].check of type \"\(asked.service.rawValue)\"")
         case ("option", _) where second.hasSuffix("-check") || second == "ssl-hello-chk":
@@ -162,20 +162,20 @@ struct HAProxyCheck: Sendable {
         return .later
     }
 
-    /// What stands behind `connect`; other options stay there.
+    /// Parses the options of `connect`. Unsupported options are left in `words`.
     private mutating func connect(_ words: inout ImportWords) {
         while let option = words.take() {
             switch option {
             case "port": connectPort = words.takeNumber(1...65535).map { UInt16(clamping: $0) } ?? connectPort
             case "ssl": isOverTLS = true
-            // The options of the server, as always here.
+            // Triad always connects with the server's options.
             case "default", "linger": break
             default: words.leave(option)
             }
         }
     }
 
-    /// Forgets what the defaults said.
+    /// Discards the check settings inherited from `defaults`, at the section's first check line.
     private mutating func takeOver(keepsRequest: Bool = false) {
         if isOwn { return }
         isOwn = true
@@ -184,7 +184,7 @@ struct HAProxyCheck: Sendable {
         (request, obstacle, isSent) = (ImportDraft.Check.HTTP(), nil, false)
     }
 
-    /// `option httpchk METHOD PATH VERSION`; the version may carry fields: `HTTP/1.1\r\nHost:\ www`.
+    /// `option httpchk METHOD PATH VERSION`. Headers may follow the version: `HTTP/1.1\r\nHost:\ www`.
     private mutating func option(_ line: ImportWords) {
         takeOver()
         kind = .http
@@ -227,18 +227,19 @@ struct HAProxyCheck: Sendable {
             takeOver(keepsRequest: true)
             isConnected = true
             connect(&words)
-            if !words.isEmpty { obstacle = "a check is one request, to the server's own address" }
+            if !words.isEmpty { obstacle = "a check can send only one request, to the server's own address" }
             lines.append((words, .converted("backends[].check.tls, port")))
         case "connect", "set-var", "unset-var":
             takeOver()
-            obstacle = "a check is one request, to one port"
+            obstacle = "a check can send only one request, to one port"
             lines.append((words, .converted("")))
         default: return .unknown
         }
         return .later
     }
 
-    /// `http-check send meth GET uri /up ver HTTP/1.1 hdr Host www body …`. Values of fields may be secrets.
+    /// `http-check send meth GET uri /up ver HTTP/1.1 hdr Host www body …`. Notes omit header values, which may be
+    /// secret.
     private mutating func send(_ line: ImportWords) {
         takeOver()
         var words = line
@@ -265,7 +266,7 @@ struct HAProxyCheck: Sendable {
                 words.shown += " hdr \(value) …"
             case "ver", "comment": words.shown += " \(option) \(value)"
             default:
-                obstacle = "a check's request has no body and no variables"
+                obstacle = "a check request can't have a body or variables"
                 words.shown += " \(option) …"
             }
         }
@@ -275,25 +276,27 @@ struct HAProxyCheck: Sendable {
 
     private mutating func setMethod(_ method: String) {
         request.method = method
-        if !["GET", "HEAD", "OPTIONS"].contains(method) { obstacle = "a check asks by GET, HEAD or OPTIONS" }
+        if !["GET", "HEAD", "OPTIONS"].contains(method) { obstacle = "the check method must be GET, HEAD or OPTIONS" }
     }
 
     private mutating func setPath(_ path: String) {
         request.path = path
         let isVisible = path.utf8.allSatisfy { (33...126).contains($0) }
-        if !path.hasPrefix("/") || !isVisible || path.utf8.count > 1_024 { obstacle = "a check asks for a path" }
+        if !path.hasPrefix("/") || !isVisible || path.utf8.count > 1_024 {
+            obstacle = "the check URI must be a path of at most 1024 visible ASCII characters"
+        }
     }
 
     private mutating func add(field name: String, _ value: String) {
         let value = String(value.trimmed)
         let lower = name.lowercased()
-        if value.contains("%[") { obstacle = "a check sends the same header each time" }
+        if value.contains("%[") { obstacle = "check headers can't contain variables" }
         if lower == "host" {
             let isName = !value.isEmpty && value.utf8.allSatisfy { (33...126).contains($0) }
             request.host = isName ? value : nil
         } else if !["connection", "content-length", "transfer-encoding"].contains(lower) {
             guard token(Substring(name)) != nil, value.utf8.allSatisfy({ (32...126).contains($0) }) else {
-                obstacle = "a check sends headers of visible ASCII characters"
+                obstacle = "check headers must consist of printable ASCII characters"
                 return
             }
             request.headers.removeAll { $0.name.lowercased() == lower }
@@ -301,9 +304,9 @@ struct HAProxyCheck: Sendable {
         }
     }
 
-    // MARK: What is expected
+    // MARK: Expected response
 
-    /// Each has a value.
+    /// Options of `http-check expect` that have one value each.
     private static let expectOptions: Set<String> = [
         "min-recv", "comment", "ok-status", "error-status", "tout-status", "on-success", "on-error", "status-code",
     ]
@@ -313,28 +316,29 @@ struct HAProxyCheck: Sendable {
         let isNegated = words.first == "!"
         if isNegated { words = words.dropFirst() }
         guard words.count == 2, let kind = words.first, let pattern = words.last else {
-            return lose("a check passes by statuses and by text in the body")
+            return lose("a check can only test the status and a string in the body")
         }
         switch kind {
         case "status", "rstatus":
             let matching = kind == "status" ? Self.statuses(pattern) : HAProxyStatusPattern.statuses(pattern)
-            guard let matching else { return lose("expect takes statuses from 200 to 599") }
+            guard let matching else { return lose("expect accepts only statuses from 200 to 599") }
             let ranges = HAProxyStatusPattern.ranges((200...599).filter { matching.contains($0) != isNegated })
-            guard (1...32).contains(ranges.count) else { return lose("expect takes up to 32 ranges of statuses") }
+            guard (1...32).contains(ranges.count) else { return lose("expect accepts 1 to 32 status ranges") }
             statuses = ranges
             return .converted("backends[].check.expect")
         case "string" where !isNegated && !pattern.isEmpty && pattern.utf8.count <= 1024:
             text = pattern
             return .converted("backends[].check.expectBody")
         default:
-            return lose("a check passes by statuses (expect: [200, \"300-399\"]) and by text in the body (expectBody)")
+            return lose(
+                "a check can only test the status (expect: [200, \"300-399\"]) and a string in the body (expectBody)")
         }
     }
 
-    /// The condition is left out; any status passes, since haproxy looks at nothing else than what is expected.
+    /// Drops an `expect` line. Any status then passes, because haproxy tests only what `expect` lines specify.
     private mutating func lose(_ remedy: String) -> ImportNote.Outcome {
         statuses = statuses ?? [200...599]
-        return .notConverted("\(remedy); without it any answer passes")
+        return .notConverted("\(remedy); without this line, any response passes")
     }
 
     private static func statuses(_ pattern: String) -> Set<Int>? {

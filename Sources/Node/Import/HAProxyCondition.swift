@@ -1,26 +1,27 @@
-// HAProxyCondition: what follows `if` or `unless` (7.2 of haproxy's manual): alternatives (`||`), each a row of terms that hold at
-// once; a term is an `acl` by its name, of whose lines one is enough, or `{ … }`. All that rules and routes are made of comes from here.
+// HAProxyCondition: parses the condition after `if` or `unless` (section 7.2 of haproxy's manual). A condition is an OR
+// (`||`) of rows, and a row is an AND of terms. A term is a named `acl`, whose lines are ORed, or an anonymous `{ … }`.
+// The conditions of all rules and routes come from this type.
 
 import Proxy
 import NodeConfiguration
 
 struct HAProxyCondition {
     struct Term {
-        /// One is enough.
+        /// The term matches if any test does.
         let tests: [HAProxyTest]
         var isNegated: Bool
     }
 
-    /// By name, a line each.
+    /// The lines of each ACL, by name.
     typealias ACLs = [String: [ArraySlice<String>]]
 
-    /// One row is enough.
+    /// The condition holds if all terms of any row match.
     private var rows: [[Term]] = []
     private let isUnless: Bool
-    /// The names in it.
+    /// The ACL names that the condition uses.
     private(set) var names: Set<String> = []
 
-    /// haproxy's own acls.
+    /// haproxy's predefined ACLs.
     private static let standard: ACLs =
         ([
             "TRUE": ["always_true"], "FALSE": ["always_false"], "HTTP": ["proto_http"], "WAIT_END": ["wait_end"],
@@ -34,7 +35,7 @@ struct HAProxyCondition {
             "REQ_CONTENT": ["req.len", "gt", "0"],
         ] as [String: [String]]).mapValues { [$0[...]] }
 
-    /// - Parameter words: `if …` or `unless …`; none: every request.
+    /// - Parameter words: `if …` or `unless …`; empty matches every request.
     init(_ words: ArraySlice<String>, _ acls: ACLs, _ scene: HAProxyScene) {
         isUnless = words.first == "unless"
         if words.isEmpty {
@@ -44,7 +45,7 @@ struct HAProxyCondition {
         let terms = words.dropFirst()
         var (start, isInside) = (terms.startIndex, false)
         for (place, word) in zip(terms.indices, terms) {
-            // Between braces `||` is a text to compare with.
+            // Inside braces, `||` is a pattern and not an operator.
             isInside = word.last == "{" || isInside && word != "}"
             guard !isInside, word == "or" || word == "||" else { continue }
             rows.append(row(terms[start..<place], acls, scene))
@@ -64,34 +65,35 @@ struct HAProxyCondition {
                 isNegated.toggle()
                 word.removeFirst()
             }
-            // An exception is for the path as it is written.
+            // A negated term is an exception to the denial, and exceptions match paths exactly as written.
             var scene = scene
             scene.isRefusal = scene.isRefusal && isNegated == isUnless
             if word == "{" {
                 let test = rest.prefix { $0 != "}" }
                 let isClosed = test.endIndex < rest.endIndex
-                add([isClosed ? HAProxyTest(test, scene) : HAProxyTest(unknown: "a { is never closed")])
+                add([isClosed ? HAProxyTest(test, scene) : HAProxyTest(unknown: "unclosed {")])
                 rest = rest.dropFirst(test.count +| 1)
             } else if !word.isEmpty {
                 names.insert(word)
                 let lines = acls[word] ?? Self.standard[word]
-                add(lines?.map { HAProxyTest($0, scene) } ?? [HAProxyTest(unknown: "there is no acl \(word)")])
+                add(lines?.map { HAProxyTest($0, scene) } ?? [HAProxyTest(unknown: "acl \(word) is not defined")])
             }
         }
-        return terms.isEmpty ? [Term(tests: [HAProxyTest(unknown: "an empty condition")], isNegated: false)] : terms
+        return terms.isEmpty ? [Term(tests: [HAProxyTest(unknown: "the condition is empty")], isNegated: false)] : terms
     }
 
-    // MARK: what it comes to
+    // MARK: conversion
 
     private var tests: [HAProxyTest] { rows.joined().flatMap(\.tests) }
 
-    /// What differs, or can't be said.
+    /// The ways in which the converted condition differs from haproxy's.
     var differences: [String] { Self.unique(tests.compactMap(\.difference)) }
     var slips: [String] { Self.unique(tests.compactMap(\.slip)) }
     var remarks: [String] { Self.unique(tests.compactMap(\.remark)) }
     var isWiderInRefusals: Bool { tests.contains(where: \.isWiderInRefusals) }
 
-    /// It may be for all but some clients, and can't say for which: who comes after it, isn't one of them.
+    /// The condition may mean "all clients except the authorized ones", and can't be converted. Dropping its rule would
+    /// let unauthorized clients through to the later rules.
     var sparesClients: Bool {
         rows.joined().contains { term in
             term.tests.contains { test in
@@ -105,7 +107,7 @@ struct HAProxyCondition {
         texts.enumerated().filter { !texts[..<$0.offset].contains($0.element) }.map(\.element)
     }
 
-    /// The requests that it is for; nil where nothing comes near.
+    /// The requests that match, approximated as `bound` says; nil if `.near` has no close equivalent.
     func match(_ bound: HAProxyMatch.Bound) -> HAProxyMatch? {
         var result = isUnless ? HAProxyMatch.all : .none
         for row in rows {
@@ -125,7 +127,7 @@ struct HAProxyCondition {
     private static func match(_ tests: [HAProxyTest], isNegated: Bool, _ bound: HAProxyMatch.Bound) -> HAProxyMatch? {
         var choices: [Configuration.Conditions] = []
         for test in tests {
-            // What takes too few requests leaves too many to those that don't fit it.
+            // Negation swaps the bounds: the complement of a subset is a superset.
             switch (bound, isNegated) {
             case (.near, _):
                 guard let near = test.near else { return nil }

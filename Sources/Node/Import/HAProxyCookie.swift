@@ -1,4 +1,4 @@
-// HAProxyCookie: haproxy's `cookie`, which keeps clients with their servers, as `stickCookie`.
+// HAProxyCookie: converts haproxy's `cookie` directive (sticky sessions) to `stickCookie`.
 
 import NodeConfiguration
 
@@ -12,7 +12,7 @@ extension ImportDraft {
 }
 
 extension HAProxyProxy {
-    /// What `stickCookie` does without being told.
+    /// Options that describe the default behaviour of `stickCookie`.
     private static let cookieDefaults: Set<String> = ["insert", "indirect", "nocache", "httponly", "dynamic"]
     private static let cookieValues: Set<String> = ["domain", "maxidle", "maxlife", "attr"]
 
@@ -24,13 +24,13 @@ extension HAProxyProxy {
         isCookieDynamic = options.contains("dynamic")
         guard options.contains("insert") else {
             return .lost(
-                "a stickCookie is one of its own: the servers' cookies pass as they are, and keep no client with its server"
+                "only `insert` is supported: stickCookie sets its own cookie, and application cookies don't make sessions sticky"
             )
         }
         let isSecure = options.contains("secure")
         guard token(name[...]) != nil, isSecure || !name.hasPrefix("__") else {
             return .lost(
-                "stickCookie takes letters, digits and !#$%&'*+-.^_`|~; browsers want secure with __Host- and __Secure-"
+                "a stickCookie name may contain only letters, digits and !#$%&'*+-.^_`|~; __Host- and __Secure- names require secure"
             )
         }
         stickCookie = ImportDraft.StickCookie(name: name, isSecure: isSecure)
@@ -44,9 +44,11 @@ extension HAProxyProxy {
             }
             let shown = "cookie \(name) … \(option)" + (value.map { " \($0)" } ?? "")
             let remedy =
-                "a stickCookie has no options but secure and sameSite: it ends with the browser's session and is this host's own"
+                "stickCookie supports only secure and sameSite; it is a session cookie for the requested host"
             notes.add(words.line.number, shown, .notConverted(remedy))
         }
-        return .converted("backends[].stickCookie" + (options.contains("indirect") ? "" : "; servers don't see it"))
+        return .converted(
+            "backends[].stickCookie"
+                + (options.contains("indirect") ? "; the cookie isn't forwarded to servers" : "; servers don't see it"))
     }
 }

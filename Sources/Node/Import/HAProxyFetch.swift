@@ -1,16 +1,17 @@
-// HAProxyFetch: what a condition looks at (7.3 of haproxy's manual): `hdr_beg(host)`, `req.hdr(x-a),lower`, `path,url_dec -m beg`.
+// HAProxyFetch: parses the sample fetch of a condition (section 7.3 of haproxy's manual): `hdr_beg(host)`,
+// `req.hdr(x-a),lower`, `path,url_dec -m beg`.
 
 struct HAProxyFetch {
-    /// Without `req.` and the ending that says how texts are compared.
+    /// The fetch's name, without `req.` and without the match-method suffix.
     private(set) var name: String
     private(set) var arguments: [String]
-    /// What is done with the value first, as it stands there: `field(1,:)`.
+    /// The converters applied to the sample, in lower case: `field(1,:)`.
     fileprivate(set) var converters: [String]
-    /// Of the ending: `beg`.
+    /// The match method from the name's suffix, such as `beg`.
     private(set) var method: String?
 
     private static let methods = ["beg", "end", "sub", "dir", "dom", "reg", "len"]
-    /// Those that have such endings.
+    /// Fetches that can have a match-method suffix.
     private static let texts = [
         "hdr", "fhdr", "path", "url", "base", "urlp", "url_param", "cook", "method", "ssl_fc_sni", "ssl_sni",
     ]
@@ -45,7 +46,7 @@ struct HAProxyFetch {
         }
     }
 
-    /// Lower case, which is how requests are compared here where case doesn't count.
+    /// The first argument in lower case, for case-insensitive comparison.
     var argument: String { arguments.first?.lowercased() ?? "" }
 }
 

@@ -1,19 +1,21 @@
-// HAProxyFormat: log formats (8.2.6 of haproxy's manual) as the texts of rules: `%[src]` is `{client}`. nil where they can't say it.
+// HAProxyFormat: converts log-format strings (section 8.2.6 of haproxy's manual) to rule templates: `%[src]` becomes
+// `{client}`.
 
 import Proxy
 
 struct HAProxyFormat {
     let scene: HAProxyScene
-    /// How a text differs from haproxy's.
+    /// How the converted template differs from the original.
     private(set) var remark: String?
 
     init(_ scene: HAProxyScene) { self.scene = scene }
 
-    /// - Parameter inResponse: it stands in a response's header.
+    /// Returns the template, or nil if `format` can't be converted.
+    /// - Parameter inResponse: the template is the value of a response header.
     mutating func text(_ format: String, inResponse: Bool = false) -> String? {
         var (result, rest) = ("", format[...])
         while let character = rest.popFirst() {
-            // Ours would take it for a value.
+            // Triad would parse this as a placeholder.
             if character == "{", rest.first?.isLetter == true { return nil }
             guard character == "%" else {
                 result.append(character)
@@ -25,7 +27,7 @@ struct HAProxyFormat {
             result += value
         }
         let isText = result.utf8.allSatisfy { (32...126).contains($0) } && result == String(result.trimmed)
-        // haproxy sends a header without a value; here it would be none.
+        // haproxy sends a header with an empty value; Triad would omit the header.
         return isText && !result.isEmpty && result.utf8.count <= RequestRule.textBytesMax ? result : nil
     }
 
@@ -48,11 +50,11 @@ struct HAProxyFormat {
         case "path": return scene.hasChanged(.path) ? nil : "{path}"
         case "query": return scene.hasChanged(.query) ? nil : "{query}"
         case "hdr(host)", "req.hdr(host)":
-            if ![80, 443].contains(scene.port) { remark = "the host is written without its port" }
+            if ![80, 443].contains(scene.port) { remark = "{host} doesn't include the port" }
             return scene.hasChanged(.host) ? nil : "{host}"
         case _ where name.hasPrefix("str(") && name.hasSuffix(")"):
             let text = String(name.dropFirst(4).dropLast())
-            // Behind a parenthesis come converters.
+            // A closing parenthesis in the middle means that converters follow.
             return text.contains { "{\"')".contains($0) } ? nil : text
         default: return nil
         }

@@ -1,18 +1,18 @@
-// HAProxyFrontends: haproxy's `frontend` sections, and the ports of `listen`, as frontends: one for each `bind`, with its rules, and
-// which of several that want the same port gets it.
+// HAProxyFrontends: converts haproxy's `frontend` and `listen` sections to frontends, one per `bind`, and resolves
+// conflicts between sections that bind the same port.
 
 import Proxy
 import NodeConfiguration
 
-/// Whose port is whose.
+/// Tracks which frontend owns each port.
 struct HAProxyPorts {
-    /// Sections whose port is open on every address.
+    /// By port, the first section that binds the wildcard address.
     var open: [UInt16: String] = [:]
-    /// Frontends of the result, by port and address; an empty one is every address.
+    /// Frontend names by port and address; the empty address is the wildcard.
     private var taken: [UInt16: [String: String]] = [:]
     var names = ImportNames()
 
-    /// Who answers there.
+    /// The frontend that already listens on this port and address.
     func owner(_ port: UInt16, _ address: String?) -> String? {
         taken[port]?[""] ?? taken[port]?[address ?? ""]
     }
@@ -23,7 +23,7 @@ struct HAProxyPorts {
 }
 
 extension HAProxyReader {
-    /// Networks of machines that are likelier a proxy in front than a client.
+    /// Private networks, where a peer is more likely an upstream proxy than a client.
     private static let privateNetworks = [
         "127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7",
     ]
@@ -31,7 +31,7 @@ extension HAProxyReader {
     mutating func frontends(_ serving: [HAProxyProxy]) {
         let proxies = serving.filter { $0.kind != "backend" }
         let backends = Dictionary(serving.filter(\.isBackend).map { ($0.name, $0) }) { first, _ in first }
-        // A port that is open on every address has no other frontend, whichever stands first.
+        // A wildcard bind owns its whole port, regardless of the order of the sections.
         for proxy in proxies {
             for bind in proxy.binds where bind.address == nil && ports.open[bind.port] == nil {
                 ports.open[bind.port] = proxy.name
@@ -43,7 +43,7 @@ extension HAProxyReader {
             let ofIPv6 = Set(proxy.binds.filter { !$0.isIPv4Only }.map(\.port))
             for var bind in proxy.binds {
                 guard isFree(bind, proxy, everywhere[bind.port] ?? []) else { continue }
-                // `*:80` and `:80` are for IPv4 alone, `:::80` for both.
+                // `*:80` and `:80` are IPv4 only; `:::80` is dual-stack.
                 if bind.address == nil, !ofIPv6.contains(bind.port) { bind.address = HAProxyBind.everyIPv4 }
                 add(bind, proxy, backends, serverCounts: counts)
             }
@@ -68,7 +68,7 @@ extension HAProxyReader {
         for host in entrance.guarded {
             var rule = ImportDraft.Rule(members: [HAProxyAction.refused])
             rule.match.conditions.hosts = [host]
-            rule.question = "line \(bind.line.number) wants a client's certificate for this host alone"
+            rule.question = "line \(bind.line.number) requires a client certificate for this host only"
             rules.add(rule)
         }
         rules.take(proxy.rules)
@@ -98,37 +98,38 @@ extension HAProxyReader {
             notes.add(
                 line.number, line.text,
                 rules.rest != nil
-                    ? .notNeeded("a use_backend before it takes all requests")
+                    ? .notNeeded("an earlier use_backend matches all requests")
                     : frontend.backend == nobody
                         ? .notConverted(
                             isClosed
-                                ? "nobody gets there until you decide about the rules before it"
-                                : "no backend of that name is in the result: clients get 503")
+                                ? "this backend is unreachable until you resolve the frontend's DECIDE comment"
+                                : "the result has no backend with this name, so clients receive 503")
                         : .converted("frontends[].backend"))
         }
         for line in proxy.aclLines where rules.acls.contains(line.words[1]) {
-            notes.add(line.number, line.text, .converted("frontends[].rules or routes, by the lines that use it"))
+            notes.add(line.number, line.text, .converted("frontends[].rules or routes, wherever the acl is used"))
         }
         draft.frontends.append(frontend)
         ports.take(bind.port, address, frontend.name)
     }
 
-    /// Why a port that is open on every address lets in clients that haproxy refuses at one of them.
+    /// Returns a reason to deny all clients if this wildcard bind would admit clients that haproxy denies at a specific
+    /// address.
     private static func closure(_ bind: HAProxyBind, _ proxy: HAProxyProxy) -> String? {
         let isEverywhere = bind.address == nil || bind.address == HAProxyBind.everyIPv4
         let isAsked = proxy.binds.contains { other in
             other.port == bind.port && other.tls?.verifies == "required" && other.tls?.demand != bind.tls?.demand
         }
-        return isEverywhere && isAsked ? "another address of this port wants certificates of clients" : nil
+        return isEverywhere && isAsked ? "another address on this port requires client certificates" : nil
     }
 
-    /// The backend of requests that no rule fits.
+    /// The default backend, for requests that match no rule.
     private func target(_ proxy: HAProxyProxy, _ named: String?, isRuled: Bool) -> String {
         if let named { return backendNames[named]?.name ?? nobody }
         return proxy.isBackend ? backendNames[proxy.name]?.name ?? nobody : nobody
     }
 
-    /// haproxy knows HTTP/2 in clear text by its first bytes.
+    /// The frontend's `http2` value. haproxy detects cleartext HTTP/2 from the connection's first bytes.
     private func http2(_ bind: HAProxyBind, _ proxy: HAProxyProxy, _ protocols: [String]) -> Bool? {
         if bind.tls == nil {
             let isAsked = bind.isHTTP2 ?? !proxy.options.contains("disable-h2-upgrade")
@@ -140,7 +141,7 @@ extension HAProxyReader {
     private mutating func monitor(_ line: ImportLine, _ rules: inout HAProxyRules) {
         let path = line.words.last ?? ""
         guard Configuration.Route.isPath(path), RequestPath.normalized(path) == path else {
-            return notes.add(line.number, line.text, .notConverted("ask the status port: /health or /ready"))
+            return notes.add(line.number, line.text, .notConverted("use /health or /ready on the status port"))
         }
         var rule = ImportDraft.Rule(members: ["answer: 200"])
         rule.match.conditions.wholePaths = [path]
@@ -148,17 +149,18 @@ extension HAProxyReader {
         notes.add(line.number, line.text, .converted("frontends[].rules: answer: 200"))
     }
 
-    /// A TCP frontend has no rules: names that TLS asks for lead to backends, and a refusal is one of everybody.
+    /// A TCP frontend can't have rules, only SNI routes. If the section needs a rule, all connections are denied.
     private mutating func connections(_ proxy: HAProxyProxy, _ frontend: inout ImportDraft.Frontend) {
         guard let refusal = frontend.rules.first else { return }
         frontend.rules = []
         frontend.routes = []
         frontend.backend = nobody
         frontend.questions.insert(
-            "nobody gets through: \(refusal.question ?? "a rule before its routes can't be kept")", at: 0)
+            "all connections are denied: \(refusal.question ?? "a rule that precedes the routes can't be converted")",
+            at: 0)
         notes.add(
             proxy.line.number, proxy.line.text,
-            .notConverted("mode \"tcp\" refuses no connections by rules: all of them lead to nobody until you decide"))
+            .notConverted("mode \"tcp\" has no rules; all connections are denied until you resolve the DECIDE comment"))
     }
 
     private mutating func addNobody() {
@@ -168,15 +170,16 @@ extension HAProxyReader {
         draft.backends.append(backend)
     }
 
-    /// What is said of clients, and to them. haproxy's backends may say it, too, each for itself.
+    /// Converts timeouts, error pages and forwarding headers. haproxy also allows the last two per backend.
     /// - Parameters:
-    ///   - all: the section and the backends that it leads to.
-    ///   - source: a line that goes by the client's address.
+    ///   - all: the section and the backends that it routes to.
+    ///   - source: a line that depends on the client's address.
     private mutating func clients(
         _ proxy: HAProxyProxy, _ all: [HAProxyProxy], source: ImportLine?, _ frontend: inout ImportDraft.Frontend
     ) {
         frontend.timeouts = proxy.timeouts.ofFrontend
-        // Where servers fail, haproxy shows the backend's page. Here that is so where all requests go to one backend.
+        // For server failures haproxy serves the backend's page. That converts only if the frontend has a single
+        // backend.
         let isOnly = !proxy.isBackend && Set(all.dropFirst().map(\.name)).count == 1
         let failures = isOnly ? all.last?.errorPages.filter { $0.key >= 500 } ?? [:] : [:]
         let pages = all.reduce(into: failures) { pages, one in pages.merge(one.errorPages) { first, _ in first } }
@@ -184,18 +187,20 @@ extension HAProxyReader {
         for (status, page) in pages { look(at: page, for: status) }
         for one in all.dropFirst()
         where one.errorPages.contains(where: { $0.key >= 500 && pages[$0.key]?.file != $0.value.file }) {
-            let remedy = "errorPages are one set for all backends of a frontend, and another section's count"
+            let remedy = "errorPages are set per frontend, not per backend; another section's pages are used"
             notes.add(one.line.number, "\(one.line.text) … errorfile", .notConverted(remedy))
         }
         let naming = all.compactMap(\.forwardFor)
         if naming.count < all.count, proxy.forwardFor == nil, naming.count < all.dropFirst().count, !naming.isEmpty {
             notes.add(
                 proxy.line.number, "\(proxy.line.text) … option forwardfor",
-                .notConverted("frontends[].forwarded is for all backends, also for those without it"))
+                .notConverted(
+                    "frontends[].forwarded applies to all backends of the frontend, including those without this option"
+                ))
         }
         for other in naming.dropFirst() where !other.isLike(naming[0]) {
             let remedy =
-                "a frontend names clients in one way for all of its backends: as line \(naming[0].line.number) says"
+                "all backends of a frontend receive the same forwarding header; line \(naming[0].line.number) is used"
             notes.add(other.line.number, other.line.text, .notConverted(remedy))
         }
         frontend.namesClients = naming.first?.isPlain ?? false
@@ -205,8 +210,8 @@ extension HAProxyReader {
         if let source = source ?? naming.first(where: { !$0.isUsual })?.line {
             frontend.trustedProxies = []
             let loss =
-                "it goes by the connection's address, so trustedProxies is []: X-Forwarded-* that clients or proxies in front "
-                + "write are removed"
+                "this depends on the connection's source address, so trustedProxies is []: X-Forwarded-* headers from clients "
+                + "and upstream proxies are removed"
             return notes.add(source.number, source.text, .notConverted("converted, but \(loss)"))
         }
         if let known = naming.first?.except {
@@ -216,8 +221,8 @@ extension HAProxyReader {
         frontend.trustedProxies = Self.privateNetworks
         frontend.asksForProxies = true
         let told =
-            "trustedProxies: X-Forwarded-* fields pass from private networks only, where haproxy passes everybody's; "
-            + "name the proxies in front there, or say clientScheme: \"https\" for one that ends TLS and adds no field"
+            "trustedProxies: X-Forwarded-* headers are accepted only from private networks (haproxy accepts them from anyone); "
+            + "list your upstream proxies there, or set clientScheme: \"https\" if one terminates TLS without adding a header"
         notes.add(proxy.line.number, text, .converted(told))
     }
 
@@ -225,16 +230,16 @@ extension HAProxyReader {
     private mutating func writeID(_ line: ImportLine, _ isMade: Bool, _ frontend: inout ImportDraft.Frontend) {
         let name = line.words.last ?? ""
         guard isMade, token(name[...]) != nil else {
-            let why = "without a unique-id-format haproxy writes none"
+            let why = "haproxy doesn't add the header without unique-id-format"
             return notes.add(
-                line.number, line.text, isMade ? .notConverted("no header has such a name") : .notNeeded(why))
+                line.number, line.text, isMade ? .notConverted("invalid header name") : .notNeeded(why))
         }
         let field = ImportDraft.Rule.Field(key: "setRequestHeaders", name: name, value: "{requestId}")
         frontend.rules.append(ImportDraft.Rule(fields: [field], source: line))
-        notes.add(line.number, line.text, .converted("frontends[].rules: the header has {requestId}"))
+        notes.add(line.number, line.text, .converted("frontends[].rules: the header is set to {requestId}"))
     }
 
-    /// An `errorfile` is a whole response. Of its head only the type counts here.
+    /// An `errorfile` is a complete response, but Triad keeps only its content type and body. Notes what is dropped.
     private mutating func look(at page: HAProxyProxy.PageFile, for status: Int) {
         let head = open(page.file)?.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
             .prefix { !$0.isEmpty }
@@ -244,13 +249,14 @@ extension HAProxyReader {
         let said = first.split(separator: " ").dropFirst().first ?? ""
         let lost = (said == "\(status)" ? [] : ["its status \(said)"]) + names.filter { !usual.contains($0) }
         if lost.isEmpty { return }
-        let why = "converted, but a page has only its type and its text: without \(lost.joined(separator: ", "))"
+        let why =
+            "converted, but an error page keeps only its content type and body; dropped: \(lost.joined(separator: ", "))"
         notes.add(page.line.number, page.line.text, .notConverted(why))
     }
 
-    /// What `forwarded` doesn't do: a header of its own, or not for everybody.
+    /// A rule for the `forwardfor` options that `forwarded` lacks: `header`, `except` and `if-none`.
     private static func rule(_ naming: HAProxyForwardFor) -> ImportDraft.Rule {
-        // A trusted proxy's header names the client already, and so does this one.
+        // `{client}` already honours a trusted proxy's X-Forwarded-For, so that header is replaced and not appended to.
         var rule = ImportDraft.Rule()
         rule.fields = [
             .init(
@@ -263,21 +269,23 @@ extension HAProxyReader {
         return rule
     }
 
-    /// Whether `bind` can have its port; says so where it can't.
-    /// - Parameter others: what the section binds on every address of that port.
+    /// Whether `bind` gets its port. Adds a note if it doesn't.
+    /// - Parameter others: the section's wildcard binds on that port.
     private mutating func isFree(_ bind: HAProxyBind, _ proxy: HAProxyProxy, _ others: [HAProxyBind]) -> Bool {
         let isOwn = ports.open[bind.port] == proxy.name && !others.isEmpty
         let there = ports.owner(bind.port, bind.address)
         if bind.address == nil || isOwn {
             if bind.address == nil, isOwn, there == nil {
                 if others.allSatisfy(\.isIPv6Only) {
-                    let remedy = "a frontend without an address has every address, IPv4 too"
+                    let remedy = "a frontend without an address also accepts IPv4 clients"
                     notes.add(bind.line.number, "bind … v6only", .notConverted(remedy))
                 }
                 return true
             }
             if isOwn, others.allSatisfy({ $0.acceptsProxy == bind.acceptsProxy && $0.tls == bind.tls }) {
-                notes.add(bind.line.number, bind.text, .notNeeded("this section's port is open on every address"))
+                notes.add(
+                    bind.line.number, bind.text,
+                    .notNeeded("this section already listens on all addresses of this port"))
                 return false
             }
         } else if ports.open[bind.port] == nil, there == nil {
@@ -285,7 +293,7 @@ extension HAProxyReader {
         }
         let owner = there ?? ports.open[bind.port] ?? ""
         let remedy =
-            "port \(bind.port) is that of frontend \(owner), which answers these clients, too: use another port"
+            "frontend \(owner) already uses port \(bind.port) and will serve these clients; choose another port"
         notes.add(bind.line.number, bind.text, .notConverted(remedy))
         return false
     }

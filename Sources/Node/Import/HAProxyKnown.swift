@@ -1,27 +1,27 @@
-// HAProxyKnown: haproxy's directives that lead to no key: those after which triad does the same without being told, and those that have
-// no counterpart, with what to do instead.
+// HAProxyKnown: haproxy directives that map to no configuration key. Either Triad behaves the same by default, or it
+// has no equivalent and the note says what to do instead.
 //
-// "Not needed" promises that clients, servers and operators find no difference. What only sounds needless is NOT CONVERTED.
+// "Not needed" promises that clients, servers and operators notice no difference. Anything else is NOT CONVERTED.
 
 enum HAProxyKnown {
-    /// What becomes of a line that no code reads. Takes the words that an entry is about.
+    /// The outcome for a line that no converter handles. Consumes the words that the matching entry covers.
     static func outcome(_ words: inout ImportWords) -> ImportNote.Outcome {
         if let outcome = table.outcome(&words) { return outcome }
         if families.contains(where: { words.keyword.hasPrefix($0) }) {
-            return .notConverted("there is no such extension")
+            return .notConverted("Triad doesn't have this extension")
         }
-        return .notConverted("triad doesn't know this directive; see whether CONFIGURATION.md has something similar")
+        return .notConverted("unknown directive; look for an equivalent in cluster/docs/configuration.md")
     }
 
     private static let families = ["51degrees-", "deviceatlas-", "wurfl-", "lua-", "profiling.", "httpclient."]
     private static let table = ImportTable(notNeeded: notNeeded, notConverted: notConverted)
 
     static let tls =
-        "add certificates: [{ file: … }] and tls: true to the frontend, or a tls of its own (CONFIGURATION.md)"
+        "add certificates: [{ file: … }] and set tls: true on the frontend, or give it its own tls (see cluster/docs/configuration.md)"
 
     private static let notNeeded: [ImportTable.Reason] = [
         (
-            "the service manager does it: cluster/triad.service",
+            "the service manager handles this; see cluster/triad.service",
             [
                 "daemon", "user *", "group *", "uid *", "gid *", "chroot *", "pidfile *", "ulimit-n *",
                 "fd-hard-limit *",
@@ -30,24 +30,24 @@ enum HAProxyKnown {
             ]
         ),
         (
-            "there is one process with a thread per core, and the kernel places them",
+            "Triad runs one thread per core and leaves scheduling to the kernel",
             ["nbproc *", "cpu-map …", "thread-groups *", "thread-group …", "bind-process …", "busy-polling"]
         ),
         (
-            "it changes no answer",
+            "this has no effect on traffic",
             [
                 "quiet", "debug", "zero-warning", "expose-experimental-directives", "node *", "description …", "id *",
                 "guid *", "localpeer *",
             ]
         ),
         (
-            "epoll is always used, and long streams are spliced where it pays",
+            "Triad always uses epoll, and splices long streams automatically",
             [
                 "noepoll", "nopoll", "nokqueue", "noevports", "nosplice", "noreuseport", "nogetaddrinfo", "maxpipes *",
                 "option splice-auto", "option splice-request", "option splice-response", "no-memory-trimming",
             ]
         ),
-        ("every node checks at times of its own", ["spread-checks *", "max-spread-checks *"]),
+        ("each node schedules its checks independently", ["spread-checks *", "max-spread-checks *"]),
         (
             "memory, threads and pools need no tuning",
             [
@@ -68,14 +68,14 @@ enum HAProxyKnown {
             ]
         ),
         (
-            "verdicts, drains and weights are agreed among the nodes and kept on their disks",
+            "the nodes replicate server health, drains and weights, and store them on disk",
             [
                 "server-state-file *", "server-state-base *", "server-state-file-name …",
                 "load-server-state-from-file *",
             ]
         ),
         (
-            "every node has a status page, which shows all there is and follows what happens",
+            "every node serves a live status page with all details",
             [
                 "stats enable", "stats refresh *", "stats realm *", "stats hide-version", "stats show-legends",
                 "stats show-node …",
@@ -83,58 +83,59 @@ enum HAProxyKnown {
             ]
         ),
         (
-            "what can be repeated always goes to another server",
+            "retries always go to another server",
             ["option redispatch", "option redispatch *", "redispatch"]
         ),
-        ("connections without a request have no line", ["option dontlognull"]),
-        ("every change of a verdict is an event in log and status", ["option log-health-checks"]),
+        ("connections without a request aren't logged", ["option dontlognull"]),
+        ("every health change is recorded as an event in the log and the status", ["option log-health-checks"]),
         (
-            "connections are kept",
+            "Triad uses keep-alive connections",
             ["option http-keep-alive", "option http-pretend-keepalive", "option idle-close-on-response"]
         ),
-        ("nothing is held back", ["option http-no-delay", "option nolinger"]),
+        ("Triad forwards data without delay", ["option http-no-delay", "option nolinger"]),
         (
-            "the kernel's defaults are used, and it asks whether silent peers are there",
+            "Triad enables TCP keepalive and otherwise uses the kernel's defaults",
             [
                 "option tcp-smart-accept", "option tcp-smart-connect", "option tcpka", "option clitcpka",
                 "option srvtcpka",
             ]
         ),
-        ("counters count as it happens", ["option contstats", "option socket-stats"]),
-        ("requests are always read so", ["option http-use-htx"]),
-        ("nobody is kept waiting for a refusal", ["timeout tarpit *"]),
-        ("no mail is sent", ["timeout mail *"]),
+        ("counters are updated continuously", ["option contstats", "option socket-stats"]),
+        ("this only selects haproxy's internal HTTP representation", ["option http-use-htx"]),
+        ("Triad has no tarpit", ["timeout tarpit *"]),
+        ("Triad doesn't send email", ["timeout mail *"]),
         (
-            "a connection is looked at when its first bytes are there",
+            "Triad inspects a connection as soon as its first bytes arrive",
             ["tcp-request inspect-delay *", "tcp-response inspect-delay *"]
         ),
-        ("files are looked for beside the configuration", ["default-path config", "default-path parent"]),
+        ("paths are relative to the configuration file", ["default-path config", "default-path parent"]),
     ]
 
     static let rewrite =
-        "rules can't say this: see rules in CONFIGURATION.md for what they can, or do it in the servers"
+        "rules can't express this; see rules in cluster/docs/configuration.md, or do it on the servers"
     private static let stick =
-        "there are no tables of clients in the file: requests of one client stay with one server by balance: \"hash\" or a "
-        + "stickCookie (CONFIGURATION.md), and limits for each client are frontends[].perSource"
-    private static let lines = "log.access has the fields it has: format \"json\" or \"haproxy\""
-    private static let strict = "requests and responses are read strictly: what breaks RFC 9112 gets 400 or becomes 502"
-    private static let checks = "a check is one request, to one port"
+        "stick tables aren't supported; for sticky sessions use balance: \"hash\" or "
+        + "stickCookie, and for per-client rate limits frontends[].perSource (see cluster/docs/configuration.md)"
+    private static let lines = "the access log isn't customizable; log.access has two formats, \"json\" and \"haproxy\""
+    private static let strict =
+        "HTTP parsing is always strict: a request that violates RFC 9112 gets 400, and such a response becomes 502"
+    private static let checks = "a check can send only one request, to one port"
 
     private static let notConverted: [ImportTable.Reason] = [
         (
-            "commands go to the status port: `triad help` has drain, weight, maint, add and others",
+            "Triad accepts admin commands on the status port; see `triad help` for drain, weight, maint, add and others",
             ["stats socket …", "stats admin …", "stats scope …"]
         ),
         (
-            "limits are for each client, backend and server: frontends[].perSource, maxConnections",
+            "limits are set per client, backend and server; use frontends[].perSource and maxConnections",
             [
                 "maxconnrate *", "maxsessrate *", "maxsslconn *", "maxsslrate *", "rate-limit …", "fullconn *",
             ]
         ),
-        ("a node that stops goes on for timeouts.drain", ["grace *"]),
-        ("timeouts ask whether anything moves, in either direction", ["option independent-streams"]),
+        ("use timeouts.drain to set how long a stopping node keeps serving", ["grace *"]),
+        ("traffic in either direction resets the inactivity timeouts", ["option independent-streams"]),
         (
-            "OpenSSL and the client agree on ciphers and curves",
+            "ciphers, curves and OpenSSL options aren't configurable; OpenSSL negotiates them",
             [
                 "tune.ssl.default-dh-param *", "ssl-dh-param-file *", "ssl-engine …", "ssl-mode-async",
                 "ssl-propquery *",
@@ -142,12 +143,12 @@ enum HAProxyKnown {
             ]
         ),
         (
-            "a certificate's file has its issuers' certificates, and its key or one of the same name with .key",
+            "put the chain in the certificate file, and the key in the same file or in one of the same name with .key",
             [
                 "issuers-chain-path *", "ssl-load-extra-files …", "ssl-load-extra-del-ext", "ssl-skip-self-issued-ca",
             ]
         ),
-        ("a client may have 100 requests at a time", ["tune.h2.max-concurrent-streams *"]),
+        ("the limit is fixed at 100 concurrent streams per connection", ["tune.h2.max-concurrent-streams *"]),
         (
             lines,
             [
@@ -156,7 +157,10 @@ enum HAProxyKnown {
                 "option httpslog", "option dontlog-normal", "option log-separate-errors", "option logasap",
             ]
         ),
-        ("lines have triad's name and this machine's", ["log-tag *", "log-send-hostname", "log-send-hostname *"]),
+        (
+            "log lines always have the tag triad and this machine's host name",
+            ["log-tag *", "log-send-hostname", "log-send-hostname *"]
+        ),
         (
             strict,
             [
@@ -177,28 +181,28 @@ enum HAProxyKnown {
             ]
         ),
         (
-            "write an `answer: 403` for such requests into frontends[].rules",
+            "add a rule with `answer: 403` for these requests to frontends[].rules",
             [
                 "reqdeny …", "reqideny …", "reqtarpit …", "reqitarpit …", "reqallow …", "reqiallow …", "reqpass …",
                 "reqipass …",
                 "rspdeny …", "rspideny …",
             ]
         ),
-        ("responses pass as they are: nothing looks for cookies that a cache might keep", ["option checkcache"]),
-        ("a request is sent as it comes: servers see it before its body is complete", ["option http-buffer-request"]),
+        ("Triad doesn't check responses for cacheable cookies", ["option checkcache"]),
+        ("requests are streamed: servers see a request before its body is complete", ["option http-buffer-request"]),
         (
-            "a client whose server is down is balanced anew",
+            "a client whose server is down is always sent to another server",
             ["option persist", "persist …", "force-persist …", "ignore-persist …"]
         ),
         (
-            "connections are kept and shared; reuse: \"never\" gives each client its own",
+            "server connections are kept alive and shared; set reuse: \"never\" to give each client its own",
             [
                 "option http-server-close", "option httpclose", "option forceclose", "option http-tunnel",
                 "option prefer-last-server",
             ]
         ),
         (
-            "requests go to the servers of the file",
+            "requests go only to the backend's configured servers, chosen by its balance setting",
             [
                 "option transparent", "transparent", "dispatch *", "option http_proxy", "use-server …",
                 "use-fcgi-app *",
@@ -208,9 +212,9 @@ enum HAProxyKnown {
             "servers aren't told which address the client connected to",
             ["option originalto …", "option http-use-proxy-header"]
         ),
-        ("connections that say nothing end by timeouts.request, with an answer", ["option http-ignore-probes"]),
+        ("idle new connections are closed after timeouts.request, with a response", ["option http-ignore-probes"]),
         (
-            "there is no such check: check.type has http, tcp, icmp, postgresql, mysql, redis, smtp and grpc",
+            "unsupported check type; check.type can be http, tcp, icmp, postgresql, mysql, redis, smtp or grpc",
             [
                 "external-check …", "option external-check", "option ldap-check", "option spop-check",
                 "option ssl-hello-chk",
@@ -218,35 +222,38 @@ enum HAProxyKnown {
         ),
         (checks, ["http-check …", "tcp-check …"]),
         (stick, ["stick-table …", "stick …", "appsession …"]),
-        ("responses pass as they are; let the servers compress", ["compression …"]),
-        ("there are no filters, scripts and caches", ["filter …", "set-var …", "set-var-fmt …"]),
+        ("Triad doesn't compress responses; enable compression on the servers", ["compression …"]),
+        ("filters, variables, scripts and caches aren't supported", ["filter …", "set-var …", "set-var-fmt …"]),
         (
-            "clients aren't sent elsewhere; a page of your own is frontends[].errorPages",
+            "errors can't be redirected; set custom error pages in frontends[].errorPages",
             ["errorloc …", "errorloc302 …", "errorloc303 …"]
         ),
-        ("pages of your own are frontends[].errorPages, a file for each status", ["errorfiles …", "http-error …"]),
+        ("set custom error pages in frontends[].errorPages, one file per status", ["errorfiles …", "http-error …"]),
         (
-            "ask the status port: /health (the process runs) or /ready (it can serve)",
+            "use /health (liveness) or /ready (readiness) on the status port",
             ["monitor …", "monitor-net *", "monitor-uri …"]
         ),
         ("the kernel chooses the source address", ["source …"]),
-        ("send mail from cluster/alerts.yml's alerts", ["email-alert …"]),
+        ("Triad doesn't send email; use the Prometheus alerts in cluster/alerts.yml", ["email-alert …"]),
         (
-            "what can be repeated safely is, when a server fails; an answer is never repeated, whatever its status",
+            "Triad retries requests that are safe to repeat when a server fails, but never because of a response status",
             ["retry-on …"]
         ),
-        ("connections are accepted or not: see frontends[] in CONFIGURATION.md", ["tcp-request …", "tcp-response …"]),
         (
-            "a backend has one name to look up: discover; write a server for each address otherwise",
+            "Triad has no such connection action; see frontends[] in cluster/docs/configuration.md",
+            ["tcp-request …", "tcp-response …"]
+        ),
+        (
+            "a backend can discover servers from only one DNS name (discover); list any other servers individually",
             ["server-template …"]
         ),
-        ("a server has a name, an address and a port", ["server …"]),
-        ("there are no Unix sockets", ["unix-bind …"]),
-        ("a check's PROXY header says LOCAL", ["pp2-never-send-local"]),
-        ("write values into the file", ["resetenv …"]),
-        ("write the paths of files from the root on", ["default-path …"]),
+        ("a server needs a name, an address and a port", ["server …"]),
+        ("Unix sockets aren't supported", ["unix-bind …"]),
+        ("the PROXY header of a check always uses the LOCAL command", ["pp2-never-send-local"]),
+        ("write the values directly into the configuration", ["resetenv …"]),
+        ("use absolute file paths", ["default-path …"]),
         (
-            "the kernel decides how long silent peers are waited for",
+            "TCP keepalive timing isn't configurable in Triad; the kernel controls it",
             [
                 "clitcpka-cnt *", "clitcpka-idle *", "clitcpka-intvl *", "srvtcpka-cnt *", "srvtcpka-idle *",
                 "srvtcpka-intvl *",
@@ -254,20 +261,21 @@ enum HAProxyKnown {
         ),
     ]
 
-    /// What becomes of whole sections.
+    /// Outcomes for whole sections that aren't converted line by line.
     static let sections: [String: ImportNote.Outcome] = [
-        "peers": .notNeeded("the nodes agree among themselves, and keep what they agreed on"),
+        "peers": .notNeeded("the nodes replicate and store their state themselves"),
         "userlist": .notConverted(
-            "write the users into a file (`htpasswd -B`), and a rule into the frontend: rules: [{ users: \"staff.htpasswd\" }]"
+            "put the users in a file (`htpasswd -B`) and add a rule to the frontend: rules: [{ users: \"staff.htpasswd\" }]"
         ),
-        "mailers": .notConverted("send mail from cluster/alerts.yml's alerts"),
-        "program": .notConverted("the service manager runs programs"),
-        "http-errors": .notConverted("pages of your own are frontends[].errorPages, a file for each status"),
-        "cache": .notConverted("nothing is cached"),
-        "ring": .notConverted("log.access writes to stderr, a file or syslog"),
-        "log-forward": .notConverted("syslog isn't forwarded"),
+        "mailers": .notConverted("Triad doesn't send email; use the Prometheus alerts in cluster/alerts.yml"),
+        "program": .notConverted("use the service manager to run other programs"),
+        "http-errors": .notConverted("set custom error pages in frontends[].errorPages, one file per status"),
+        "cache": .notConverted("Triad has no cache"),
+        "ring": .notConverted("log.access can write to stderr, a file or syslog"),
+        "log-forward": .notConverted("Triad doesn't forward syslog messages"),
         "log-profile": .notConverted(lines),
-        "fcgi-app": .notConverted("servers speak HTTP/1.1 or HTTP/2"), "crt-store": .notConverted(tls),
-        "crt-list": .notConverted(tls), "acme": .notConverted(tls), "traces": .notNeeded("they change no answer"),
+        "fcgi-app": .notConverted("servers must use HTTP/1.1 or HTTP/2"), "crt-store": .notConverted(tls),
+        "crt-list": .notConverted(tls), "acme": .notConverted(tls),
+        "traces": .notNeeded("traces have no effect on traffic"),
     ]
 }

@@ -1,7 +1,7 @@
-// HAProxyLines: haproxy's configuration as sections and lines of words (2.2 to 2.4 of its manual): quotes, environment variables, and
-// the lines between `.if` and `.endif` that count on this machine.
+// HAProxyLines: splits haproxy's configuration into sections, lines and words (sections 2.2 to 2.4 of its manual).
+// Handles quoting, environment variables and conditional blocks.
 
-/// `frontend web` and what follows it.
+/// A section header, such as `frontend web`, and the section's lines.
 struct HAProxySection: Sendable, Equatable {
     var head: ImportLine
     var lines: [ImportLine] = []
@@ -30,7 +30,7 @@ struct HAProxyLines {
     private(set) var sections: [HAProxySection] = []
     private(set) var notes: ImportNotes
     private let environment: Environment
-    /// What `setenv` and its like say; nil: unset.
+    /// Overrides from `setenv`, `presetenv` and `unsetenv`; a nil value means unset.
     private var variables: [String: String?] = [:]
     private var branches = HAProxyBranches()
 
@@ -46,14 +46,14 @@ struct HAProxyLines {
             if branches.isRead {
                 for name in splitter.missing {
                     let remedy =
-                        "it isn't set here, so it is empty: run this with haproxy's environment (/etc/default/haproxy)"
+                        "this variable isn't set and expands to nothing; run the import with haproxy's environment (/etc/default/haproxy)"
                     notes.add(number, "$\(name)", .notConverted(remedy))
                 }
             }
             try read(ImportLine(number: number, words: words), file: file)
         }
         if sections.isEmpty {
-            throw ImportProblem(file: file, line: 1, text: "holds no section; is it haproxy's configuration?")
+            throw ImportProblem(file: file, line: 1, text: "no section found; is this an haproxy configuration?")
         }
     }
 
@@ -70,12 +70,12 @@ struct HAProxyLines {
         } else if sections.isEmpty, keyword == "global_defs" || keyword.hasPrefix("vrrp_") {
             throw ImportProblem(
                 file: file, line: line.number,
-                text: "this is keepalived's file: give haproxy's first, as in "
+                text: "this is a keepalived configuration; pass the haproxy file first, as in "
                     + "`triad import /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf`")
         } else if sections.isEmpty {
             throw ImportProblem(
                 file: file, line: line.number,
-                text: "\"\(keyword.printable)\" stands before any section; a haproxy configuration begins with "
+                text: "\"\(keyword.printable)\" is outside any section; an haproxy configuration begins with "
                     + "global, defaults, frontend, backend or listen")
         } else {
             if sections[sections.count - 1].kind == "global" { setVariables(line) }
@@ -94,18 +94,18 @@ struct HAProxyLines {
     }
 }
 
-/// Cuts one line into words. They are divided by spaces and tabs. `#` begins a comment; a backslash keeps the next character from
-/// meaning anything (`\ `, `\#`, `\n`, `\x41`); "…" keeps spaces and comments, and '…' backslashes and variables, too.
+/// Splits one line into words at spaces and tabs. `#` starts a comment, and a backslash starts an escape (`\ `, `\#`,
+/// `\n`, `\x41`). Double quotes protect spaces and `#`; single quotes also protect backslashes and `$`.
 struct HAProxySplitter {
-    /// Variables that stand there and aren't set.
+    /// Variables that the line uses but that aren't set.
     private(set) var missing: [String] = []
     private let value: (String) -> String?
     private var rest: Substring
     private var words: [String] = []
-    /// nil between words; "" is a word, too.
+    /// The current word, which may be empty; nil between words.
     private var word: String?
 
-    /// The directives whose addresses may name variables without quotes.
+    /// Directives whose addresses expand variables even without quotes.
     private static let addressed: Set<String> = ["bind", "server", "log", "peer", "nameserver", "source"]
 
     init(_ line: Substring, value: @escaping (String) -> String? = { _ in nil }) {
@@ -124,19 +124,19 @@ struct HAProxySplitter {
                 quote = character
                 word = word ?? ""
             case "#" where quote == nil: rest = ""
-            // Lines that were copied from web pages have other spaces, too.
+            // Text copied from web pages may contain non-breaking spaces.
             case " " where quote == nil, "\t" where quote == nil, "\u{a0}" where quote == nil: endWord()
             case "$" where quote != nil || Self.addressed.contains(words.first ?? ""): variable()
             default: append(String(character))
             }
         }
-        if let quote { throw ImportProblem(file: file, line: number, text: "a \(quote) is never closed") }
+        if let quote { throw ImportProblem(file: file, line: number, text: "unclosed \(quote)") }
         endWord()
         for word in words { try ImportProblem.check(word, file: file, line: number) }
         if words.count > HAProxyLines.Limit.wordsPerLine {
             throw ImportProblem(
                 file: file, line: number,
-                text: "has \(words.count) words; at most \(HAProxyLines.Limit.wordsPerLine) are read")
+                text: "the line has \(words.count) words; the limit is \(HAProxyLines.Limit.wordsPerLine)")
         }
         return words
     }
@@ -151,7 +151,7 @@ struct HAProxySplitter {
         word = nil
     }
 
-    /// What the backslash before `rest` makes of its first characters.
+    /// Decodes the escape sequence at the start of `rest`, whose backslash is already consumed.
     private mutating func escaped() -> String {
         guard let next = rest.popFirst() else { return "\\" }
         switch next {
@@ -164,19 +164,19 @@ struct HAProxySplitter {
             rest = rest.dropFirst(2)
             return String(Unicode.Scalar(code))
         case "\\", "\"", "'", " ", "#", "$": return String(next)
-        // Other pairs, as in a regular expression, stay as they are.
+        // Other sequences are kept unchanged, as regular expressions need them.
         default: return "\\" + String(next)
         }
     }
 
-    /// `NAME`, `{NAME}`, `{NAME-instead}`, `{NAME[*]}` behind a `$`.
+    /// Expands `NAME`, `{NAME}`, `{NAME-default}` or `{NAME[*]}` after a `$`.
     private mutating func variable() {
         let start = rest
         let hasBraces = rest.first == "{"
         if hasBraces { rest.removeFirst() }
         let name = rest.prefix { $0.isASCII && ($0.isLetter || $0.isNumber) || $0 == "_" || $0 == "." }
         guard let first = name.first, !first.isNumber else {
-            // The end of a line in a regular expression.
+            // Not a variable: probably the end anchor of a regular expression.
             rest = start
             return append("$")
         }

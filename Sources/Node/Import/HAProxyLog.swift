@@ -1,18 +1,18 @@
-// HAProxyLog: `log ADDRESS FACILITY LEVEL`: where haproxy's messages go. Requests are messages of the level info, so a line that takes
-// others alone gets none of them. There is one place for them here: the first that the file has.
+// HAProxyLog: converts `log ADDRESS FACILITY LEVEL`. haproxy logs requests at level info, so a target with a stricter
+// level receives none. Triad has one access log target, and the first suitable one in the file is used.
 
 import Proxy
 
 struct HAProxyLog: Sendable, Equatable {
-    /// As `log.access.to` has it; nil: it can't be there.
+    /// The value for `log.access.to`; nil if the address isn't supported.
     let target: String?
     private(set) var facility: SyslogOptions.Facility?
     private(set) var isNewFormat = false
-    /// Requests go there.
+    /// The level is low enough to include requests.
     private(set) var takesRequests = true
     let line: ImportLine
 
-    /// On the network.
+    /// The target is a syslog server on the network.
     var isReceiver: Bool { target?.contains("://") == true }
 
     private static let levels = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"]
@@ -53,7 +53,7 @@ extension HAProxyProxy {
     mutating func readLog(_ words: inout ImportWords) -> Verdict {
         if words.take("global") {
             logsLikeGlobal = true
-            return .needless("one log for all frontends: log.access")
+            return .needless("all frontends share one access log, log.access")
         }
         guard words.rest.count > 1 else { return .unknown }
         logs.append(HAProxyLog(&words))
@@ -62,18 +62,18 @@ extension HAProxyProxy {
 }
 
 extension HAProxyReader {
-    /// Finds the places for requests and for events, and says what became of each `log`.
+    /// Chooses the targets for the access log and for events, and adds a note for each `log` line.
     mutating func log(_ serving: [HAProxyProxy]) {
         let clients = serving.filter { $0.kind != "backend" }
-        // haproxy has a format for those that name none.
+        // haproxy logs in a default format even without `option httplog` or `option tcplog`.
         let logging = clients.filter { $0.logsLikeGlobal || !$0.logs.isEmpty }
         func used(_ proxies: [HAProxyProxy]) -> [HAProxyLog] {
             (proxies.contains(where: \.logsLikeGlobal) ? logs : []) + proxies.flatMap(\.logs)
         }
         let (ofClients, ofServers) = (used(logging), used(serving.filter(\.isBackend)))
-        // Without any `log` there is nothing that haproxy would write to.
+        // Without a `log` line, haproxy has no target.
         let access = ofClients.first { $0.takesRequests && $0.target != nil }
-        // What becomes of servers goes to the logs of their backends.
+        // haproxy logs server state changes to the backend's targets.
         let receivers = ofServers.filter(\.isReceiver)
         let events =
             receivers.first { !$0.takesRequests } ?? (access?.isReceiver == true ? access : nil) ?? receivers.first
@@ -95,29 +95,32 @@ extension HAProxyReader {
         }
         let named = Set(logging.map(\.name))
         for proxy in clients where draft.logsAccess && !named.contains(proxy.name) {
-            let said = "log.access has a line for each request of every frontend, also for those of this one"
+            let said = "log.access covers all frontends, including this one"
             notes.add(proxy.line.number, "\(proxy.line.text) without log", .converted(said))
         }
     }
 
     private func outcome(_ log: HAProxyLog, hasRequests: Bool, hasEvents: Bool) -> ImportNote.Outcome {
         guard let target = log.target else {
-            return .notConverted("log.access.to takes an IP address, \"syslog\" or a file")
+            return .notConverted("log.access.to must be an IP address, \"syslog\" or a file")
         }
         if hasRequests, draft.accessTarget != target {
-            return .notConverted("log.access has one place: the file's first `log` counts")
+            return .notConverted("log.access has only one target; the first `log` line is used")
         }
-        // Events are on stderr, and so in the journal.
+        // Events always go to stderr, and from there to the journal, so only a remote target needs `log.to`.
         let isTold = hasEvents && log.isReceiver
         if isTold, draft.eventTarget != target {
-            return .notConverted("log.to has one place: \(draft.eventTarget ?? "")")
+            return .notConverted("log.to has only one target; using \(draft.eventTarget ?? "")")
         }
         let keys = [isTold ? "log.to" : nil, hasRequests ? "log.access.to" : nil].compactMap { $0 }
-        if keys.isEmpty { return .notNeeded(hasEvents ? "the node's own log has them" : "nothing writes there") }
-        if let facility = log.facility, let common = draft.logFacility, facility != common {
-            return .notConverted("converted, but log.syslog has one facility: \(common.rawValue)")
+        if keys.isEmpty {
+            return .notNeeded(
+                hasEvents ? "these events are already in the node's log" : "no section logs to this target")
         }
-        let name = target.hasPrefix("syslog") ? "; filters on haproxy[…] have to look for triad[…]" : ""
+        if let facility = log.facility, let common = draft.logFacility, facility != common {
+            return .notConverted("converted, but log.syslog has only one facility; using \(common.rawValue)")
+        }
+        let name = target.hasPrefix("syslog") ? "; change syslog filters from haproxy[…] to triad[…]" : ""
         return .converted("\(keys.joined(separator: " and ")): \"\(target)\"\(name)")
     }
 }

@@ -1,18 +1,18 @@
-// HAProxyMap: the files beside haproxy.cfg that choose backends (`use_backend %[req.hdr(host),lower,map(hosts.map,main)]`), read as
-// if each line were a rule.
+// HAProxyMap: reads map files that select a backend (`use_backend %[req.hdr(host),lower,map(hosts.map,main)]`), and
+// turns each entry into a condition.
 
 import Proxy
 
-/// Looks up the content of a file that the configuration names; nil when it can't be read here.
+/// Returns the contents of a file that the configuration refers to; nil if it can't be read.
 typealias HAProxyFile = (String) -> String?
 
 struct HAProxyMap {
     /// A condition and a backend. Longer keys first, as haproxy prefers them.
     private(set) var entries: [(words: [String], backend: String)] = []
-    /// For requests that the map doesn't know.
+    /// The default backend, for keys that aren't in the map.
     private(set) var standard: String?
 
-    /// nil when `name` is made in another way, or the file can't be read.
+    /// Fails if `name` isn't a supported map lookup, or the file can't be read.
     init?(_ name: String, open: HAProxyFile) {
         guard name.hasPrefix("%["), name.hasSuffix(")]"), let converter = name.firstRange(of: ",map"),
             let bracket = name[converter.upperBound...].firstIndex(of: "(")
@@ -33,12 +33,13 @@ struct HAProxyMap {
         }
     }
 
-    /// Without comments and empty lines.
+    /// The file's lines, without comments and blank lines.
     static func lines(_ text: String) -> [String] {
         text.split(whereSeparator: \.isNewline).map { String($0.trimmed) }.filter { !$0.isEmpty && !$0.hasPrefix("#") }
     }
 
-    /// The texts of a list (`-f`). haproxy keeps the spaces behind one, so nothing ever fits it.
+    /// The patterns of a pattern file (`-f`). Lines with trailing spaces are dropped: haproxy keeps the spaces, so they
+    /// never match.
     static func texts(_ list: String) -> [String] {
         let lines = list.split(whereSeparator: \.isNewline).map { $0.drop(while: \.isWhitespace) }
         return lines.filter { $0.last?.isWhitespace == false && !$0.hasPrefix("#") }.map(String.init)

@@ -1,5 +1,6 @@
-// HAProxyMatch: which requests something is for, as rules say it: each alternative has conditions that hold, and exceptions of which
-// none does. Two matches are joined here; what can't be said becomes more, less or nothing, as the caller wants it.
+// HAProxyMatch: a set of requests in the form that rules can express: alternatives, each with conditions and
+// exceptions. When an AND or OR of two sets can't be expressed, the caller's `Bound` selects a superset, a subset or
+// failure.
 
 import Proxy
 import NodeConfiguration
@@ -7,7 +8,7 @@ import NodeConfiguration
 struct HAProxyMatch: Sendable, Equatable {
     typealias Conditions = Configuration.Conditions
 
-    /// Requests that fit the conditions, and none of the exceptions.
+    /// Requests that match the conditions and none of the exceptions.
     struct Alternative: Sendable, Equatable {
         var conditions = Conditions()
         var unless: [Conditions] = []
@@ -15,32 +16,32 @@ struct HAProxyMatch: Sendable, Equatable {
         var isCommon: Bool { conditions.isEmpty && unless.isEmpty }
     }
 
-    /// What becomes of that which can't be said.
+    /// How to approximate a set that can't be expressed exactly.
     enum Bound {
-        /// There is no match.
+        /// Don't approximate: return nil.
         case near
-        /// It takes more requests.
+        /// Use a superset.
         case above
-        /// It takes fewer.
+        /// Use a subset.
         case below
     }
 
-    /// One is enough; none: no request.
+    /// A request matches if any alternative does; empty matches nothing.
     private(set) var alternatives: [Alternative]
 
     static let all = HAProxyMatch(alternatives: [Alternative()])
     static let none = HAProxyMatch(alternatives: [])
 
-    /// More of them than this make a file that nobody reads.
+    /// More alternatives would make the generated file unreadable.
     private static let alternativesMax = 64
 
-    /// What fits one of the conditions.
+    /// Requests that match any of `choices`.
     init(_ choices: [Conditions]) {
         alternatives =
             choices.contains(where: \.isEmpty) ? [Alternative()] : choices.map { Alternative(conditions: $0) }
     }
 
-    /// What fits none of them.
+    /// Requests that match none of `choices`.
     init(unless choices: [Conditions]) {
         alternatives = choices.contains(where: \.isEmpty) ? [] : [Alternative(unless: choices)]
     }
@@ -49,14 +50,14 @@ struct HAProxyMatch: Sendable, Equatable {
 
     var isAll: Bool { alternatives.contains(where: \.isCommon) }
     var isNone: Bool { alternatives.isEmpty }
-    /// It goes by the client's address.
+    /// The match depends on the client's address.
     var asksForSource: Bool {
         alternatives.contains { one in ([one.conditions] + one.unless).contains { !$0.from.isEmpty } }
     }
-    /// Its conditions, where none has an exception.
+    /// The conditions of all alternatives; nil if any has an exception.
     var plain: [Conditions]? { alternatives.allSatisfy(\.unless.isEmpty) ? alternatives.map(\.conditions) : nil }
 
-    // MARK: joining
+    // MARK: combining
 
     func or(_ other: HAProxyMatch, _ bound: Bound) -> HAProxyMatch? {
         if isAll || other.isAll { return .all }
@@ -70,7 +71,7 @@ struct HAProxyMatch: Sendable, Equatable {
                 if left.conditions.excludes(right.conditions) { continue }
                 let unless = left.unless + right.unless.filter { !left.unless.contains($0) }
                 if let conditions = left.conditions.and(right.conditions) {
-                    // An exception for requests that don't fit anyway says nothing.
+                    // Drop exceptions that can't overlap with the conditions.
                     let kept = unless.filter { !$0.excludes(conditions) }
                     both.append(Alternative(conditions: conditions, unless: kept))
                 } else if bound == .near {
@@ -92,14 +93,14 @@ struct HAProxyMatch: Sendable, Equatable {
 }
 
 extension Configuration.Conditions {
-    /// What fits both; nil where one condition can't say that.
+    /// The intersection; nil if one `Conditions` value can't express it.
     func and(_ other: Self) -> Self? {
         var both = self
         func take<Value: Equatable>(_ path: WritableKeyPath<Self, Value>, _ none: Value) -> Bool {
             if both[keyPath: path] == none { both[keyPath: path] = other[keyPath: path] }
             return other[keyPath: path] == none || both[keyPath: path] == other[keyPath: path]
         }
-        // A host of one list that the other has is in both.
+        // Keep the hosts of each list that the other list covers.
         let common =
             hosts.filter { host in other.hosts.contains { Self.covers($0, host) } }
             + other.hosts.filter { host in !hosts.contains(host) && hosts.contains { Self.covers($0, host) } }
@@ -113,7 +114,7 @@ extension Configuration.Conditions {
         return Set(names).count == names.count ? both : nil
     }
 
-    /// Whether no request fits both.
+    /// Whether no request can match both.
     func excludes(_ other: Self) -> Bool {
         func differ<Value>(_ left: [Value], _ right: [Value], _ meet: (Value, Value) -> Bool) -> Bool {
             !left.isEmpty && !right.isEmpty && !left.contains { one in right.contains { meet(one, $0) } }
@@ -132,7 +133,7 @@ extension Configuration.Conditions {
         wide == host || wide.hasPrefix("*") && host.hasSuffix(wide.dropFirst()) && host.count > wide.count -| 1
     }
 
-    /// What paths begin with, up to a star. Case doesn't count: a refusal has one spelling for all.
+    /// Each path's prefix up to the first `*`, in lower case because deny rules match case-insensitively.
     private static func starts(_ paths: [String]) -> [String] {
         paths.map { path in String(path.lowercased().prefix { $0 != "*" }) }
     }

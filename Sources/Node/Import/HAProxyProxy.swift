@@ -1,6 +1,6 @@
-// HAProxyProxy: what one `defaults`, `frontend`, `backend` or `listen` says, as values. A section begins as a copy of its defaults, and
-// may take back what they switched on. Each line is read by one function here, in `HAProxyCheck` or `HAProxyTimeouts`, or stands in
-// `HAProxyKnown`; `settle` names what is left of it.
+// HAProxyProxy: the settings of one `defaults`, `frontend`, `backend` or `listen` section. A section starts as a copy
+// of its defaults and may override them. Each line is parsed here, in `HAProxyCheck` or in `HAProxyTimeouts`, or is
+// looked up in `HAProxyKnown`. `ImportNotes.settle` reports any words that remain.
 
 import Proxy
 import NodeBase
@@ -14,9 +14,9 @@ struct HAProxyProxy: Sendable {
         var line: ImportLine
     }
 
-    /// A line that decides about requests, read when all backends are known.
+    /// A rule line. It is converted later, when all backends are known.
     struct Rule: Sendable {
-        /// In the order in which haproxy asks them.
+        /// In haproxy's order of evaluation.
         enum Kind: Sendable, CaseIterable {
             case connection, session, content, request, redirect, answer, response, afterResponse
 
@@ -26,9 +26,9 @@ struct HAProxyProxy: Sendable {
 
         var line: ImportLine
         var kind: Kind
-        /// Those of its section.
+        /// The ACLs of the rule's section.
         var acls: HAProxyCondition.ACLs = [:]
-        /// So is its section.
+        /// The rule's section is in TCP mode.
         var isTCP = false
 
         /// `tcp-request content accept`, `http-request allow`
@@ -49,22 +49,22 @@ struct HAProxyProxy: Sendable {
     var isDisabled = false
     var balance = HAProxyBalance()
     var stickCookie: ImportDraft.StickCookie?
-    /// Every server has a value for it.
+    /// `cookie … dynamic`: haproxy generates a cookie value for every server.
     var isCookieDynamic = false
     var check = HAProxyCheck()
     var timeouts = HAProxyTimeouts()
     /// haproxy's default.
     var retries = 3
-    /// Those that are on and mean something here.
+    /// The enabled `option` names that affect the conversion.
     var options: Set<String> = []
     var forwardFor: HAProxyForwardFor?
-    /// Files by status, as `errorfile` has them.
+    /// The `errorfile` lines, by status.
     var errorPages: [Int: PageFile] = [:]
     var neverReuses = false
     var defaultServer = HAProxyServerOptions()
     var servers: [Server] = []
     var discovery: HostName?
-    /// What is said of all servers that `discovery` finds.
+    /// The `server-template` line, whose options apply to all discovered servers.
     var template: Server?
     var binds: [HAProxyBind] = []
     var defaultBackend: ImportLine?
@@ -78,23 +78,23 @@ struct HAProxyProxy: Sendable {
     /// `unique-id-format`
     var makesIDs = false
     var maxConnections: Int?
-    /// The first line about statistics.
+    /// The first `stats` line.
     var statsLine: ImportLine?
     var hasStats: Bool { statsLine != nil }
     var statsUser: String?
     var logs: [HAProxyLog] = []
     var logsLikeGlobal = false
 
-    /// With those that `discovery` finds as one.
+    /// The servers, plus one entry that stands for all discovered servers.
     var allServers: [Server] { servers + (template.map { [$0] } ?? []) }
-    /// Whether it only shows haproxy's statistics.
+    /// Whether the section only serves haproxy's statistics page.
     var isStatsOnly: Bool {
         hasStats && servers.isEmpty && discovery == nil && defaultBackend == nil && choices.isEmpty && kind != "backend"
     }
 
-    /// Whether it has servers, or is there to have them.
+    /// Whether the section becomes a backend.
     var isBackend: Bool { kind == "backend" || kind == "listen" && (!servers.isEmpty || discovery != nil) }
-    /// Whether every request that gets there is refused.
+    /// Whether the section denies every request.
     var refuses: Bool {
         servers.isEmpty && discovery == nil
             || rules.contains {
@@ -116,10 +116,10 @@ struct HAProxyProxy: Sendable {
         (self.kind, self.name, self.line) = (kind, name, line)
     }
 
-    /// What reading a line comes to.
+    /// The result of parsing one line.
     enum Verdict {
         case told(ImportNote.Outcome)
-        /// It is noted when the section, or the file, is read.
+        /// The note is added at the end of the section or file.
         case later
         case unknown
 
@@ -145,9 +145,9 @@ struct HAProxyProxy: Sendable {
         }
     }
 
-    /// Says what can be said now that the section is complete.
+    /// Completes the section after its last line, and adds the deferred notes.
     mutating func finish(_ notes: inout ImportNotes) {
-        // So its connections become requests.
+        // `switch-mode http` makes this an HTTP section.
         let switches = ["tcp-request", "content", "switch-mode", "http"]
         if rules.contains(where: { $0.line.words.starts(with: switches) }) { isTCP = false }
         for index in rules.indices {
@@ -170,7 +170,7 @@ struct HAProxyProxy: Sendable {
         case "mode":
             isTCP = words.next != "http"
             return words.take("tcp") || words.take("http")
-                ? .converted("frontends[].mode") : .lost("modes are \"http\" and \"tcp\"")
+                ? .converted("frontends[].mode") : .lost("the mode must be \"http\" or \"tcp\"")
         case "bind":
             binds += HAProxyBind.read(words.take() ?? "", &words, &notes)
             return .later
@@ -185,10 +185,10 @@ struct HAProxyProxy: Sendable {
         case "monitor-uri" where words.rest.count == 1: monitor = words.line
         case "disabled":
             isDisabled = true
-            return .lost("this section is left out, since it is disabled")
+            return .lost("this section is skipped because it is disabled")
         case "enabled":
             isDisabled = false
-            return .needless("it is")
+            return .needless("sections are enabled by default")
         case "maxconn":
             guard let number = words.takeNumber(0...1_000_000) else { return .unknown }
             maxConnections = number == 0 ? nil : number
@@ -197,7 +197,8 @@ struct HAProxyProxy: Sendable {
         case "unique-id-header" where words.rest.count == 1: idHeader = words.line
         case "unique-id-format":
             makesIDs = true
-            return .lost("an id is the client's X-Request-Id, or 32 hexadecimal digits")
+            return .lost(
+                "the format isn't configurable; a request ID is the client's X-Request-Id or 32 hexadecimal digits")
         case "log": return readLog(&words)
         case "stats": return readStats(&words)
         default: return .unknown
@@ -223,18 +224,19 @@ struct HAProxyProxy: Sendable {
             return .lost("expected a status and a file")
         }
         if file == "/dev/null" {
-            // haproxy's way to say nothing to browsers that connect ahead of time.
+            // An haproxy idiom that sends no response to browsers' pre-connections.
             return .lost(
                 status == 408
-                    ? "a client that sent nothing is told nothing, as with this; one that began a request gets 408"
-                    : "clients always get an answer; add a page for \(status) to errorPages")
+                    ? "a client that sent nothing gets no response, as in haproxy, but one that started a request gets 408"
+                    : "Triad always sends a response; add a page for \(status) to errorPages")
         }
         if ErrorPage.statuses.contains(status) {
             errorPages[status] = PageFile(file: file, line: words.line)
             return .converted("frontends[].errorPages")
         }
         return RuleAnswer.statuses.contains(status)
-            ? .lost("a rule's answer has a text of its own") : .needless("triad itself never answers with \(status)")
+            ? .lost("a rule's response with this status has a fixed body")
+            : .needless("Triad never generates status \(status)")
     }
 
     // MARK: options
@@ -254,15 +256,15 @@ struct HAProxyProxy: Sendable {
         if words.keyword == "option", words.take("forwardfor") {
             let found = HAProxyForwardFor(&words)
             forwardFor = found
-            return .converted(found.isPlain ? "frontends[].forwarded" : "frontends[].rules, which write the header")
+            return .converted(found.isPlain ? "frontends[].forwarded" : "frontends[].rules, which set the header")
         }
         guard ["no", "default"].contains(words.keyword), let kind = words.take() else { return .unknown }
         let name = kind == "option" ? words.take() ?? "" : kind
         if name == "log" { (logs, logsLikeGlobal) = ([], false) }
         if name == "forwardfor" { forwardFor = nil }
         return options.remove(name) == nil
-            ? .needless("it is off unless something turns it on")
-            : .needless("the defaults' \"\(name)\" isn't taken here")
+            ? .needless("this is off by default")
+            : .needless("the inherited \"\(name)\" isn't applied to this section")
     }
 
     // MARK: backends
@@ -277,7 +279,7 @@ struct HAProxyProxy: Sendable {
             servers.append(Server(name: name, address: HAProxyAddress(address), options: options, line: words.line))
             return .later
         case "server-template":
-            // `PREFIX NUMBER NAME[:PORT]`; of SRV records the name begins with a service.
+            // `PREFIX NUMBER NAME[:PORT]`. An SRV name starts with `_service` and needs no port.
             guard words.rest.count > 2, discovery == nil, let place = words.rest.dropFirst(2).first,
                 let address = HAProxyAddress(place), address.port != nil || address.host.hasPrefix("_"),
                 Configuration.Route.isHost(address.host.lowercased())
@@ -288,11 +290,11 @@ struct HAProxyProxy: Sendable {
             var options = defaultServer
             options.read(&words, shown: "server-template", &notes)
             if options.isBackup || options.isDisabled {
-                let remedy = "servers that a name leads to get requests like all others"
+                let remedy = "discovered servers can't be marked backup or disabled; they all receive requests"
                 notes.add(words.line.number, "server-template … backup, disabled", .notConverted(remedy))
             }
             template = Server(name: name, address: address, options: options, line: words.line)
-            return .converted("backends[].discover, with as many servers as the name has")
+            return .converted("backends[].discover, with one server per DNS record")
         case "default-server":
             defaultServer.read(&words, shown: "default-server", &notes)
             return .converted("backends[].servers and backends[].check")
@@ -300,13 +302,13 @@ struct HAProxyProxy: Sendable {
         case "retries":
             guard let number = words.takeNumber(0...Int.max) else { return .unknown }
             retries = min(number, 7)
-            return .converted("limits.retries: so many other servers are tried, at most 7")
+            return .converted("limits.retries, the number of other servers to try (at most 7)")
         case "http-reuse":
             neverReuses = words.next == "never"
             return words.take("never")
                 ? .converted("backends[].reuse: \"never\"")
                 : words.take("safe") || words.take("aggressive") || words.take("always")
-                    ? .needless("connections to servers are kept and shared") : .unknown
+                    ? .needless("server connections are kept alive and shared by default") : .unknown
         default: return .unknown
         }
     }
@@ -320,21 +322,25 @@ struct HAProxyProxy: Sendable {
             _ = words.take()
             let path = words.take() ?? ""
             return path == "/stats" || path == "/"
-                ? .converted("the status port has the page at / and /stats")
-                : .lost("the status port has the page at / and /stats, and haproxy's columns at /stats;csv")
+                ? .converted("the status port serves the page at / and /stats")
+                : .lost(
+                    "the path is fixed: the status port serves the page at / and /stats, and haproxy's CSV at /stats;csv"
+                )
         case "auth":
             _ = words.take()
             guard let user = words.take()?.split(separator: ":").first.map(String.init) else { return .unknown }
             words.shown = "stats auth \(user):…"
-            if let statsUser, statsUser != user { return .lost("there is one user: status.user") }
+            if let statsUser, statsUser != user { return .lost("the status page has only one user, status.user") }
             statsUser = user
             return .converted(
-                "status.user and status.passwordFile; the password isn't copied: write one of 8 or more characters into status.password"
+                "status.user and status.passwordFile; the password isn't copied: write one of at least 8 characters to status.password"
             )
         case "http-request":
-            // Whom it lets in isn't known here.
+            // The rule can't be converted, so protect the page with a password.
             statsUser = statsUser ?? "admin"
-            return .lost("who may read is status.user, with a password; who may act has the token of status.tokenFile")
+            return .lost(
+                "read access requires status.user and its password; admin access requires the token in status.tokenFile"
+            )
         default: return .unknown
         }
     }
@@ -347,14 +353,14 @@ struct HAProxyForwardFor: Sendable, Equatable {
     var header = "X-Forwarded-For"
     var isForNone = false
 
-    /// What `frontends[].forwarded` does, too.
+    /// The option is equivalent to `frontends[].forwarded`.
     var isPlain: Bool { except == nil && !isForNone && isUsual }
-    /// Whether both write the same, whatever lines they are.
+    /// Whether both options have the same effect, ignoring their source lines.
     func isLike(_ other: Self) -> Bool {
         (except, header.lowercased(), isForNone) == (other.except, other.header.lowercased(), other.isForNone)
     }
 
-    /// Trusted proxies write this header, too.
+    /// The header is X-Forwarded-For, which trusted proxies also set.
     var isUsual: Bool { header.lowercased() == "x-forwarded-for" }
 
     init(_ words: inout ImportWords) {

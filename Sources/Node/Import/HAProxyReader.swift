@@ -1,12 +1,12 @@
-// HAProxyReader: haproxy's whole configuration to a draft: the sections in order, each from its defaults, then what is
-// decided only when all is known: names (HAProxyBackends.swift), ports and rules (HAProxyFrontends.swift). At the end each line of the
-// file has a note: one that nobody wrote anything about is NOT CONVERTED.
+// HAProxyReader: converts a whole haproxy configuration to a draft. It reads the sections in order, then converts what
+// depends on all of them: names (HAProxyBackends.swift), ports and rules (HAProxyFrontends.swift). Any line that still
+// has no note at the end is reported as NOT CONVERTED.
 
 import Proxy
 import NodeConfiguration
 
 struct HAProxyReader {
-    /// Looks up a host name; nil when names stay names.
+    /// Resolves a host name to an IP address; nil if that fails.
     typealias Resolver = (String) -> String?
 
     var draft = ImportDraft()
@@ -23,18 +23,18 @@ struct HAProxyReader {
     var bindVersions = HAProxyTLSVersions()
     private var serverDefaults = HAProxyServerOptions()
     private(set) var resolverSections: [HAProxySection] = []
-    /// Lines of `global` that mean something where TLS is spoken.
+    /// The `ssl-…` lines of `global`, which matter only if some section uses TLS.
     private var tlsLines: [(words: ImportWords, outcome: ImportNote.Outcome)] = []
-    /// Those of `global`.
+    /// The `log` lines of `global`.
     var logs: [HAProxyLog] = []
-    /// What backends are called here, by their names in haproxy, and their rules.
+    /// Each backend's new name and its rules, by haproxy name.
     var backendNames: [String: HAProxyBackendName] = [:]
-    /// The backend without servers, for what haproxy answers with 503 itself.
+    /// The name of the backend without servers, for requests that haproxy itself rejects with 503.
     var nobody = ""
     var ports = HAProxyPorts()
 
     /// Reads all of `text`.
-    /// - Parameter open: reads the files that it names.
+    /// - Parameter open: reads the files that the configuration refers to.
     init(
         _ text: String, file: String, environment: @escaping HAProxyLines.Environment = { _ in nil },
         resolve: Resolver? = nil, open: @escaping HAProxyFile = { _ in nil }
@@ -56,7 +56,9 @@ struct HAProxyReader {
             for line in section.lines where !notes.lines.contains(line.number) {
                 notes.add(
                     line.number, line.text,
-                    .notConverted("nothing came of it; see whether CONFIGURATION.md has something similar"))
+                    .notConverted(
+                        "this line has no effect on the result; look for an equivalent in cluster/docs/configuration.md"
+                    ))
             }
         }
     }
@@ -74,13 +76,14 @@ struct HAProxyReader {
         if line.keyword.hasPrefix("ssl-") { tlsLines.append((words, outcome)) } else { notes.settle(words, outcome) }
     }
 
-    /// nil for a line without a key.
+    /// Returns nil if the line maps to no configuration key.
     private mutating func global(_ words: inout ImportWords) -> ImportNote.Outcome? {
         switch words.keyword {
         case "maxconn":
             guard let number = words.takeNumber(1...Int.max) else { return nil }
             draft.connections = min(number, 1_000_000)
-            return .converted("limits.connections, which counts for each worker: so many, or more, as before")
+            return .converted(
+                "limits.connections, which applies per worker, so the total is at least as high as before")
         case "nbthread":
             guard let number = words.takeNumber(1...256) else { return nil }
             draft.workers = number
@@ -99,20 +102,20 @@ struct HAProxyReader {
             return .converted("limits.headers")
         case "crt-base":
             certificateFolder = words.take()
-            return .converted("frontends[].tls.certificates, whose files it stands before")
+            return .converted("the directory prefix in frontends[].tls.certificates")
         case "ca-base":
             authorityFolder = words.take()
-            return .converted("clientCA and caFile, which it stands before")
+            return .converted("the directory prefix in clientCA and caFile")
         case "setenv", "presetenv", "unsetenv":
             _ = words.takeAll()
-            return .converted("its value stands where the file uses it")
+            return .converted("the value is substituted wherever the file uses the variable")
         case "ssl-server-verify":
             serverDefaults.tls.isVerified = words.take() != "none"
             return .converted("backends[].tls.verify")
         case "ssl-default-bind-options", "ssl-default-server-options": return versions(&words)
         case "ssl-default-bind-ciphers", "ssl-default-bind-ciphersuites", "ssl-default-bind-curves",
             "ssl-default-server-ciphers", "ssl-default-server-ciphersuites":
-            return .notConverted("OpenSSL and the other side agree on ciphers and curves")
+            return .notConverted("ciphers and curves aren't configurable; OpenSSL negotiates them")
         default: return nil
         }
     }
@@ -127,7 +130,7 @@ struct HAProxyReader {
         }
         if words.keyword.contains("server") {
             if versions.isOldRefused == true { words.leave("TLSv1.3") }
-            return .notNeeded("servers are spoken to in TLS 1.2 and 1.3")
+            return .notNeeded("Triad connects to servers with TLS 1.2 or 1.3")
         }
         bindVersions = versions
         return .converted("tls.minVersion")
@@ -141,7 +144,7 @@ struct HAProxyReader {
         let place = ["frontend", "listen"].contains(section.kind) && head.next != "from" ? head.take() : nil
         if head.take("from") { named = head.take().flatMap { namedDefaults[$0] } }
         if !head.rest.isEmpty { notes.settle(head, .converted("")) }
-        // Each `defaults` begins anew; the others go by the latest.
+        // A `defaults` section starts empty; other sections inherit from the most recent one.
         var proxy = HAProxyProxy(section, defaults: named ?? (section.kind == "defaults" ? nil : latestDefaults))
         if named == nil, section.kind == "defaults" || latestDefaults == nil { proxy.defaultServer = serverDefaults }
         if let place {
@@ -156,12 +159,12 @@ struct HAProxyReader {
         latestDefaults = proxy
     }
 
-    static let alone = "it does nothing by itself; see the lines that use it"
+    static let alone = "an acl has no effect by itself; see the lines that use it"
 
     private mutating func other(_ section: HAProxySection) {
-        let outcome = HAProxyKnown.sections[section.kind] ?? .notConverted("not known here")
+        let outcome = HAProxyKnown.sections[section.kind] ?? .notConverted("unknown section type")
         if section.kind == "resolvers" { return resolverSections.append(section) }
-        notes.add(section.head.number, "\(section.head.text) (all of it)", outcome)
+        notes.add(section.head.number, "\(section.head.text) (whole section)", outcome)
         guard section.kind == "peers", draft.nodes.isEmpty else { return }
         var names = ImportNames()
         for line in section.lines where ["peer", "server"].contains(line.keyword) && line.words.count > 2 {
@@ -172,7 +175,7 @@ struct HAProxyReader {
         }
     }
 
-    // MARK: what is decided at the end
+    // MARK: conversions that need the whole file
 
     private mutating func finish() {
         upgrade()
@@ -189,18 +192,18 @@ struct HAProxyReader {
             $0.binds.contains { $0.tls != nil } || $0.allServers.contains { $0.options.tls.isOn }
         }
         for (words, outcome) in tlsLines {
-            notes.settle(words, speaksTLS ? outcome : .notNeeded("nothing here speaks TLS"))
+            notes.settle(words, speaksTLS ? outcome : .notNeeded("no section uses TLS"))
         }
         limit(draft.frontends.count, ConfigurationReader.Bound.frontends, "frontends")
         limit(draft.backends.count, ConfigurationReader.Bound.backends, "backends")
         draft.shareTimeouts()
-        // The status port is one of the machine's like the others.
+        // Move the status port if a frontend uses it.
         let taken = Set(draft.frontends.map(\.port))
         if taken.contains(draft.status.port ?? 8084) { draft.status.port = (8084...).first { !taken.contains($0) } }
     }
 
-    /// haproxy reads the connections of a frontend in mode tcp as HTTP when they come to a backend of mode http, and asks the frontend's
-    /// own rules then, too, whatever its warnings say.
+    /// Switches a TCP frontend to HTTP if all its backends are HTTP. haproxy upgrades such connections and then
+    /// evaluates the frontend's HTTP rules too, despite its own warnings.
     private mutating func upgrade() {
         let backends = Dictionary(proxies.filter(\.isBackend).map { ($0.name, $0.isTCP) }) { first, _ in first }
         for index in proxies.indices where proxies[index].isTCP && proxies[index].kind != "backend" {
@@ -211,29 +214,32 @@ struct HAProxyReader {
             if proxy.isBackend { modes.insert(true) }
             guard modes == [false] else { continue }
             proxies[index].isTCP = false
-            notes.add(proxy.line.number, proxy.line.text, .converted("frontends[].mode: \"http\", as its backends"))
+            notes.add(
+                proxy.line.number, proxy.line.text, .converted("frontends[].mode: \"http\", to match its backends"))
         }
     }
 
     private mutating func limit(_ count: Int, _ most: Int, _ what: String) {
-        if count > most { notes.add(1, "the whole file", .notConverted("it makes \(count) \(what); at most \(most)")) }
+        if count > most {
+            notes.add(1, "the whole file", .notConverted("the result has \(count) \(what); the limit is \(most)"))
+        }
     }
 
-    /// What nobody gets to: sections that are left out, and what backends can't choose.
+    /// Adds notes for lines without effect: those of skipped sections, and frontend directives in backends.
     private mutating func noteUnread(_ proxy: HAProxyProxy, isServing: Bool) {
         for line in proxy.aclLines { notes.add(line.number, line.text, .notNeeded(Self.alone)) }
         if isServing, proxy.kind != "backend" { return }
-        let why = "clients don't get here"
+        let why = "no client traffic uses this line"
         for rule in [proxy.choices, isServing ? [] : proxy.rules].joined() {
-            // Metrics have their place on the status port.
+            // `use-service` only exports metrics here, which the status port serves anyway.
             let guardsStatus =
                 proxy.isStatsOnly && !proxy.isDisabled && !rule.kind.isOfResponses
                 && !rule.line.words.contains("use-service")
             notes.add(
                 rule.line.number, rule.line.text,
                 guardsStatus
-                    ? .notConverted("who may read the statistics is status.user, with a password")
-                    : .notNeeded(isServing ? "only a frontend chooses a backend" : why))
+                    ? .notConverted("access to the statistics is controlled by status.user and its password")
+                    : .notNeeded(isServing ? "only a frontend can select a backend" : why))
         }
         for line in [proxy.defaultBackend, proxy.monitor, proxy.idHeader].compactMap({ $0 }) {
             notes.add(line.number, line.text, .notNeeded(why))
@@ -245,33 +251,34 @@ struct HAProxyReader {
     }
 
     private mutating func status(_ proxy: HAProxyProxy) {
-        // Who may read haproxy's page can't be said by rules or certificates here: by a password.
+        // The status port has no rules or client certificates, so a protected statistics page gets a password instead.
         let asksClients = proxy.binds.contains { bind in
             bind.closure != nil || bind.tls.map { !$0.demand.isEmpty || !$0.lists.isEmpty } == true
         }
         let isGuarded = proxy.isStatsOnly && (!proxy.rules.isEmpty || asksClients)
         draft.status.user = draft.status.user ?? proxy.statsUser ?? (isGuarded ? "admin" : nil)
         if !proxy.isStatsOnly, let line = proxy.statsLine {
-            let remedy = "no frontend shows statistics beside a site: they have a port of their own, status.port"
+            let remedy = "a frontend can't serve statistics; they have their own port, status.port"
             notes.add(line.number, "stats at this section's ports", .notConverted(remedy))
         }
         guard proxy.isStatsOnly, let bind = proxy.binds.first else { return }
         for other in proxy.binds {
             if other.tls != nil {
-                let remedy = "the status port speaks clear text until status.tls is true, and asks for no certificates"
+                let remedy =
+                    "the status port is unencrypted unless status.tls is true, and doesn't request client certificates"
                 notes.add(other.line.number, "bind … ssl", .notConverted(remedy))
             }
             let isFirst = draft.status.port == nil && other.line == bind.line
             if isFirst {
                 draft.status.port = Int(truncatingIfNeeded: bind.port)
-                // Any other address belongs to one machine, and the file is that of all.
+                // Any other address is specific to one machine, but all nodes share the file.
                 draft.status.address = bind.address == "127.0.0.1" || bind.address == "::1" ? bind.address : nil
             }
             notes.add(
                 other.line.number, other.text,
                 isFirst
-                    ? .converted("status.port, on which each node listens at its own address and 127.0.0.1")
-                    : .notConverted("there is one status port"))
+                    ? .converted("status.port; each node listens on its own address and on 127.0.0.1")
+                    : .notConverted("Triad has only one status port"))
         }
     }
 }

@@ -1,21 +1,22 @@
-// HAProxyRegex: regular expressions of haproxy's conditions as texts, where they are a start, an end, a list or a plain text:
-// `^/api/(v1|v2)/`, `\.(png|css)$`. Of others it knows a part of what fits, so that a rule can keep out all of them.
+// HAProxyRegex: converts simple regular expressions to literal patterns (prefix, suffix, substring, alternatives):
+// `^/api/(v1|v2)/`, `\.(png|css)$`. For other expressions it finds a superset, so that a deny rule still covers every
+// match.
 
 import Proxy
 
 struct HAProxyRegex {
-    /// What fits, one of them is enough; nil where they can't say it.
+    /// Equivalent patterns, any of which may match; nil if there is no exact equivalent.
     private(set) var patterns: [TextPattern]?
-    /// All that fits, and perhaps more; nil: anything may.
+    /// Patterns that match a superset; nil if anything might match.
     private(set) var above: [TextPattern]?
     private(set) var ignoresCase = false
 
     private enum Piece: Equatable {
         case text(String)
         case start, end
-        /// Anything or nothing.
+        /// `.*`
         case gap
-        /// Something that texts can't say.
+        /// A construct that literal patterns can't express.
         case other
     }
 
@@ -38,7 +39,7 @@ struct HAProxyRegex {
         }
     }
 
-    /// `a|b`, up to the parenthesis that ends it. nil: more than anybody reads.
+    /// Expands `a|b` up to the closing parenthesis. Returns nil for unsupported syntax or too many alternatives.
     private static func choices(_ rest: inout Substring, depth: Int) -> [[Piece]]? {
         var (all, current): ([[Piece]], [[Piece]]) = ([], [[]])
         while let character = rest.first, character != ")" {
@@ -81,7 +82,7 @@ struct HAProxyRegex {
         case "[":
             guard let end = rest.firstIndex(of: "]") else { return nil }
             let members = rest[..<end]
-            // `[]a]`, `[^]]`, `[[:digit:]]` and `[\]]` go on behind it.
+            // In `[]a]`, `[^]]`, `[[:digit:]]` and `[\]]`, the first `]` doesn't end the class.
             if members.isEmpty || members == "^" || members.contains("[") || members.hasSuffix("\\") { return nil }
             rest = rest[end...].dropFirst()
             let isPlain = members.count <= 4 && !members.contains { "^-\\".contains($0) }
@@ -105,7 +106,7 @@ struct HAProxyRegex {
         }
     }
 
-    /// nil where there is more than a text, or anything between two.
+    /// The exact pattern; nil unless the pieces are a single literal with optional anchors or `.*` at the ends.
     private static func pattern(_ pieces: [Piece]) -> TextPattern? {
         var rest = pieces[...]
         var (isStart, isEnd) = (rest.first == .start, rest.last == .end)
@@ -128,7 +129,7 @@ struct HAProxyRegex {
         return TextPattern(text, isStart ? isEnd ? .whole : .beginning : isEnd ? .end : .within)
     }
 
-    /// What it begins or ends with.
+    /// A pattern for a superset: the literal prefix, the literal suffix, or else any literal part.
     private static func wider(_ pieces: [Piece]) -> TextPattern? {
         if pieces.first == .start, case .text(let text)? = pieces.dropFirst().first {
             return TextPattern(text, .beginning)

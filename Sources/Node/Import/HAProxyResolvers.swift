@@ -1,9 +1,9 @@
-// HAProxyResolvers: `resolvers` sections: whom haproxy asks for servers' names, as `resolvers` here.
+// HAProxyResolvers: converts `resolvers` sections, the DNS servers that resolve server names, to `resolvers`.
 
 import Proxy
 
 extension HAProxyReader {
-    /// Here all names are asked of the same name servers: those of the first section that a server names.
+    /// Triad has one list of DNS servers. It comes from the first `resolvers` section that a server refers to.
     mutating func resolvers(_ serving: [HAProxyProxy]) {
         let backends = serving.filter(\.isBackend)
         let servers = backends.flatMap(\.servers).filter { server in
@@ -18,14 +18,14 @@ extension HAProxyReader {
                 continue
             }
             notes.add(
-                section.head.number, "\(section.head.text) (all of it)",
+                section.head.number, "\(section.head.text) (whole section)",
                 asked.contains(section.name)
-                    ? .notConverted("all names are asked of the same name servers: resolvers.servers")
-                    : .notNeeded("no server's name is asked of it"))
+                    ? .notConverted("all names are resolved by one list of DNS servers, resolvers.servers")
+                    : .notNeeded("no server name is resolved through this section"))
         }
         if draft.resolvers.isEmpty { return }
         for server in servers where server.options.resolvers == nil {
-            let remedy = "its name is asked of resolvers.servers, too, unless /etc/hosts has it"
+            let remedy = "this server's name is also resolved through resolvers.servers, unless it is in /etc/hosts"
             notes.add(server.line.number, "server \(server.name) without resolvers", .notConverted(remedy))
         }
     }
@@ -33,7 +33,7 @@ extension HAProxyReader {
     private mutating func nameServers(_ line: ImportWords, isAlone: Bool) {
         var words = line
         var outcome = ImportNote.Outcome.notNeeded(
-            "names are looked up every three seconds, and answers may have any size")
+            "names are resolved every 3s, and responses may have any size")
         switch words.keyword {
         case "nameserver":
             _ = words.take()
@@ -44,18 +44,18 @@ extension HAProxyReader {
                 draft.resolvers.append(server.description)
                 outcome = .converted("resolvers.servers")
             } else {
-                outcome = .notConverted("a name server has an IP address and a port")
+                outcome = .notConverted("a nameserver needs an IP address and a port")
             }
         case "parse-resolv-conf":
             outcome =
                 isAlone
-                ? .notNeeded("names are looked up as the machine does it")
-                : .notConverted("name the machine's own name servers in resolvers.servers, too")
+                ? .notNeeded("Triad uses the system resolver by default")
+                : .notConverted("add the system's DNS servers to resolvers.servers")
         case "hold" where words.next != "valid":
-            outcome = .notConverted("without an answer the last addresses stay")
+            outcome = .notConverted("when a lookup fails, Triad keeps the last known addresses")
             _ = words.takeAll()
         case "hold", "timeout", "resolve_retries", "accepted_payload_size": _ = words.takeAll()
-        default: outcome = .notConverted("nothing here is like it")
+        default: outcome = .notConverted("Triad has no equivalent")
         }
         notes.settle(words, outcome)
     }

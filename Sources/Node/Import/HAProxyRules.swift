@@ -1,8 +1,8 @@
-// HAProxyRules: all that decides about the requests of one port, in the order in which haproxy asks it, as rules: what refuses
-// connections, `http-request`, `redirect`, then for each backend its own rules and `use_backend`.
+// HAProxyRules: converts all rules of one listener in haproxy's order of evaluation: `tcp-request`, `http-request`,
+// `redirect`, then each backend's own rules followed by its `use_backend`.
 //
-// What decides about access fails closed. Where a condition can't be said, the requests that it may be for get 403, and a comment in
-// the file asks about it. Other rules that can't be said are left out, and named.
+// Access control fails closed. If a deny condition can't be converted, every request that might match gets 403, and the
+// rule gets a DECIDE comment. Other rules that can't be converted are dropped and reported.
 
 import Proxy
 import NodeConfiguration
@@ -10,28 +10,28 @@ import NodeConfiguration
 struct HAProxyRules {
     typealias ACLs = HAProxyCondition.ACLs
 
-    /// Requests that a backend gets, whose rules are for them alone.
+    /// The requests routed to one backend. That backend's rules apply only to them.
     private struct Share {
         var match = HAProxyMatch.all
-        /// What earlier backends get; nil where that can't be said.
+        /// The requests routed to earlier backends; nil if they can't be expressed.
         var others: [Configuration.Conditions]? = []
     }
 
     private(set) var rules: [ImportDraft.Rule] = []
-    /// The backend of all other requests; nil: `default_backend` says it.
+    /// The backend for all remaining requests; nil leaves that to `default_backend`.
     private(set) var rest: String?
     private(set) var questions: [String] = []
     private(set) var notes: ImportNotes
     private(set) var scene: HAProxyScene
-    /// The first line that goes by the client's address, or writes it.
+    /// The first line that tests the client's address or puts it in a header.
     private(set) var sourceLine: ImportLine?
-    /// The names in conditions.
+    /// The ACL names that the conditions use.
     private(set) var acls: Set<String> = []
-    /// The rule behind which no request is left.
+    /// The line number of the `use_backend` that matches all remaining requests.
     private var last: Int?
     private var others: [Configuration.Conditions]? = []
     private let backends: [String: HAProxyBackendName]
-    /// The first refusal that takes more than haproxy's has told so.
+    /// The note that deny rules match more paths than in haproxy has been added. It appears only once.
     private var isWidened = false
 
     init(_ scene: HAProxyScene, backends: [String: HAProxyBackendName], file: String) {
@@ -41,23 +41,23 @@ struct HAProxyRules {
 
     // MARK: the rules of one section
 
-    /// - Parameter lines: `tcp-request`, `http-request`, `redirect` and their like.
+    /// - Parameter lines: `tcp-request`, `http-request`, `redirect` and similar rules.
     mutating func take(_ lines: [HAProxyProxy.Rule]) { take(lines, of: Share()) }
 
-    /// Those of the backend that gets what is left.
+    /// Converts the rules of the default backend.
     mutating func takeRest(_ lines: [HAProxyProxy.Rule]) {
         take(lines, of: Share(others: others))
     }
 
     private mutating func take(_ lines: [HAProxyProxy.Rule], of share: Share) {
-        // haproxy asks all of one kind before the next.
+        // haproxy evaluates all rules of one kind before the next kind.
         for kind in HAProxyProxy.Rule.Kind.allCases {
             var spared: [Configuration.Conditions] = []
             let own = lines.filter { $0.kind == kind }
             let last = own.lastIndex { !$0.accepts } ?? -1
             for (place, rule) in own.enumerated() {
                 if place > last {
-                    notes.add(rule.line.number, rule.line.text, .notNeeded("no other rule comes behind it"))
+                    notes.add(rule.line.number, rule.line.text, .notNeeded("no later rule needs this exception"))
                 } else {
                     take(rule, of: share, sparing: &spared)
                 }
@@ -70,25 +70,25 @@ struct HAProxyRules {
     ) {
         var words = ImportWords(rule.line)
         if scene.isTCP, rule.kind.needsHTTP, rule.isTCP {
-            return notes.add(rule.line.number, words.shown, .notNeeded("haproxy doesn't look at it in mode tcp"))
+            return notes.add(rule.line.number, words.shown, .notNeeded("haproxy ignores this in mode tcp"))
         }
         let asked = words.takeCondition()
         scene.isResponse = rule.kind.isOfResponses
         var action = HAProxyAction(&words, scene)
         if scene.isTCP, rule.kind.needsHTTP, !action.keepsOut {
-            let why = "the frontend has backends of mode tcp, too, so it reads no requests"
+            let why = "the frontend also has backends in mode tcp, so it doesn't parse HTTP"
             return notes.settle(words, .notConverted(why))
         }
         var early = scene
         early.isRefusal = action.members == [HAProxyAction.refused]
-        // haproxy hasn't read the PROXY header yet: it asks for the proxy's own address.
+        // At this stage haproxy hasn't read the PROXY header, so `src` is the upstream proxy's address.
         if rule.kind == .connection, scene.acceptsProxy {
             early.changed.insert(.source)
-            (early.acceptsProxy, action.advice) = (false, "acceptProxy names the proxies in front")
+            (early.acceptsProxy, action.advice) = (false, "list the upstream proxies in acceptProxy")
         }
         let condition = HAProxyCondition(asked, rule.acls, early)
         if condition.sparesClients, action.answers, !action.keepsOut {
-            // As to a login: nobody gets past it.
+            // The rule may be a redirect to a login page, so fail closed.
             (action.members, action.keepsOut) = ([HAProxyAction.refused], true)
         }
         acls.formUnion(condition.names)
@@ -98,16 +98,17 @@ struct HAProxyRules {
             let lost = condition.differences.first
             if lost != nil, action.keepsOut { questions.append(Self.question(rule.line)) }
             return notes.settle(
-                words, lost.map { .notConverted($0) } ?? .notNeeded("it is for no request of this port"))
+                words, lost.map { .notConverted($0) } ?? .notNeeded("the condition never matches on this port"))
         }
         let differences = condition.differences + (action.loss.map { [$0] } ?? [])
         if action.spares {
             spared += condition.match(.below)?.plain ?? []
             let isExact = differences.isEmpty && condition.match(.below)?.plain != nil
-            if !isExact { questions.append("line \(rule.line.number) can't be kept as it is: \(rule.line.text)") }
-            let remedy = "the rules behind it are for these requests, too: \(Self.list(differences))"
+            if !isExact { questions.append("line \(rule.line.number) can't be converted exactly: \(rule.line.text)") }
+            let remedy = "later rules also apply to these requests: \(Self.list(differences))"
             return notes.settle(
-                words, isExact ? .converted("frontends[].rules: exceptions of those behind it") : .notConverted(remedy))
+                words,
+                isExact ? .converted("frontends[].rules, as exceptions in the later rules") : .notConverted(remedy))
         }
         if action.isNothing { return notes.settle(words, .notConverted(Self.list(differences))) }
         let bound: HAProxyMatch.Bound = action.keepsOut || action.losesValue ? .above : .near
@@ -116,12 +117,12 @@ struct HAProxyRules {
             spared.isEmpty ? $0 : $0.and(sparing, bound)
         }
         if !action.keepsOut, !action.fields.isEmpty {
-            // Headers are changed by every rule that fits, also by those behind the one that decides.
+            // Every matching rule changes headers, even after the deciding rule, so exclude earlier backends' requests.
             let others: [Configuration.Conditions]? = share.others ?? (action.losesValue ? [] : nil)
             match = others.flatMap { match?.and(HAProxyMatch(unless: $0), bound) }
         }
         if match?.isNone == true, differences.isEmpty {
-            return notes.settle(words, .notNeeded("no request gets to it"))
+            return notes.settle(words, .notNeeded("no request reaches this rule"))
         }
         let isExact = condition.match(.near) != nil && differences.isEmpty
         let writesSource = action.fields.contains { $0.value?.contains("{client}") == true }
@@ -129,7 +130,7 @@ struct HAProxyRules {
         guard let match, add(action, match, rule.line, question: isExact ? nil : Self.question(rule.line, action))
         else {
             questions.append(Self.question(rule.line))
-            let why = differences.isEmpty ? "rules can't say for which requests it is" : Self.list(differences)
+            let why = differences.isEmpty ? "rules can't express this condition" : Self.list(differences)
             return notes.settle(words, .notConverted(why))
         }
         settle(words, action, condition, differences)
@@ -141,8 +142,10 @@ struct HAProxyRules {
         let isExact = differences.isEmpty && condition.match(.near) != nil
         let remarks = condition.remarks + (action.remark.map { [$0] } ?? [])
         if action.keepsOut, !isExact {
-            let why = differences.isEmpty ? "rules can't say for which requests it is" : Self.list(differences)
-            return notes.settle(words, .notConverted("\(why). All that it may be for are refused until you decide"))
+            let why = differences.isEmpty ? "rules can't express this condition" : Self.list(differences)
+            return notes.settle(
+                words,
+                .notConverted("\(why). All requests that might match are denied until you resolve the DECIDE comment"))
         }
         if action.loss != nil { return notes.settle(words, .notConverted(Self.list(differences + condition.slips))) }
         notes.settle(words, .converted((["frontends[].rules"] + remarks).joined(separator: "; ")))
@@ -150,7 +153,7 @@ struct HAProxyRules {
         if isWidened || !condition.isWiderInRefusals || action.members != [HAProxyAction.refused] { return }
         isWidened = true
         let why =
-            "converted, but what is refused here and further down is refused in any case, and with a slash behind it: /A/ like /a"
+            "converted, but this and later deny rules ignore case and a trailing slash: denying /a also denies /A/"
         notes.add(words.line.number, words.shown, .notConverted(why))
     }
 
@@ -162,7 +165,7 @@ struct HAProxyRules {
             var rule = ImportDraft.Rule(match: alternative, members: action.members, fields: action.fields)
             (rule.question, rule.source) = (question, line)
             if let path = action.members.first(where: { $0.hasPrefix("path: ") }) {
-                // Its own place names which beginning is replaced.
+                // The action's own `path` member selects the prefix to replace, so the condition's must agree with it.
                 let own = alternative.conditions.paths.map { "path: \(ImportText.quoted(String($0.dropLast())))" }
                 guard own.isEmpty || own == [path], alternative.conditions.wholePaths.isEmpty else { return false }
                 rule.match.conditions.paths = []
@@ -173,14 +176,14 @@ struct HAProxyRules {
         return true
     }
 
-    /// For a port that can't be as it was: everybody is refused.
+    /// Denies all requests, for a listener whose access restrictions can't be converted.
     mutating func close(_ line: ImportLine, _ why: String) {
         var rule = ImportDraft.Rule(members: [HAProxyAction.refused])
         rule.question = "line \(line.number): \(why)"
         rules.insert(rule, at: 0)
     }
 
-    /// Adds what isn't a rule of haproxy's.
+    /// Adds a rule that doesn't come from an haproxy rule line.
     mutating func add(_ rule: ImportDraft.Rule) { rules.append(rule) }
 
     private mutating func tell(_ words: ImportWords, _ differences: [String]) {
@@ -191,23 +194,23 @@ struct HAProxyRules {
     private static func list(_ texts: [String]) -> String { texts.joined(separator: "; ") }
 
     static func question(_ line: ImportLine) -> String {
-        "line \(line.number) isn't converted, and its requests stay in this frontend: \(line.text)"
+        "line \(line.number) isn't converted, so its requests continue to the next rules: \(line.text)"
     }
 
     private static func question(_ line: ImportLine, _ action: HAProxyAction) -> String? {
         guard action.keepsOut || action.loss != nil && action.fields.isEmpty else { return nil }
-        return "line \(line.number) can't be kept as it is: \(action.advice.map { "\($0): " } ?? "")\(line.text)"
+        return "line \(line.number) can't be converted exactly: \(action.advice.map { "\($0): " } ?? "")\(line.text)"
     }
 
     // MARK: backends
 
-    /// One `use_backend`.
+    /// Converts one `use_backend` line.
     mutating func choose(_ rule: HAProxyProxy.Rule) {
         var words = ImportWords(rule.line)
         let asked = words.takeCondition()
         let name = words.take() ?? ""
         if let last {
-            return notes.settle(words, .notNeeded("it never gets a request: line \(last) takes all of them"))
+            return notes.settle(words, .notNeeded("no request reaches this rule: line \(last) matches all of them"))
         }
         scene.isResponse = false
         let condition = HAProxyCondition(asked, rule.acls, scene)
@@ -216,15 +219,16 @@ struct HAProxyRules {
         guard let backend = backends[name] else {
             let remedy =
                 name.contains("%[")
-                ? "a backend's name can't be computed from a request, except by a map file that is readable now: write a route for each"
-                : "no backend of that name is in the result"
+                ? "a backend name can be computed only from a map file that the import can read; add a route for each backend"
+                : "the result has no backend with this name"
             questions.append(Self.question(rule.line))
             return notes.settle(words, .notConverted(remedy))
         }
         let differences = condition.differences
         if condition.match(.above)?.isNone == true {
             return notes.settle(
-                words, differences.first.map { .notConverted($0) } ?? .notNeeded("it is for no request of this port"))
+                words,
+                differences.first.map { .notConverted($0) } ?? .notNeeded("the condition never matches on this port"))
         }
         let bound: HAProxyMatch.Bound = backend.refuses ? .above : .near
         if let match = condition.match(bound) {
@@ -234,21 +238,23 @@ struct HAProxyRules {
                 .converted((["frontends[]: backend: \"\(backend.name)\""] + condition.remarks).joined(separator: "; ")))
             return tell(words, differences + condition.slips)
         }
-        let why = differences.isEmpty ? "rules can't say for which requests it is" : Self.list(differences)
+        let why = differences.isEmpty ? "rules can't express this condition" : Self.list(differences)
         guard condition.sparesClients, let match = condition.match(.above) else {
             questions.append(Self.question(rule.line))
-            return notes.settle(words, .notConverted("\(why). Its requests go on to the next rules"))
+            return notes.settle(words, .notConverted("\(why). Matching requests continue to the next rules"))
         }
         if match.asksForSource { sourceLine = sourceLine ?? rule.line }
         for alternative in match.alternatives {
             var refusal = ImportDraft.Rule(match: alternative, members: [HAProxyAction.refused])
-            refusal.question = "line \(rule.line.number) was for some clients only: \(rule.line.text)"
+            refusal.question = "line \(rule.line.number) may have restricted access to some clients: \(rule.line.text)"
             rules.append(refusal)
         }
-        notes.settle(words, .notConverted("\(why). All that it may be for are refused until you decide"))
+        notes.settle(
+            words,
+            .notConverted("\(why). All requests that might match are denied until you resolve the DECIDE comment"))
     }
 
-    /// Its own rules come before it.
+    /// Adds the backend's own rules, followed by the rules that select the backend.
     private mutating func choose(_ backend: HAProxyBackendName, _ match: HAProxyMatch, _ line: ImportLine) {
         if match.asksForSource { sourceLine = sourceLine ?? line }
         let changed = scene.changed
@@ -281,20 +287,21 @@ struct HAProxyRules {
             choose(backend, match, words.line)
         }
         if let backend = map.standard.flatMap({ backends[$0] }) { choose(backend, asked, words.line) }
-        notes.settle(words, .converted("a rule or route for each line of the map"))
+        notes.settle(words, .converted("one rule or route per map entry"))
         if lost.isEmpty { return }
         let shown = lost.prefix(3).joined(separator: ", ")
+        let entries = lost.count == 1 ? "1 map entry" : "\(lost.count) map entries"
         notes.add(
-            words.line.number, words.shown, .notConverted("\(lost.count) lines of the map can't be written: \(shown)"))
-        questions.append("line \(words.line.number): \(lost.count) lines of its map aren't converted")
+            words.line.number, words.shown, .notConverted("\(entries) can't be converted: \(shown)"))
+        questions.append("line \(words.line.number): \(entries) can't be converted")
     }
 }
 
-/// A backend as rules lead to it.
+/// A backend as the target of `use_backend` or `default_backend`.
 struct HAProxyBackendName {
-    /// In the result.
+    /// The backend's name in the result.
     var name: String
     var rules: [HAProxyProxy.Rule]
-    /// It is there to say no.
+    /// The backend denies every request, so selecting it is access control.
     var refuses: Bool
 }

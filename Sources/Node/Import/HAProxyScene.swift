@@ -1,10 +1,10 @@
-// HAProxyScene: what is known where haproxy asks a condition: the port that clients came to, and what rules before it have changed,
-// which rules here don't see.
+// HAProxyScene: the context in which haproxy evaluates a condition: the listener, and the parts of the request that
+// earlier rules modified. Triad's conditions see only the unmodified request.
 
 import Proxy
 
 struct HAProxyScene {
-    /// What a rule changes and a later condition may ask for.
+    /// A part of the request that a rule can modify and a later condition can test.
     enum Part: Hashable {
         case path, query, method, host, source
         case field(String)
@@ -15,16 +15,16 @@ struct HAProxyScene {
     var address: SocketAddress?
     var isTLS = false
     var isTCP = false
-    /// Connections begin with a PROXY header, which says who the client is.
+    /// Connections begin with a PROXY header, which carries the client's address.
     var acceptsProxy = false
-    /// The condition belongs to a response.
+    /// The condition belongs to a response rule.
     var isResponse = false
-    /// Its requests get 403, and such a rule takes a path in any case.
+    /// The rule responds with 403. Such rules match paths case-insensitively.
     var isRefusal = false
     var changed: Set<Part> = []
-    /// By backend.
+    /// The number of servers in each backend.
     var serverCounts: [String: Int] = [:]
-    /// There is a `unique-id-format`; without one haproxy's ids are empty.
+    /// The section has a `unique-id-format`. Without one, haproxy's request IDs are empty.
     var makesIDs = false
     var open: HAProxyFile = { _ in nil }
 

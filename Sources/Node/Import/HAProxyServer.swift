@@ -1,9 +1,9 @@
-// HAProxyServer: one `server` or `default-server` line: its options, and what each of them becomes. A server begins with the
-// options of the `default-server` lines before it, and may take them back: `no-backup`, `no-check`.
+// HAProxyServer: parses the options of a `server` or `default-server` line. A server inherits the options of earlier
+// `default-server` lines and may override them: `no-backup`, `no-check`.
 
 import Proxy
 
-/// What `server` and `default-server` may say.
+/// The options of `server` and `default-server`.
 struct HAProxyServerOptions: Sendable, Equatable {
     var weight: Int?
     /// Milliseconds.
@@ -17,91 +17,98 @@ struct HAProxyServerOptions: Sendable, Equatable {
     /// Milliseconds.
     var slowStart: Int?
     var sendProxy: String?
-    /// `check-send-proxy`: checks have a PROXY header wherever they go.
+    /// `check-send-proxy`: checks send a PROXY header, whatever their destination.
     var greetsInChecks = false
     /// Where the check goes, if not to the server's own port and address.
     var checkPort: UInt16?
     var checkAddress: String?
     var resetsWhenDown = false
-    /// It has a value for the section's `cookie`.
+    /// The server has a value for the section's `cookie`.
     var hasCookie = false
     var tls = HAProxyServerTLS()
-    /// The section whose name servers are asked for its name.
+    /// The `resolvers` section that resolves the server's name.
     var resolvers: String?
     /// `pool-max-conn 0`, `pool-purge-delay 0`: no connection is kept for other clients.
     var keepsNone = false
     /// `proto h2`.
     var isHTTP2 = false
 
-    /// It gets requests over HTTP/2.
+    /// Requests to the server use HTTP/2.
     var getsHTTP2: Bool { isHTTP2 || tls.isOn && tls.offersHTTP2 }
-    /// A check goes over TLS like the requests, unless it goes elsewhere.
+    /// By default a check uses TLS if requests do, unless it has its own port or address.
     var isCheckedByTLS: Bool { tls.isForChecks ?? (tls.isOn && checkPort == nil && checkAddress == nil) }
 
-    /// By name, whether it has a value, and why it can go.
+    /// Options that are not needed: whether each has a value, and the reason.
     private static let notNeeded: [String: (hasValue: Bool, why: String)] = {
-        let agent = "it belongs to agent-check"
-        let pools = "pools need no tuning"
-        let tables = "there are no tables to stick by"
-        let names = "names are looked up again and again"
+        let agent = "this applies only to agent-check"
+        let pools = "connection pools need no tuning"
+        let tables = "Triad has no stick tables"
+        let names = "names are resolved periodically"
         return [
-            "id": (true, "ids are names"), "guid": (true, "ids are names"), "init-addr": (true, names),
+            "id": (true, "servers are identified by name"), "guid": (true, "servers are identified by name"),
+            "init-addr": (true, names),
             "pool-purge-delay": (true, pools), "pool-max-conn": (true, pools), "pool-low-conn": (true, pools),
-            "tfo": (false, "the kernel's defaults are used"),
-            "cookie": (true, "the values of a stickCookie come from the servers' ids, and say nothing to clients"),
-            "tcp-ut": (true, "timeouts.server and timeouts.tunnel end it"), "stick": (false, tables),
+            "tfo": (false, "Triad uses the kernel's defaults"),
+            "cookie": (true, "stickCookie derives opaque values from the server IDs"),
+            "tcp-ut": (true, "timeouts.server and timeouts.tunnel close stalled connections"), "stick": (false, tables),
             "non-stick": (false, tables),
             "agent-inter": (true, agent), "agent-port": (true, agent), "agent-addr": (true, agent),
             "agent-send": (true, agent),
-            "strict-maxconn": (false, "maxConnections is strict"), "no-agent-check": (false, agent),
+            "strict-maxconn": (false, "maxConnections is always strict"), "no-agent-check": (false, agent),
             "no-tfo": (false, pools),
             "check-reuse-pool": (false, pools), "no-check-reuse-pool": (false, pools),
         ]
     }()
     private static let notConverted: [String: (hasValue: Bool, remedy: String)] = {
-        let resolving = "names are looked up by the file's resolvers, or the system's"
-        let outlier = "backends[].outlier sets servers aside that fail their clients"
-        let header = "a PROXY header has the client's address alone"
+        let resolving = "names are resolved by resolvers.servers or the system resolver, without per-server options"
+        let outlier = "use backends[].outlier to eject servers whose requests fail"
+        let header = "Triad's PROXY header carries only addresses, without extensions"
         return [
-            "init-addr": (true, "a server whose name leads nowhere waits until it does"),
-            "agent-check": (false, "servers ask for a drain in their answer to the check (X-Triad-State: drain)"),
-            "track": (true, "every backend has its own check"),
-            "fastinter": (true, "after a check that contradicts the last ones the next comes after a quarter of inter"),
-            "downinter": (true, "servers that are down are checked as often as others"),
-            "max-reuse": (true, "a connection serves any number of requests"),
+            "init-addr": (true, "there is no fallback address; the server is unused until its name resolves"),
+            "agent-check": (
+                false,
+                "agent checks aren't supported; a server can request a drain in its check response (X-Triad-State: drain)"
+            ),
+            "track": (true, "each backend runs its own check and can't track another"),
+            "fastinter": (true, "while a server's health is changing, checks run at a quarter of inter"),
+            "downinter": (true, "down servers are checked at the normal interval"),
+            "max-reuse": (true, "the number of requests per connection isn't limited"),
             "source": (true, "the kernel chooses the source address"),
             "usesrc": (true, "the kernel chooses the source address"),
-            "interface": (true, "the kernel chooses the way to a server"),
-            "on-marked-up": (true, "sessions of backups stay where they are until they end"),
-            "proto": (true, "servers speak HTTP/1.1 or HTTP/2"), "redir": (true, "requests aren't redirected"),
-            "check-proto": (true, "checks speak HTTP/1.1"), "ws": (true, "WebSockets go to servers over HTTP/1.1"),
-            "socks4": (true, "servers are connected to directly"),
-            "check-via-socks4": (false, "servers are connected to directly"),
-            "minconn": (true, "limits don't move with load: maxconn counts"),
-            "maxqueue": (true, "a request waits until timeouts end it: queue is for the whole backend"),
-            "namespace": (true, "servers are in this network"),
+            "interface": (true, "the kernel chooses the outgoing interface"),
+            "on-marked-up": (true, "sessions on backup servers continue until they end"),
+            "proto": (true, "servers must use HTTP/1.1 or HTTP/2"),
+            "redir": (true, "a server can't be replaced by a redirect"),
+            "check-proto": (true, "checks use HTTP/1.1"), "ws": (true, "WebSockets always use HTTP/1.1 to servers"),
+            "socks4": (true, "SOCKS isn't supported; Triad connects to servers directly"),
+            "check-via-socks4": (false, "SOCKS isn't supported; Triad connects to servers directly"),
+            "minconn": (true, "limits don't vary with load; only maxconn is used"),
+            "maxqueue": (true, "the queue limit is set per backend (queue), and requests wait until they time out"),
+            "namespace": (true, "Triad connects to servers from its own network namespace"),
             "resolve-prefer": (true, resolving),
             "resolve-opts": (true, resolving), "resolve-net": (true, resolving), "observe": (true, outlier),
             "on-error": (true, outlier), "error-limit": (true, outlier),
             "proxy-v2-options": (true, header), "send-proxy-v2-ssl": (false, header),
             "send-proxy-v2-ssl-cn": (false, header),
-            "log-proto": (true, "a server gets requests"),
-            "log-bufsize": (true, "a server gets requests"), "shard": (true, "a server gets requests"),
+            "log-proto": (true, "log servers aren't supported"),
+            "log-bufsize": (true, "log servers aren't supported"), "shard": (true, "log servers aren't supported"),
         ]
     }()
 
-    /// Reads all options; adds a note for each that doesn't become a key.
+    /// Parses all options, and adds a note for each that maps to no configuration key.
     mutating func read(_ words: inout ImportWords, shown: String, _ notes: inout ImportNotes) {
         while let option = words.take() {
             if tls.read(option, &words, shown, &notes) || takeBack(option) || take(option, &words) { continue }
             let number = words.line.number
-            // An address for as long as the name leads nowhere.
+            // `init-addr` with an IP address: a fallback while the name doesn't resolve.
             let isFallback = option == "init-addr" && words.next?.contains { ".:".contains($0) } == true
             if !isFallback, let (hasValue, why) = Self.notNeeded[option] {
                 notes.add(number, Self.directive(shown, option, hasValue ? words.take() : nil), .notNeeded(why))
             } else {
                 let (hasValue, remedy) =
-                    Self.notConverted[option] ?? (false, "servers have no such key here; see CONFIGURATION.md")
+                    Self.notConverted[option] ?? (
+                        false, "servers have no equivalent option; see cluster/docs/configuration.md"
+                    )
                 notes.add(number, Self.directive(shown, option, hasValue ? words.take() : nil), .notConverted(remedy))
             }
         }
@@ -111,7 +118,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
         "\(shown) … \(option)" + (value.map { " \($0)" } ?? "")
     }
 
-    /// What switches off an option of `default-server`.
+    /// Applies an option that turns off an option of `default-server`. Returns false for any other.
     private mutating func takeBack(_ option: String) -> Bool {
         switch option {
         case "no-check": isChecked = false

@@ -1,9 +1,9 @@
-// HAProxyStatusPattern: the statuses that a regular expression of `http-check expect rstatus` means.
+// HAProxyStatusPattern: expands the regular expression of `http-check expect rstatus` to the statuses that it matches.
 
 import Glibc
 
 enum HAProxyStatusPattern {
-    /// nil when it is no extended regular expression (POSIX).
+    /// Returns nil if `pattern` isn't a valid POSIX extended regular expression.
     static func statuses(_ pattern: String) -> Set<Int>? {
         var expression = regex_t()
         guard regcomp(&expression, pattern, REG_EXTENDED | REG_NOSUB) == 0 else { return nil }
@@ -11,7 +11,7 @@ enum HAProxyStatusPattern {
         return Set((200...599).filter { regexec(&expression, String($0), 0, nil, 0) == 0 })
     }
 
-    /// `statuses`, which are in order, as ranges.
+    /// Merges sorted `statuses` into ranges.
     static func ranges(_ statuses: [Int]) -> [ClosedRange<Int>] {
         var ranges: [ClosedRange<Int>] = []
         for status in statuses {

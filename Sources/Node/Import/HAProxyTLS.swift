@@ -1,58 +1,62 @@
-// HAProxyTLS: certificates and TLS in haproxy's files: `bind … ssl crt`, `crt-list`, `server … ssl verify`, and the defaults of `global`.
+// HAProxyTLS: converts TLS settings and certificates: `bind … ssl crt`, `crt-list`, `server … ssl verify`, and the
+// defaults in `global`.
 
 import Proxy
 import NodeConfiguration
 
-/// Which versions of TLS are spoken: 1.2 and 1.3 here, or 1.3 alone.
+/// The allowed TLS versions. Triad supports either 1.2 and 1.3, or 1.3 only.
 struct HAProxyTLSVersions: Sendable, Equatable {
-    /// nil: nothing says it.
+    /// Only TLS 1.3 is allowed; nil if unspecified.
     var isOldRefused: Bool?
 
-    /// Takes an option about versions; nil for any other.
+    /// Parses an option about versions, ciphers or tickets; returns nil for any other.
     mutating func read(_ option: String, _ words: inout ImportWords) -> ImportNote.Outcome? {
-        let always = ImportNote.Outcome.notConverted("TLS 1.3 is always spoken")
+        let always = ImportNote.Outcome.notConverted("TLS 1.3 can't be disabled")
         switch option {
         case "ssl-min-ver":
             let version = words.take() ?? ""
             isOldRefused = version == "TLSv1.3"
             return ["TLSv1.2", "TLSv1.3"].contains(version)
-                ? .converted("tls.minVersion") : .notConverted("TLS 1.2 is the oldest version")
+                ? .converted("tls.minVersion") : .notConverted("Triad supports only TLS 1.2 and later")
         case "force-tlsv13", "no-tlsv12":
             isOldRefused = true
             return .converted("tls.minVersion")
-        case "no-sslv3", "no-tlsv10", "no-tlsv11": return .notNeeded("TLS 1.2 is the oldest version")
-        case "ssl-max-ver": return words.take() == "TLSv1.3" ? .notNeeded("TLS 1.3 is the newest version") : always
+        case "no-sslv3", "no-tlsv10", "no-tlsv11": return .notNeeded("Triad supports only TLS 1.2 and later")
+        case "ssl-max-ver":
+            return words.take() == "TLS 1.3 is the latest version"
+                ? .notNeeded("TLS 1.3 is the newest version") : always
         case "no-tlsv13", "force-tlsv12": return always
-        case "force-sslv3", "force-tlsv10", "force-tlsv11": return .notConverted("TLS 1.2 is the oldest version")
-        case "tls-tickets", "no-ca-names", "prefer-client-ciphers": return .notNeeded("it is so by default")
-        case "no-tls-tickets": return .notConverted("clients resume their sessions")
+        case "force-sslv3", "force-tlsv10", "force-tlsv11":
+            return .notConverted("Triad supports only TLS 1.2 and later")
+        case "tls-tickets", "no-ca-names", "prefer-client-ciphers": return .notNeeded("this is the default")
+        case "no-tls-tickets": return .notConverted("session tickets can't be disabled")
         case "ciphers", "ciphersuites", "curves", "ecdhe", "sigalgs", "client-sigalgs":
             _ = words.take()
-            return .notConverted("OpenSSL and the client agree on ciphers and curves")
+            return .notConverted("ciphers and curves aren't configurable; OpenSSL negotiates them")
         default: return nil
         }
     }
 }
 
-/// What a `bind` with `ssl` says, or one line of a `crt-list`.
+/// The TLS options of a `bind … ssl` line or a `crt-list` entry.
 struct HAProxyBindTLS: Sendable, Equatable {
-    /// Files and folders, as they stand there.
+    /// Files and directories, as written.
     var certificates: [String] = []
     var lists: [String] = []
     var versions = HAProxyTLSVersions()
     var clientCA: String?
-    /// `none`, `optional` or `required`; nil: nothing says it.
+    /// `none`, `optional` or `required`; nil if unspecified.
     var verifies: String?
-    /// Other names than the certificates' are refused.
+    /// `strict-sni`: names that no certificate covers are rejected.
     var isStrict = false
     var protocols: [String] = []
-    /// Why clients would get in that haproxy refuses.
+    /// Why the converted listener would admit clients that haproxy rejects.
     var opening: String?
 
-    /// Who has to show a certificate.
+    /// The client certificate requirement (mode and CA file), for comparison; empty if there is none.
     var demand: [String] { verifies == nil || verifies == "none" ? [] : [verifies ?? "", clientCA ?? ""] }
 
-    /// False for what isn't about TLS.
+    /// Parses a TLS option; returns false for any other.
     mutating func read(_ option: String, _ words: inout ImportWords, _ notes: inout ImportNotes) -> Bool {
         func lose(_ remedy: String) {
             notes.add(words.line.number, "\(words.keyword) … \(option)", .notConverted(remedy))
@@ -67,19 +71,19 @@ struct HAProxyBindTLS: Sendable, Equatable {
         case "alpn", "npn": protocols = words.take()?.split(separator: ",").map(String.init) ?? []
         case "crl-file":
             _ = words.take()
-            opening = "revoked certificates of clients would be accepted"
-            lose("revoked certificates aren't looked for: everybody is refused until you decide")
+            opening = "revoked client certificates would be accepted"
+            lose("CRLs aren't supported; all clients are denied until you resolve the DECIDE comment")
         case "ca-verify-file":
             _ = words.take()
-            lose("clientCA is for both: asking and verifying")
+            lose("clientCA is used both to request and to verify client certificates")
         case "ca-ignore-err", "crt-ignore-err":
             _ = words.take()
-            lose("a client's certificate has to be right")
+            lose("errors in client certificates can't be ignored")
         case "ca-sign-file", "ca-sign-pass", "tls-ticket-keys":
             _ = words.take()
-            lose("certificates come from files, and keys of sessions from the leader")
-        case "generate-certificates": lose("certificates come from files")
-        case "allow-0rtt": lose("early data can be sent again by anybody")
+            lose("Triad doesn't sign certificates itself, and the leader generates the session ticket keys")
+        case "generate-certificates": lose("Triad doesn't generate certificates on demand; provide certificate files")
+        case "allow-0rtt": lose("0-RTT isn't supported, because early data can be replayed")
         default:
             guard let outcome = versions.read(option, &words) else { return false }
             notes.add(words.line.number, "\(words.keyword) … \(option)", outcome)
@@ -88,9 +92,9 @@ struct HAProxyBindTLS: Sendable, Equatable {
     }
 }
 
-/// What `server` lines say of TLS.
+/// The TLS options of a `server` line.
 struct HAProxyServerTLS: Sendable, Equatable {
-    /// Requests go over TLS, or only checks do, or they don't although requests do.
+    /// `isOn`: requests use TLS. `isForChecks`: `check-ssl` or `no-check-ssl` overrides that for checks.
     var isOn = false
     var isForChecks: Bool?
     var isVerified = true
@@ -99,7 +103,7 @@ struct HAProxyServerTLS: Sendable, Equatable {
     var certificate: String?
     var offersHTTP2 = false
 
-    /// False for what isn't about TLS.
+    /// Parses a TLS option; returns false for any other.
     mutating func read(
         _ option: String, _ words: inout ImportWords, _ shown: String, _ notes: inout ImportNotes
     ) -> Bool {
@@ -112,19 +116,20 @@ struct HAProxyServerTLS: Sendable, Equatable {
         case "check-ssl": isForChecks = true
         case "no-check-ssl": isForChecks = false
         case "verify": isVerified = words.take() != "none"
-        // Without a file the system's authorities are trusted.
+        // Without a file, the system's CAs are trusted.
         case "ca-file": caFile = words.take().flatMap { $0 == "@system-ca" ? nil : $0 }
         case "crt": certificate = words.take()
         case "alpn", "npn":
             let offered = words.take() ?? ""
             offersHTTP2 = offered == "h2"
             if !offersHTTP2, offered != "http/1.1" {
-                let remedy = "servers get HTTP/1.1; write http2: true for the backend if all of them speak HTTP/2"
+                let remedy =
+                    "Triad uses HTTP/1.1 to servers; set http2: true on the backend if all of them support HTTP/2"
                 tell(offered, .notConverted(remedy))
             }
         case "verifyhost": name = words.take()
         case "no-verifyhost": name = nil
-        // `str(shop.example)`; a name taken from the request can't be had.
+        // Only a constant such as `str(shop.example)` converts, not a name from the request.
         case "sni", "check-sni":
             let text = words.take() ?? ""
             let plain =
@@ -132,21 +137,24 @@ struct HAProxyServerTLS: Sendable, Equatable {
             if let plain {
                 name = name ?? plain
             } else {
-                tell(text, .notConverted("a server is asked for one name, whatever its clients ask for: tls.name"))
+                tell(
+                    text,
+                    .notConverted("the SNI sent to a server can't depend on the request; set a fixed name in tls.name"))
             }
-        case "check-alpn": tell(words.take(), .notConverted("checks speak HTTP/1.1"))
-        case "crl-file": tell(words.take(), .notConverted("revoked certificates of servers aren't looked for"))
+        case "check-alpn": tell(words.take(), .notConverted("checks use HTTP/1.1"))
+        case "crl-file":
+            tell(words.take(), .notConverted("CRLs aren't supported, so revoked server certificates are accepted"))
         case "ssl-reuse", "no-ssl-reuse", "renegotiate", "no-renegotiate", "allow-0rtt":
-            tell(nil, .notNeeded("requests pass alike, by new sessions or old ones"))
+            tell(nil, .notNeeded("TLS session reuse has no effect on requests"))
         default:
             var versions = HAProxyTLSVersions()
             guard let outcome = versions.read(option, &words) else { return false }
             if case .converted = outcome, versions.isOldRefused == false {
-                tell(nil, .notNeeded("TLS 1.2 is the oldest version"))
+                tell(nil, .notNeeded("Triad supports only TLS 1.2 and later"))
             } else if case .converted = outcome {
-                tell(nil, .notConverted("servers are spoken to in TLS 1.2, too"))
+                tell(nil, .notConverted("connections to servers always allow TLS 1.2"))
             } else if option == "no-tls-tickets" {
-                tell(nil, .notNeeded("requests pass alike, by new sessions or old ones"))
+                tell(nil, .notNeeded("TLS session reuse has no effect on requests"))
             } else {
                 tell(nil, outcome)
             }
@@ -156,18 +164,18 @@ struct HAProxyServerTLS: Sendable, Equatable {
 }
 
 extension HAProxyReader {
-    /// What clients of a `bind` meet.
+    /// The TLS settings and access restrictions of a `bind`.
     struct Entrance {
         var tls: ImportDraft.TLS?
-        /// That clients may choose, as `alpn` has them.
+        /// The protocols offered through `alpn`.
         var protocols: [String] = []
-        /// Hosts that only clients with a certificate get to, which others here needn't have.
+        /// Hosts that require a client certificate when the rest of the listener doesn't. Their requests are denied.
         var guarded: [String] = []
-        /// Why everybody is refused.
+        /// Why all clients are denied.
         var closure: String?
     }
 
-    /// The TLS of a `bind`, with all its files.
+    /// Converts the TLS settings of a `bind`, reading the files that it refers to.
     mutating func entrance(_ bind: HAProxyBind, of proxy: HAProxyProxy) -> Entrance {
         guard let said = bind.tls else { return Entrance(closure: bind.closure) }
         var entrance = Entrance(closure: bind.closure ?? said.opening)
@@ -178,14 +186,14 @@ extension HAProxyReader {
             if found.isEmpty {
                 notes.add(
                     bind.line.number, "bind … crt-list \(list)",
-                    .notConverted("the list can't be read: name its files in certificates"))
-                entrance.closure = "the crt-list may want certificates of clients"
+                    .notConverted("the crt-list can't be read; list its files in certificates"))
+                entrance.closure = "the unreadable crt-list may require client certificates"
             }
             entries += found
         }
         entrance.closure = entrance.closure ?? entries.lazy.compactMap(\.tls.opening).first
         files += entries.flatMap(\.tls.certificates)
-        // Where all want the same of clients it is the frontend's.
+        // If all entries have the same client certificate requirement, it applies to the whole frontend.
         let isUniform =
             said.certificates.isEmpty && !entries.isEmpty
             && entries.allSatisfy { $0.tls.demand == entries[0].tls.demand }
@@ -196,9 +204,10 @@ extension HAProxyReader {
             if isKnown {
                 entrance.guarded += hosts
             } else {
-                entrance.closure = "its crt-list wants certificates of some clients"
+                entrance.closure = "the crt-list requires client certificates for some hosts"
             }
-            let remedy = "a frontend wants certificates of all clients or of none: these are refused until you decide"
+            let remedy =
+                "client certificates are set per frontend, not per host; these clients are denied until you resolve the DECIDE comment"
             notes.add(
                 bind.line.number, "bind … crt-list: verify for \(names.joined(separator: " "))", .notConverted(remedy))
         }
@@ -208,13 +217,13 @@ extension HAProxyReader {
         if !common.demand.isEmpty {
             tls.clientCA = common.clientCA.map { Self.path($0, in: authorityFolder) }
             tls.isClientCertificateOptional = common.verifies == "optional"
-            if tls.clientCA == nil { entrance.closure = "it wants certificates of clients, and names no authority" }
+            if tls.clientCA == nil { entrance.closure = "client certificates are required, but no CA file is given" }
         }
         entrance.protocols = common.protocols
         tls.protocols = proxy.isTCP ? common.protocols : []
         tls.refusesUnnamed = said.isStrict
         if !said.isStrict {
-            // haproxy's default is the first certificate; of a folder nobody knows it here.
+            // haproxy's default is the first certificate. The import can't tell which that is for a directory.
             tls.defaultCertificate =
                 tls.certificates.first { $0.file.hasSuffix(".pem") || $0.file.hasSuffix(".crt") }?.file
         }
@@ -222,16 +231,17 @@ extension HAProxyReader {
         return entrance
     }
 
-    /// What a `crt-list` says of some of its sites, and a frontend says once.
+    /// Notes per-site settings of a `crt-list` that Triad sets per frontend.
     private mutating func listDifferences(
         _ entries: [(tls: HAProxyBindTLS, names: [String])], _ common: HAProxyBindTLS, _ bind: HAProxyBind
     ) {
         if entries.contains(where: { ($0.tls.versions, $0.tls.protocols) != (common.versions, common.protocols) }) {
-            let remedy = "a frontend speaks with all sites alike: as the `bind` says, or the list's first line"
+            let remedy =
+                "these settings apply to the whole frontend; those of the `bind` line or the first entry are used"
             notes.add(bind.line.number, "bind … crt-list: alpn, ssl-min-ver for some", .notConverted(remedy))
         }
         if entries.contains(where: { !$0.names.isEmpty }) {
-            let remedy = "a certificate is for all names in it, whatever names the list has behind it"
+            let remedy = "SNI filters are ignored; a certificate is used for all names that it contains"
             notes.add(bind.line.number, "bind … crt-list: names", .notConverted(remedy))
         }
     }
@@ -256,12 +266,12 @@ extension HAProxyReader {
             while let option = words.take() {
                 if !tls.read(option, &words, &notes) { words.leave(option) }
             }
-            if !words.left.isEmpty { notes.settle(words, .converted("tls of the frontend")) }
+            if !words.left.isEmpty { notes.settle(words, .converted("frontends[].tls")) }
             return (tls, names.map(String.init))
         }
     }
 
-    /// The key may stand beside it.
+    /// A certificate file, with its key in `FILE.key` if the file itself has none.
     private func certificate(_ file: String) -> ImportDraft.Certificate {
         let path = Self.path(file, in: certificateFolder)
         guard let text = open(path), !text.contains("PRIVATE KEY"), open("\(path).key") != nil else {
@@ -270,7 +280,7 @@ extension HAProxyReader {
         return ImportDraft.Certificate(file: path, keyFile: "\(path).key")
     }
 
-    /// How a backend's servers are reached, as the first of them says.
+    /// The backend's TLS settings, from the options of its first server.
     func tls(_ options: HAProxyServerOptions) -> ImportDraft.ServerTLS? {
         let said = options.tls
         guard said.isOn || said.isForChecks == true else { return nil }

@@ -1,10 +1,10 @@
-// HAProxyTest+Parts: what haproxy asks of a request's host, path, header fields and parameters.
+// HAProxyTest+Parts: converts ACL tests on a request's host, method, path, headers, cookies and query parameters.
 
 import Proxy
 import NodeConfiguration
 
 extension HAProxyTest {
-    private static let anyCase = "hosts are compared in any case"
+    private static let anyCase = "hosts are compared case-insensitively"
 
     // MARK: host
 
@@ -24,7 +24,7 @@ extension HAProxyTest {
             case .whole where isHost:
                 hosts.append(text)
                 hasPort = !isBare
-            // `*.shop.example` is every name below.
+            // `*.shop.example` matches every subdomain.
             case .end where text.hasPrefix(".") && Configuration.Route.isHost(String(text.dropFirst())):
                 hosts.append("*\(text)")
             case .whole where !isBare: fields.append(text)
@@ -35,12 +35,12 @@ extension HAProxyTest {
             }
         }
         let all = (hosts.isEmpty ? [] : asking { $0.hosts = hosts }) + (fields.isEmpty ? [] : Self.hosts(like: fields))
-        var test = HAProxyTest(all, remark: hasPort ? "hosts fit with any port" : nil)
+        var test = HAProxyTest(all, remark: hasPort ? "hosts match with any port" : nil)
         test.slip = slip
         return test
     }
 
-    /// `hdr_dom(host) shop.example`: the name, or one below it.
+    /// `hdr_dom(host) shop.example`: the domain and its subdomains.
     private static func domain(_ texts: HAProxyTexts, _ slip: String?) -> HAProxyTest? {
         let names = texts.values.map { $0.lowercased() }
         guard names.allSatisfy({ Configuration.Route.isHost($0) && !$0.hasPrefix("*") }), !names.isEmpty else {
@@ -48,12 +48,12 @@ extension HAProxyTest {
         }
         var test = HAProxyTest(asking { $0.hosts = names.flatMap { [$0, "*.\($0)"] } })
         test.above = Self.hosts(like: names.map { "*\($0)*" })
-        test.remark = "names that go on behind \(names[0]) don't fit"
+        test.remark = "names that continue after \(names[0]) don't match"
         if names.contains(where: { !$0.contains(".") }) {
-            // `www` stands at the beginning of names.
+            // A single label such as `www` usually isn't the end of the name.
             test = HAProxyTest(Self.hosts(like: names.map { "*\($0)*" }))
             test.below = asking { $0.hosts = names }
-            test.difference = "names that only hold \(names.joined(separator: ", ")) fit, too"
+            test.difference = "names that merely contain \(names.joined(separator: ", ")) also match"
         }
         test.slip = slip
         return test
@@ -63,7 +63,7 @@ extension HAProxyTest {
         asking { $0.headers = [.init(name: "Host", texts: patterns)] }
     }
 
-    /// haproxy compares the usual methods as they are written, whatever `-i` says: `post` is none.
+    /// haproxy matches the standard methods case-sensitively even with `-i`, so `post` never matches.
     static func method(_ texts: HAProxyTexts) -> HAProxyTest? {
         guard let patterns = texts.patterns, !patterns.isEmpty, patterns.allSatisfy({ $0.fit == .whole }) else {
             return nil
@@ -74,23 +74,23 @@ extension HAProxyTest {
 
     // MARK: path
 
-    /// - Parameter name: `path`, `url` with the query, or `base` with the host.
+    /// - Parameter name: `path`, `url` (includes the query) or `base` (includes the host).
     static func path(_ name: String, _ texts: HAProxyTexts, takesAnyCase: Bool) -> HAProxyTest? {
         if texts.isFound { return HAProxyTest(true) }
         let known = texts.patterns ?? texts.above
         guard let known else { return nil }
-        // `http://…`, as proxies are asked.
+        // An absolute URL, `http://…`, as sent to forward proxies.
         let isAnchored = { (pattern: TextPattern) in pattern.fit == .whole || pattern.fit == .beginning }
         if name == "url", known.contains(where: { isAnchored($0) && !$0.text.hasPrefix("/") }) { return nil }
         var test = HAProxyTest([])
         test.isWiderInRefusals =
             !texts.ignoresCase && known.contains(where: \.hasLetters)
             || known.contains { $0.fit == .whole && !$0.text.hasSuffix("/") }
-        if texts.patterns == nil { test.difference = "such a part of a path can't be asked for" }
+        if texts.patterns == nil { test.difference = "rules can't express this path pattern" }
         for (host, pattern) in name == "base" ? known.map(Self.split) : known.map({ ("", $0) }) {
             guard var one = path(pattern, ignoresCase: texts.ignoresCase && !takesAnyCase) else { return nil }
             if name == "url", pattern.fit != .beginning || pattern.text.contains("?") {
-                one.difference = "the query is left out"
+                one.difference = "the query string isn't compared"
                 one.below = []
                 if pattern.text.contains("?") || pattern.fit != .whole { one.above = [Conditions()] }
             }
@@ -122,11 +122,11 @@ extension HAProxyTest {
             return nil
         }
         test.above = wider.above
-        test.difference = "paths are compared in their case alone"
+        test.difference = "paths are compared case-sensitively"
         return test
     }
 
-    /// Of one kind.
+    /// All `patterns` must have the same `fit`.
     private static func path(_ patterns: [TextPattern]) -> HAProxyTest? {
         guard let first = patterns.first else { return HAProxyTest([]) }
         let texts = patterns.map(\.text)
@@ -157,7 +157,7 @@ extension HAProxyTest {
         }
     }
 
-    /// Adds what is enough as well.
+    /// ORs `other` into this test.
     private mutating func add(_ other: HAProxyTest) {
         above += other.above
         below += other.below
@@ -165,7 +165,8 @@ extension HAProxyTest {
         difference = difference ?? other.difference
     }
 
-    /// One condition for values of the same kind; `/a` and what begins with `/a/` is the segment `/a`.
+    /// Merges conditions of the same kind. The exact path `/a` and the prefix `/a/` combine into the segment match
+    /// `/a`.
     private static func merged(_ all: [Conditions]) -> [Conditions] {
         if all.contains(where: \.isEmpty) { return [Conditions()] }
         var (result, places): ([Conditions], [String: Int]) = ([], [:])
@@ -203,18 +204,18 @@ extension HAProxyTest {
         guard let known = texts.patterns ?? texts.above,
             !known.contains(where: { $0.text.contains("*") || $0.text.isEmpty })
         else { return nil }
-        // haproxy looks at each part between commas.
+        // `hdr` tests each comma-separated value separately.
         func written(_ patterns: [TextPattern]) -> [String] {
             fetch == "hdr" ? patterns.flatMap(\.writtenInLists) : patterns.map(\.written)
         }
         var test = HAProxyTest(asked(written(known)))
         if texts.patterns == nil {
-            test = HAProxyTest(unknown: "such a part of a header can't be asked for")
+            test = HAProxyTest(unknown: "rules can't express this header pattern")
             test.above = asked(known.flatMap(\.writtenInLists))
         } else if !texts.ignoresCase, known.contains(where: \.hasLetters) {
             let plain = known.filter { !$0.hasLetters }
             test.below = plain.isEmpty ? [] : asked(written(plain))
-            test.difference = "header values are compared in any case"
+            test.difference = "header values are compared case-insensitively"
         }
         return test
     }
@@ -225,7 +226,7 @@ extension HAProxyTest {
         }
         let anyValue = asked(["\(name)=*", "*; \(name)=*"])
         if texts.isFound { return HAProxyTest(anyValue) }
-        var test = HAProxyTest(unknown: "such a part of a cookie can't be asked for")
+        var test = HAProxyTest(unknown: "rules can't express this cookie pattern")
         test.above = anyValue
         guard let patterns = texts.patterns, patterns.allSatisfy({ $0.fit == .whole && !$0.text.contains("*") }) else {
             return test
@@ -234,7 +235,7 @@ extension HAProxyTest {
         test = HAProxyTest(asked(values.flatMap { [$0, "\($0);*", "*; \($0)", "*; \($0);*"] }))
         if !texts.ignoresCase, patterns.contains(where: \.hasLetters) {
             test.below = []
-            test.difference = "header values are compared in any case"
+            test.difference = "header values are compared case-insensitively"
         }
         return test
     }
@@ -246,7 +247,7 @@ extension HAProxyTest {
         func asked(_ values: [String]) -> [Conditions] { asking { $0.parameters = [.init(name: name, texts: values)] } }
         if texts.isFound { return HAProxyTest(asked([])) }
         guard let patterns = texts.patterns, patterns.allSatisfy({ $0.fit == .whole && $0.text != "*" }) else {
-            var test = HAProxyTest(unknown: "parameters are compared as a whole")
+            var test = HAProxyTest(unknown: "query parameters can only be matched exactly")
             test.above = asked([])
             return test
         }
@@ -256,7 +257,7 @@ extension HAProxyTest {
         if !texts.ignoresCase || patterns.allSatisfy({ $0.spellings != nil }) { return HAProxyTest(asked(written)) }
         var test = HAProxyTest(asked(patterns.map(\.text)))
         test.above = asked([])
-        test.difference = "parameters are compared in their case alone"
+        test.difference = "query parameters are compared case-sensitively"
         return test
     }
 
@@ -268,7 +269,7 @@ extension HAProxyTest {
 }
 
 extension TextPattern {
-    /// As the conditions of header fields have it.
+    /// The pattern in the wildcard syntax of header conditions.
     fileprivate var written: String {
         switch fit {
         case .whole: text
@@ -278,7 +279,7 @@ extension TextPattern {
         }
     }
 
-    /// The same where the value is one of several between commas.
+    /// Wildcard patterns that match any one value of a comma-separated list.
     fileprivate var writtenInLists: [String] {
         switch fit {
         case .whole:

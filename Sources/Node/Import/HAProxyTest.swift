@@ -1,7 +1,7 @@
-// HAProxyTest: one question of haproxy's about a request, `path_beg -i /api /v1`, in the conditions that rules have here.
+// HAProxyTest: converts one ACL test, such as `path_beg -i /api /v1`, to rule conditions.
 //
-// Where they can't say exactly the same there are three answers: `near` chooses a backend well enough, `above` takes all requests
-// that fit, and some others, and `below` takes none that doesn't fit. What keeps clients out goes by the last two.
+// A test without an exact equivalent has three approximations. `near` is close enough to select a backend, `above`
+// matches a superset, and `below` matches a subset. Access control uses only the last two.
 
 import Proxy
 import NodeConfiguration
@@ -9,25 +9,25 @@ import NodeConfiguration
 struct HAProxyTest {
     typealias Conditions = Configuration.Conditions
 
-    /// One is enough; one that asks nothing is every request.
+    /// Alternatives, any of which may match. An empty `Conditions` matches every request.
     var above = [Conditions()]
     var below: [Conditions] = []
-    /// nil: nothing comes near.
+    /// nil if there is no close equivalent.
     var near: [Conditions]?
-    /// How `near` differs, or why there is none. nil: all three mean what haproxy's means.
+    /// How `near` differs, or why there is none; nil if all three are exact.
     var difference: String?
-    /// The same, for what hardly anybody sends.
+    /// A difference that affects only unusual requests.
     var remark: String?
-    /// What fits in any case here: no reason to refuse others.
+    /// A difference in case sensitivity that is reported, but is too small to fail closed for.
     var slip: String?
-    /// It may ask who the client is.
+    /// The test may identify or authenticate the client.
     var isAboutClient = true
-    /// It is for requests that lack something: `req.cook_cnt(sid) eq 0`.
+    /// The test matches requests that lack something: `req.cook_cnt(sid) eq 0`.
     var asksForAbsence = false
-    /// A rule that refuses takes more paths than this: those in another case, and with a slash behind them.
+    /// A deny rule matches more paths than this test, because it ignores case and a trailing slash.
     var isWiderInRefusals = false
 
-    /// What nothing here can ask.
+    /// A test that can't be converted.
     init(unknown difference: String, isAboutClient: Bool = true) {
         (self.difference, self.isAboutClient) = (difference, isAboutClient)
     }
@@ -36,7 +36,7 @@ struct HAProxyTest {
         (above, below, near, self.remark) = (exact, exact, exact, remark)
     }
 
-    /// The same for every request.
+    /// A test with the same result for every request.
     init(_ holds: Bool, difference: String? = nil) {
         self.init(holds ? [Conditions()] : [])
         self.difference = difference
@@ -44,10 +44,10 @@ struct HAProxyTest {
 
     // MARK: reading
 
-    /// - Parameter words: what stands in `{ … }`, or behind the name of an `acl`.
+    /// - Parameter words: the words inside `{ … }`, or after the name of an `acl`.
     init(_ words: ArraySlice<String>, _ scene: HAProxyScene) {
         guard let criterion = words.first else {
-            self.init(unknown: "an empty condition")
+            self.init(unknown: "the condition is empty")
             return
         }
         var fetch = HAProxyFetch(criterion)
@@ -62,27 +62,27 @@ struct HAProxyTest {
             case "-f":
                 let file = rest.popFirst() ?? ""
                 guard let text = scene.open(file) else {
-                    self.init(unknown: "\(file) can't be read here")
+                    self.init(unknown: "\(file) can't be read")
                     return
                 }
                 values += fetch.name == "src" ? HAProxyMap.lines(text) : HAProxyMap.texts(text)
                 continue
             case "--": break
             default:
-                self.init(unknown: "\(criterion) \(flag) can't be asked")
+                self.init(unknown: "rules can't test \(criterion) \(flag)")
                 return
             }
             if flag == "--" { break }
         }
         values += rest
-        // Nobody is on an empty list.
+        // An empty pattern file matches nothing.
         if values.isEmpty, words.contains("-f") {
             self.init(false)
             return
         }
         if let last = fetch.converters.last(where: { $0 == "lower" || $0 == "upper" }) {
             fetch.drop("lower", "upper")
-            // A text in the other case never fits.
+            // After `lower` or `upper`, a pattern in the other case never matches.
             let fitting = values.filter {
                 ignoresCase || method == "reg" || $0 == (last == "lower" ? $0.lowercased() : $0.uppercased())
             }
@@ -102,30 +102,30 @@ struct HAProxyTest {
             self = known
             return
         }
-        let unknown = HAProxyTest(unknown: "\(shown) can't be asked")
+        let unknown = HAProxyTest(unknown: "rules can't test \(shown)")
         let isPlain = fetch.converters.isEmpty
-        // `hdr(x-a,2)` is one of several; a request has one host.
+        // `hdr(x-a,2)` selects one occurrence. That converts only for Host, which occurs once.
         if let which = fetch.arguments.dropFirst().first, fetch.argument != "host" || !["1", "-1"].contains(which) {
             self = unknown
             return
         }
         switch fetch.name {
         case "ssl_sni", "ssl_fc_sni":
-            // Of connections it is all that is known; requests have a host of their own.
+            // TCP routes match the SNI exactly; HTTP rules use the Host header instead.
             guard isPlain, let hosts = Self.host(fetch, texts) else { self = unknown; return }
             let isHost = hosts.near?.allSatisfy { $0.headers.isEmpty } == true
             self = isHost ? hosts : unknown
             if isHost, !scene.isTCP {
                 (above, below, difference) = (
-                    [Conditions()], [], "requests go by the host that they name, not by that of TLS"
+                    [Conditions()], [], "HTTP rules match the Host header, not the TLS SNI"
                 )
             }
-        case _ where scene.isTCP: self = HAProxyTest(unknown: "connections can't be asked for \(shown)")
+        case _ where scene.isTCP: self = HAProxyTest(unknown: "mode tcp can't test \(shown)")
         case "src" where isPlain && !scene.hasChanged(.source):
             let networks = texts.values.map(Self.network)
             let known = networks.compactMap { $0 }
             self = known.count == networks.count && !known.isEmpty ? Self(asking { $0.from = known }) : unknown
-        case _ where scene.isResponse: self = HAProxyTest(unknown: "a response can't be asked for \(shown)")
+        case _ where scene.isResponse: self = HAProxyTest(unknown: "response rules can't test \(shown)")
         case "method" where isPlain && !scene.hasChanged(.method): self = Self.method(texts) ?? unknown
         case "hdr" where fetch.argument == "host", "fhdr" where fetch.argument == "host":
             self = scene.hasChanged(.host) ? Self(unknown: Self.changed) : Self.host(fetch, texts) ?? unknown
@@ -149,22 +149,22 @@ struct HAProxyTest {
     }
 
     private static let changed =
-        "a rule before it changes what it looks at, and conditions here see what the client sent"
+        "an earlier rule modifies the tested value, but Triad's conditions see the request as the client sent it"
 
-    /// What is known without a request, or the same for all of them.
+    /// Evaluates a test that doesn't depend on the request; nil for any other.
     private static func state(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ scene: HAProxyScene) -> HAProxyTest? {
         func compared(to number: Int, _ difference: String? = nil) -> HAProxyTest? {
             texts.compare(number).map { HAProxyTest($0, difference: difference) }
         }
         let name = fetch.name
         if scene.acceptsProxy, ["dst", "dst_port", "fc_dst_port"].contains(name) {
-            return HAProxyTest(unknown: "the PROXY header says where clients connected to", isAboutClient: false)
+            return HAProxyTest(unknown: "rules can't test the destination in a PROXY header", isAboutClient: false)
         }
         switch name {
         case "always_true", "wait_end": return HAProxyTest(true)
         case "always_false": return HAProxyTest(false)
         case "ssl_hello_type":
-            return compared(to: 1, "connections are taken for TLS: others go to the frontend's own backend")
+            return compared(to: 1, "connections are assumed to be TLS; others go to the frontend's default backend")
         case "proto_http": return scene.isTCP ? nil : HAProxyTest(true)
         case "ssl_fc": return fetch.converters.isEmpty ? compared(to: scene.isTLS ? 1 : 0) : nil
         case "dst_port", "fc_dst_port": return fetch.converters.isEmpty ? compared(to: Int(scene.port)) : nil
@@ -174,8 +174,8 @@ struct HAProxyTest {
             return networks.count == texts.values.count ? HAProxyTest(networks.contains { $0.contains(address) }) : nil
         case "nbsrv":
             let count = fetch.arguments.first.flatMap { scene.serverCounts[$0] } ?? 1
-            return compared(to: count, "whether servers are up can't be asked: they are taken for up")
-        case "srv_is_up": return compared(to: 1, "whether servers are up can't be asked: they are taken for up")
+            return compared(to: count, "rules can't test server health; servers are assumed to be up")
+        case "srv_is_up": return compared(to: 1, "rules can't test server health; servers are assumed to be up")
         default:
             let isCounter = ["sc_", "sc0_", "sc1_", "sc2_"].contains { name.hasPrefix($0) }
             let isRate = name.hasPrefix("src_") && name != "src_port"
@@ -186,8 +186,8 @@ struct HAProxyTest {
             return compared(
                 to: 0,
                 loads.contains(name)
-                    ? "the load can't be asked: limits are frontends[].maxConnections and backends[].maxConnections"
-                    : "clients' requests aren't counted for rules: limits for each are frontends[].perSource")
+                    ? "rules can't test the load; use frontends[].maxConnections and backends[].maxConnections"
+                    : "rules can't test request counters; configure per-client rate limits in frontends[].perSource")
         }
     }
 
@@ -198,7 +198,7 @@ struct HAProxyTest {
         }
         let longest = address.isIPv6 ? 128 : 32
         guard let last = parts.dropFirst().first else { return Network(address, prefix: longest) }
-        // `10.0.0.0/255.0.0.0`, too.
+        // The prefix may also be a netmask: `10.0.0.0/255.0.0.0`.
         let mask = SocketAddress(address: last, port: 0).map { Network.first(of: $0, prefix: 32) }
         let ones = mask.flatMap { mask in
             (0...32).first { Network(SocketAddress.allOnes, prefix: $0).address.host == mask.host }
@@ -212,7 +212,7 @@ extension SocketAddress {
     fileprivate static let allOnes = SocketAddress(address: "255.255.255.255", port: 0) ?? .unspecified
 }
 
-/// Conditions that ask one thing.
+/// A list with one `Conditions` value, set up by `change`.
 func asking(_ change: (inout Configuration.Conditions) -> Void) -> [Configuration.Conditions] {
     var conditions = Configuration.Conditions()
     change(&conditions)

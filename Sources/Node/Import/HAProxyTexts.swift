@@ -1,15 +1,16 @@
-// HAProxyTexts: the values of a condition, `-m beg -i /api /v1`, as texts and where they have to stand (7.1 of haproxy's manual).
+// HAProxyTexts: converts the patterns of an ACL test, `-m beg -i /api /v1`, to literal patterns (section 7.1 of
+// haproxy's manual).
 
 import Proxy
 
 struct HAProxyTexts {
     var values: [String]
     var ignoresCase: Bool
-    /// Any value is enough: `-m found`, or nothing to compare with.
+    /// The test only checks for presence: `-m found`, or no patterns.
     let isFound: Bool
-    /// One is enough; nil where texts can't say it.
+    /// Equivalent patterns, any of which may match; nil if there is no exact equivalent.
     private(set) var patterns: [TextPattern]?
-    /// All that fits, and perhaps more; nil: anything may.
+    /// Patterns that match a superset; nil if anything might match.
     private(set) var above: [TextPattern]?
 
     init(method: String, _ values: [String], ignoresCase: Bool) {
@@ -40,7 +41,7 @@ struct HAProxyTexts {
         return known.count == all.count ? known.flatMap { $0 } : nil
     }
 
-    /// `443`, `ge 2`, `1024:65535`: whether one of them is true of `number`; nil for anything else.
+    /// Whether `number` matches any integer pattern (`443`, `ge 2`, `1024:65535`); nil for other patterns.
     func compare(_ number: Int) -> Bool? {
         var rest = values[...]
         if rest.isEmpty { return number != 0 }
@@ -69,12 +70,12 @@ extension String {
 }
 
 extension TextPattern {
-    /// More letters have too many spellings for a list.
+    /// More letters would have too many case variants to list.
     private static let lettersMax = 5
 
     var hasLetters: Bool { text.contains { $0.isCased } }
 
-    /// It in all cases; nil where those are too many.
+    /// All case variants of the pattern; nil if there are too many.
     var spellings: [TextPattern]? {
         guard text.count(where: \.isCased) <= Self.lettersMax else { return nil }
         return text.reduce([""]) { all, letter in
@@ -83,7 +84,7 @@ extension TextPattern {
         }.map { TextPattern($0, fit) }
     }
 
-    /// The part of it that has few spellings: what fits the whole fits that, too.
+    /// A shorter pattern with few case variants, which matches a superset.
     var shortened: TextPattern {
         func part(_ letters: some Sequence<Character>) -> String {
             var count = 0

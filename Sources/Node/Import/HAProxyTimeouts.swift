@@ -1,15 +1,15 @@
-// HAProxyTimeouts: haproxy's `timeout` lines of one section, and what they come to for a frontend and a backend here.
-// A timeout that isn't there is none for haproxy: it waits without end, which here is the longest that can be written.
+// HAProxyTimeouts: converts a section's `timeout` lines to frontend and backend timeouts. haproxy waits indefinitely
+// when a timeout is unset, so an unset timeout becomes Triad's maximum.
 
 import Proxy
 
 struct HAProxyTimeouts: Sendable, Equatable {
-    /// As haproxy writes them behind `timeout`.
+    /// The word after `timeout`.
     enum Key: String, Sendable, CaseIterable {
         case client, httpRequest = "http-request", httpKeepAlive = "http-keep-alive", clientFin = "client-fin"
         case connect, server, queue, tunnel, serverFin = "server-fin", check
 
-        /// The sections that go by it, beside `defaults` and `listen`.
+        /// Whether the timeout applies in frontends rather than backends. All apply in `defaults` and `listen`.
         fileprivate var isOfFrontends: Bool {
             switch self {
             case .client, .httpRequest, .httpKeepAlive, .clientFin: true
@@ -36,12 +36,12 @@ struct HAProxyTimeouts: Sendable, Equatable {
 
     /// Milliseconds.
     private var spans: [Key: Int] = [:]
-    /// Those of the section itself, not of its defaults: what becomes of them depends on what the section turns out to be.
+    /// The section's own lines, without inherited ones. Their notes depend on what the section is converted to.
     private var own: [(key: Key, line: ImportLine)] = []
 
     static func == (left: Self, right: Self) -> Bool { left.spans == right.spans }
 
-    /// Milliseconds; nil: without end.
+    /// Milliseconds; nil: no timeout.
     subscript(_ key: Key) -> Int? { spans[key] }
 
     mutating func beginSection() { own = [] }
@@ -53,43 +53,43 @@ struct HAProxyTimeouts: Sendable, Equatable {
         }
         if old == nil { _ = words.take() }
         guard words.rest.count == 1, let span = words.take().flatMap(HAProxyTime.milliseconds) else {
-            return .lost("expected one time, such as 30s, below 12 days")
+            return .lost("expected one duration below 12d, such as 30s")
         }
         spans[key] = span == 0 ? nil : span
         own.append((key, words.line))
         return .later
     }
 
-    /// Says what became of the section's own lines.
-    /// - Parameter isServing: it became a frontend or a backend.
+    /// Adds the notes for the section's own lines.
+    /// - Parameter isServing: the section became a frontend or a backend.
     func note(kind: String, isServing: Bool, _ notes: inout ImportNotes) {
         for (index, entry) in own.enumerated() {
             let (key, line) = entry
             let isIgnored = kind == "frontend" && !key.isOfFrontends || kind == "backend" && key.isOfFrontends
             if !isServing {
-                notes.add(line.number, line.text, .notNeeded("no frontend or backend of the result goes by it"))
+                notes.add(line.number, line.text, .notNeeded("no converted frontend or backend uses this timeout"))
             } else if isIgnored {
-                notes.add(line.number, line.text, .notNeeded("haproxy doesn't look at it in a \(kind)"))
+                notes.add(line.number, line.text, .notNeeded("haproxy ignores this in a \(kind)"))
             } else if own.dropFirst(index +| 1).contains(where: { $0.key == key }) {
-                notes.add(line.number, line.text, .notNeeded("the section says it again further down, and that counts"))
+                notes.add(line.number, line.text, .notNeeded("a later line in this section overrides this one"))
             } else {
                 let isLonger = (spans[key] ?? .max) > ImportDraft.Timeout.millisecondsMax
-                let limit = isLonger ? "; 1d is the longest there is" : ""
+                let limit = isLonger ? "; capped at the maximum of 1d" : ""
                 notes.add(line.number, line.text, .converted("\(key.ours)\(limit)"))
             }
         }
     }
 
-    // MARK: What they come to
+    // MARK: Conversion
 
-    /// Of those that most sections need, the ones that are missing.
+    /// The essential timeouts that a section of this kind doesn't set.
     func missing(kind: String) -> [Key] {
         let needed: [Key] =
             kind == "frontend" ? [.client] : kind == "backend" ? [.connect, .server] : [.connect, .client, .server]
         return needed.filter { spans[$0] == nil }
     }
 
-    /// For an HTTP frontend: without timeouts of their own, heads and idle connections have the client's.
+    /// The timeouts of an HTTP frontend. The request and keep-alive timeouts default to the client timeout.
     var ofFrontend: [ImportDraft.Timeout: Int] {
         let request = spans[.httpRequest] ?? spans[.client]
         return [
@@ -98,9 +98,9 @@ struct HAProxyTimeouts: Sendable, Equatable {
         ]
     }
 
-    /// For a backend.
-    /// - Parameter clients: those of the frontends that lead to it. Where nothing says how long a tunnel may be silent, both
-    ///   sides' patience counts, and the first that ends.
+    /// The timeouts of a backend.
+    /// - Parameter clients: the timeouts of the frontends that route to it. Without `timeout tunnel`, the shorter of
+    ///   the client and server timeouts applies to tunnels.
     func ofBackend(clients: [HAProxyTimeouts]) -> [ImportDraft.Timeout: Int] {
         func longest(_ key: Key) -> Int { clients.map { $0.spans[key] ?? .max }.max() ?? .max }
         let tunnel = spans[.tunnel] ?? min(longest(.client), spans[.server] ?? .max)
@@ -117,7 +117,7 @@ struct HAProxyTimeouts: Sendable, Equatable {
     }
 }
 
-/// haproxy's times: milliseconds unless a unit stands behind the number (2.5, "Time format").
+/// Parses haproxy's durations, which are in milliseconds unless they have a unit (section 2.5, "Time format").
 enum HAProxyTime {
     static func milliseconds(_ text: String) -> Int? {
         let digits = text.prefix { $0.isASCII && $0.isNumber }

@@ -1,5 +1,5 @@
-// ImportCommand: `triad import haproxy.cfg [keepalived.conf]`: the cluster's file from what ran before. The result goes
-// to stdout; what became of each line, and what is left to do, to stderr.
+// ImportCommand: `triad import haproxy.cfg [keepalived.conf]` converts an existing setup to triad.json5. The result
+// goes to stdout; a note for each line and the next steps go to stderr.
 
 import Glibc
 import Proxy
@@ -8,16 +8,17 @@ import NodeConfiguration
 
 package enum ImportCommand {
     package static let command = Subcommand(
-        name: "import", summary: "makes a configuration from haproxy's and keepalived's",
+        name: "import", summary: "converts haproxy and keepalived configurations to triad.json5",
         positionals: [
             .init(name: "HAPROXY.CFG", values: .file), .init(name: "KEEPALIVED.CONF", required: false, values: .file),
         ],
-        options: [.flag("resolve", "looks up the names of servers, once and now")],
+        options: [.flag("resolve", "resolves server names once and writes their IP addresses")],
         details: [
             "  triad import /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf > triad.json5",
             "",
-            "prints triad.json5, with a comment DECIDE wherever the files don't tell, and on stderr each of their directives",
-            "with what became of it, those that are lost last. Exit 1 when a file can't be read. cluster/MIGRATION.md goes through the whole move.",
+            "Prints triad.json5 on stdout, with a DECIDE comment wherever you must supply or review a value.",
+            "Lists each directive on stderr as converted, not needed or NOT CONVERTED, with the NOT CONVERTED ones last.",
+            "Exits with 1 if a file can't be read or converted. See cluster/docs/migration.md for the whole migration.",
         ]
     ) { arguments in
         run(
@@ -25,14 +26,14 @@ package enum ImportCommand {
             resolves: arguments.has("resolve"))
     }
 
-    /// What an import came to.
+    /// The result of an import.
     struct Result {
-        /// nil when nothing that listens could be converted.
+        /// The text of triad.json5; nil if no frontend could be converted.
         var text: String?
         var notes: [ImportNote]
-        /// What the configuration's own reader still finds wrong with the text.
+        /// Errors that `ConfigurationReader` still finds in the text.
         var problems: [ConfigurationProblem]
-        /// Those that the text names.
+        /// The files that the text refers to.
         var files: [String] = []
     }
 
@@ -56,7 +57,7 @@ package enum ImportCommand {
         let sources = [haproxy.file] + (keepalived.map { [$0.file] } ?? [])
         var text = ImportText.render(draft, sources: sources)
         var problems = Self.problems(of: text)
-        // What the reader doesn't take is refused until somebody decides, so that the rest can run.
+        // Replace invalid rules with deny rules, so that the rest of the configuration can run.
         for _ in 0..<8 {
             let refused = refuse(problems, in: &draft, file: haproxy.file)
             if refused.isEmpty { break }
@@ -67,7 +68,7 @@ package enum ImportCommand {
         return Result(text: text, notes: notes, problems: problems, files: draft.files)
     }
 
-    /// What `triad check` would say once the files are there that the next steps ask for.
+    /// The errors that `triad check` would report once the keys, certificates and other referenced files exist.
     private static func problems(of text: String) -> [ConfigurationProblem] {
         let secret = Base64.encode(KeygenCommand.key())
         let environment = ["TRIAD_GOSSIP_KEY": secret, "TRIAD_TOKEN": secret]
@@ -77,7 +78,7 @@ package enum ImportCommand {
         let missing = problems.all.map(\.path).filter { path in
             files.contains { path.hasSuffix(".\($0)") } || path.contains("errorPages")
         }
-        // Without its certificates more may be wrong with a `tls`.
+        // Missing certificates cause follow-up errors in the same `tls` object.
         let beside = missing.compactMap { path in
             path.firstRange(of: ".tls").map { String(path.prefix(upTo: $0.upperBound)) }
         }
@@ -86,14 +87,14 @@ package enum ImportCommand {
         }
     }
 
-    /// Puts refusals in the places of the rules that these problems are about.
-    /// - Returns: what is said of the lines that they come from.
+    /// Replaces the rules that `problems` refer to with deny rules.
+    /// - Returns: notes for the source lines of those rules.
     private static func refuse(
         _ problems: [ConfigurationProblem], in draft: inout ImportDraft, file: String
     ) -> [ImportNote] {
         var (notes, known) = (ImportNotes(file: file), Set<[Int]>())
         for problem in problems {
-            // `frontends[0].rules[3].redirect`; of all of them together `frontends[0].rules`
+            // The path is `frontends[0].rules[3].redirect`, or `frontends[0].rules` for the list as a whole.
             let numbers = problem.path.split { !$0.isNumber }.prefix(2).compactMap { Int(String($0)) }
             let isAboutAll = problem.path.hasSuffix("].rules")
             guard problem.path.hasPrefix("frontends["), isAboutAll || problem.path.contains("].rules["),
@@ -101,7 +102,7 @@ package enum ImportCommand {
                 known.insert(numbers).inserted,
                 let rule = draft.frontends[frontend].refuse(rule: isAboutAll ? nil : numbers.last, problem.text)
             else { continue }
-            let why = "\(problem.text). All that it may be for are refused until you decide"
+            let why = "\(problem.text). All requests that might match are denied until you resolve the DECIDE comment"
             notes.add(rule.source?.number ?? 1, rule.source?.text ?? "a rule", .notConverted(why))
         }
         return notes.sorted
@@ -115,7 +116,7 @@ package enum ImportCommand {
             let result = try convert(
                 haproxy: main, keepalived: second, environment: { name in getenv(name).map { String(cString: $0) } },
                 resolve: resolver, open: { try? read(beside(haproxy, $0)) })
-            // What is lost stands last, where somebody sees it.
+            // NOT CONVERTED notes come last, where they are most visible.
             for note in result.notes where !note.isLost { Console.error(note.description) }
             for note in result.notes where note.isLost { Console.error(note.description) }
             guard let text = result.text else {
@@ -123,8 +124,8 @@ package enum ImportCommand {
                 Console.error(
                     "triad import: "
                         + (isNamed
-                            ? "no frontend could be converted; the list above says why"
-                            : "\(haproxy) has no frontend, nor a listen with bind, outside of what .if leaves out"))
+                            ? "no frontend could be converted; see the NOT CONVERTED lines above"
+                            : "\(haproxy) has no active frontend or listen section with a bind line"))
                 return 1
             }
             Console.error(summary(result, text))
@@ -136,30 +137,32 @@ package enum ImportCommand {
         }
     }
 
-    /// What is left to do.
+    /// The counts and next steps that end the report.
     static func summary(_ result: Result, _ text: String) -> String {
         let lost = result.notes.count { $0.isLost }
         let converted = result.notes.count { $0.isConverted }
         let needless = result.notes.count - lost - converted
         var lines = ["", "\(converted) converted, \(needless) not needed, \(lost) NOT CONVERTED."]
         let decisions = text.components(of: "DECIDE:")
-        lines.append("Next, beside triad.json5:")
-        if decisions > 0 { lines.append("  decide what its \(decisions) comments with DECIDE ask") }
-        lines.append("  triad keygen > gossip.key      the same on every node")
-        lines.append("  triad keygen > admin.token     the same on every node: who has it may act")
+        lines.append("Next steps, in the directory of triad.json5:")
+        if decisions > 0 {
+            lines.append("  resolve \(decisions == 1 ? "the DECIDE comment" : "the \(decisions) DECIDE comments")")
+        }
+        lines.append("  triad keygen > gossip.key      use the same key on every node")
+        lines.append("  triad keygen > admin.token     use the same token on every node; it grants admin access")
         if text.components(of: "passwordFile") > 0 {
-            lines.append("  write a password of 8 or more characters into status.password")
+            lines.append("  write a password of at least 8 characters to status.password")
         }
         if !result.files.isEmpty { lines.append("  copy to every node: \(result.files.joined(separator: ", "))") }
         lines.append("  triad check triad.json5")
         if !result.problems.isEmpty {
-            lines.append("It will find these, which have to be put right by hand:")
+            lines.append("`triad check` will report these errors; fix them manually:")
             lines += result.problems.map { "  \($0)" }
         }
         return lines.joined(separator: "\n")
     }
 
-    /// `name` in the folder of `file`, where copies of both are likely to be.
+    /// Resolves a relative `name` against the directory of `file`.
     private static func beside(_ file: String, _ name: String) -> String {
         guard !name.hasPrefix("/"), let slash = file.lastIndex(of: "/") else { return name }
         return String(file[...slash]) + name
@@ -175,7 +178,7 @@ package enum ImportCommand {
         do {
             return try SavedText.decode(bytes)
         } catch {
-            // Comments in another encoding are no reason to refuse a file; words are looked at when they are read.
+            // Tolerate comments in another encoding. `ImportProblem.check` validates the words themselves.
             if bytes.prefix(4).contains(0) || bytes.starts(with: [0xff]) || bytes.starts(with: [0xfe]) {
                 throw ImportProblem(file: file, line: error.line, text: error.text)
             }

@@ -1,12 +1,12 @@
-// ImportDraft+Rules: a frontend's rules, and the order that the configuration's reader wants of them: changes that are for the same
-// requests in one rule, plain choices of a backend as routes, and nothing active behind a rule that decides about every request.
+// ImportDraft+Rules: a frontend's rules, arranged as `ConfigurationReader` requires. Header changes with the same
+// condition are merged, plain backend selections become routes, and rules after a catch-all rule are commented out.
 
 import NodeConfiguration
 import Proxy
 
 extension ImportDraft {
     struct Rule: Sendable, Equatable {
-        /// A change of a header: `setRequestHeaders: { "X-Env": "live" }`.
+        /// A header change: `setRequestHeaders: { "X-Env": "live" }`.
         struct Field: Sendable, Equatable {
             var key: String
             var name: String
@@ -15,23 +15,23 @@ extension ImportDraft {
         }
 
         var match = HAProxyMatch.Alternative()
-        /// What it does, as the file has it: `answer: 403`.
+        /// The rule's actions as JSON5 text: `answer: 403`.
         var members: [String] = []
-        /// Who answers.
+        /// The backend that the rule selects.
         var backend: String?
         var fields: [Field] = []
-        /// What somebody has to decide about it.
+        /// The text of the rule's DECIDE comment.
         var question: String?
-        /// Written as a comment: a rule before it takes its requests.
+        /// The rule is commented out, because an earlier rule matches all requests.
         var isWaiting = false
-        /// What it was made of.
+        /// The haproxy line that the rule came from.
         var source: ImportLine?
 
         var decides: Bool {
             backend != nil || members.contains { $0.hasPrefix("answer: ") || $0.hasPrefix("redirect: ") }
         }
 
-        /// The same as several, each with no more networks than a list may have.
+        /// Equivalent rules whose network lists each stay within the limit.
         fileprivate var parts: [Self] {
             match.conditions.parts.map { conditions in
                 var rule = self
@@ -40,7 +40,7 @@ extension ImportDraft {
             }
         }
 
-        /// For requests that routes can name, and for nothing else than choosing a backend.
+        /// The equivalent routes; nil unless the rule only selects a backend by host and path.
         fileprivate var routes: [(host: String?, path: String?)]? {
             guard backend != nil, members.isEmpty, fields.isEmpty, question == nil, match.unless.isEmpty else {
                 return nil
@@ -56,7 +56,7 @@ extension ImportDraft {
 }
 
 extension ImportDraft.Frontend {
-    /// - Returns: what had to go, with the limit that it is beyond.
+    /// - Returns: a message for each limit that forced rules to be dropped.
     mutating func arrange() -> [String] {
         rules = rules.flatMap(\.parts)
         joinChanges()
@@ -66,14 +66,14 @@ extension ImportDraft.Frontend {
         let changing = rules.indices.filter { !rules[$0].fields.isEmpty }
         if changing.count > RequestRule.changingMax {
             losses.append(
-                "\(changing.count) rules change headers; at most \(RequestRule.changingMax) can: the others are left out"
+                "\(changing.count) rules change headers, but the limit is \(RequestRule.changingMax); the rest are dropped"
             )
             let others = Set(changing.dropFirst(RequestRule.changingMax))
             rules = rules.indices.filter { !others.contains($0) }.map { rules[$0] }
         }
         if rules.count > RequestRule.countMax {
             losses.append(
-                "\(rules.count) rules; at most \(RequestRule.countMax): requests that get to those behind them are refused"
+                "there are \(rules.count) rules, but the limit is \(RequestRule.countMax); requests that reach the excess rules are denied"
             )
             rules = Array(rules.prefix(RequestRule.countMax - 1))
             rules.append(ImportDraft.Rule(members: [HAProxyAction.refused], question: losses.last))
@@ -88,9 +88,10 @@ extension ImportDraft.Frontend {
         for index in rules.indices where index > last && rules[index].decides { rules[index].isWaiting = true }
     }
 
-    /// Puts a refusal in the place of a rule that the configuration's reader doesn't take; where that is one already, everybody is refused.
-    /// - Parameter place: among those that aren't comments; nil: all of them are too long together, and the longest goes.
-    /// - Returns: the rule that was there; nil when nothing can be done.
+    /// Replaces an invalid rule with a deny rule. If it already is one, it is widened to deny all requests.
+    /// - Parameter place: the index among the active rules; nil if the rules are too large in total, which replaces the
+    ///   longest.
+    /// - Returns: the replaced rule; nil if nothing can be replaced.
     mutating func refuse(rule place: Int?, _ why: String) -> ImportDraft.Rule? {
         let active = rules.indices.filter { !rules[$0].isWaiting }
         let longest = active.max { ImportText.text(rules[$0]).utf8.count < ImportText.text(rules[$1]).utf8.count }
@@ -106,12 +107,12 @@ extension ImportDraft.Frontend {
         return old
     }
 
-    /// Headers that change for the same requests.
+    /// Merges adjacent header changes that have the same condition.
     private mutating func joinChanges() {
         let isChange = { (rule: ImportDraft.Rule) in
             !rule.fields.isEmpty && rule.members.isEmpty && rule.backend == nil && rule.question == nil
         }
-        // Of the last rule.
+        // The headers that the previous rule changes.
         var names: Set<String> = []
         rules = rules.reduce(into: []) { all, rule in
             let own = rule.fields.map { $0.name.lowercased() }
@@ -126,7 +127,7 @@ extension ImportDraft.Frontend {
         }
     }
 
-    /// The last rules, where nothing else comes behind them: routes are asked after rules.
+    /// Converts trailing backend selections to routes. Earlier ones must stay rules, because routes are evaluated last.
     private mutating func makeRoutes() {
         var start = rules.count
         while start > 0, rules[start - 1].routes != nil { start -= 1 }
@@ -139,7 +140,7 @@ extension ImportDraft.Frontend {
         rules = Array(rules[..<start])
     }
 
-    /// More routes than there can be, as a rule for each backend. Whole names need no order.
+    /// If there are too many routes, replaces them with one rule per backend. Order is irrelevant for exact host names.
     private mutating func groupRoutes() {
         let isGrouped = routes.allSatisfy { $0.path == nil && $0.host?.hasPrefix("*") == false }
         guard isHTTP, isGrouped, routes.count > ConfigurationReader.Bound.routes else { return }
@@ -165,13 +166,13 @@ extension Configuration.Conditions {
     }
 }
 
-/// Places that have a route: one behind a wider one would never get a request, and the configuration's reader refuses it.
+/// Detects shadowed routes, which would never match and which `ConfigurationReader` rejects.
 private struct ImportRoutes {
     private struct Place: Hashable { let host: String?, path: String? }
 
     private var places: Set<Place> = []
 
-    /// False where an earlier route fits all that this one would.
+    /// Returns false if an earlier route already covers this one.
     mutating func add(_ host: String?, _ path: String?) -> Bool {
         var hosts: [String?] = [nil, host]
         var name = (host ?? "").drop { $0 == "*" }

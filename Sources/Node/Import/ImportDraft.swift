@@ -1,5 +1,5 @@
-// ImportDraft: what an import has understood, in the terms of triad.json5, before it is written as text. Whatever the
-// files don't tell is nil, and becomes a placeholder with a comment that asks the operator (ImportText.swift).
+// ImportDraft: the converted configuration in the structure of triad.json5, before it is rendered. A value that the
+// source files don't provide is nil, and becomes a placeholder with a DECIDE comment (ImportText.swift).
 
 import Proxy
 import NodeBase
@@ -18,7 +18,7 @@ struct ImportDraft: Sendable, Equatable {
     var drain: Int?
     /// `limits.connections`
     var connections: Int?
-    /// `limits.buffer`, which is also the largest head.
+    /// `limits.buffer` and `limits.requestHead`
     var bufferBytes: Int?
     /// `limits.headers`
     var headers: Int?
@@ -29,7 +29,7 @@ struct ImportDraft: Sendable, Equatable {
     /// `log.to`: events of the nodes.
     var eventTarget: String?
     var logsAccess = false
-    /// Where; nil: nobody said it.
+    /// `log.access.to`; nil if unspecified.
     var accessTarget: String?
     var logFacility: SyslogOptions.Facility?
     var logFormat: SyslogOptions.Format?
@@ -44,7 +44,7 @@ struct ImportDraft: Sendable, Equatable {
     }
 
     struct VIP: Sendable, Equatable {
-        /// With its prefix.
+        /// The address with its prefix length.
         var address: String
         var interface: String?
     }
@@ -59,7 +59,7 @@ struct ImportDraft: Sendable, Equatable {
     enum Timeout: String, Sendable, CaseIterable {
         case connect, queue, request, client, server, keepAlive, tunnel, halfClosed
 
-        /// The longest that triad takes.
+        /// The longest timeout that Triad accepts.
         static let millisecondsMax = 86_400_000
     }
 
@@ -72,13 +72,13 @@ struct ImportDraft: Sendable, Equatable {
         var backend: String
         var rules: [Rule] = []
         var routes: [Route] = []
-        /// What somebody has to decide about it.
+        /// The texts of the frontend's DECIDE comments.
         var questions: [String] = []
         var acceptProxy: [String] = []
         var maxConnections: Int?
         /// Milliseconds; none for TCP.
         var timeouts: [Timeout: Int] = [:]
-        /// Servers are told who the client is.
+        /// Servers receive the client's address in X-Forwarded-For.
         var namesClients = true
         var trustedProxies: [String] = []
         /// `trustedProxies` is a guess.
@@ -99,7 +99,7 @@ struct ImportDraft: Sendable, Equatable {
         var isOldRefused = false
         var clientCA: String?
         var isClientCertificateOptional = false
-        /// For TCP.
+        /// ALPN protocols, for TCP frontends.
         var protocols: [String] = []
     }
 
@@ -109,7 +109,7 @@ struct ImportDraft: Sendable, Equatable {
         var keyFile: String?
     }
 
-    /// How servers are reached over TLS.
+    /// TLS settings for connections to servers.
     struct ServerTLS: Sendable, Equatable {
         var isVerified = true
         var caFile: String?
@@ -118,7 +118,7 @@ struct ImportDraft: Sendable, Equatable {
     }
 
     struct Route: Sendable, Hashable {
-        /// Of a TCP frontend the name that a client's TLS asks for.
+        /// The Host header, or the SNI for a TCP frontend.
         var host: String?
         var path: String?
         var backend: String
@@ -127,7 +127,7 @@ struct ImportDraft: Sendable, Equatable {
     struct Backend: Sendable, Equatable {
         var name: String
         var balance = "roundrobin"
-        /// What `balance: "hash"` looks at.
+        /// The key that `balance: "hash"` hashes.
         var hashOn: String?
         /// Percent; nil: none.
         var hashBound: Int?
@@ -140,37 +140,37 @@ struct ImportDraft: Sendable, Equatable {
         var retries: Int?
         /// Milliseconds.
         var timeouts: [Timeout: Int] = [:]
-        /// What somebody has to decide about it.
+        /// The texts of the backend's DECIDE comments.
         var questions: [String] = []
-        /// It has no servers, and is there for the answer 503.
+        /// The backend has no servers and exists only to respond with 503.
         var isNobody = false
         /// Milliseconds.
         var slowStart: Int?
         var check = Check()
         var servers: [Server] = []
         var discovery: HostName?
-        /// Of each server that doesn't say otherwise.
+        /// The default for the backend's servers.
         var maxConnections: Int?
         var sendProxy: String?
         var stickCookie: StickCookie?
-        /// Of requests, or of checks alone (`isClear`).
+        /// TLS for requests, or for checks only if `isClear` is true.
         var tls: ServerTLS?
         var isClear = true
     }
 
     struct Check: Sendable, Equatable {
         var http: HTTP?
-        /// In another protocol; not with `http`.
+        /// A check in another protocol; mutually exclusive with `http`.
         var service: ServiceCheck?
         /// Milliseconds; haproxy's defaults.
         var interval = 2000
         var timeout: Int?
         var rise = 2
         var fall = 3
-        /// In place of the servers' own.
+        /// Overrides the servers' own port; `address` overrides their address.
         var port: UInt16?
         var address: String?
-        /// nil: like the requests.
+        /// nil: checks use TLS if requests do.
         var tls: Bool?
 
         struct HTTP: Sendable, Equatable {
@@ -191,7 +191,7 @@ struct ImportDraft: Sendable, Equatable {
 
     struct Server: Sendable, Equatable {
         var id: String
-        /// nil: the file has a name.
+        /// nil if the server has a host name or no port.
         var address: SocketAddress?
         var name: String?
         /// The port alone, when only that is known.
@@ -199,28 +199,28 @@ struct ImportDraft: Sendable, Equatable {
         var weight: Int?
         var isBackup = false
         var maxConnections: Int?
-        /// Of its certificate, where the servers' differ.
+        /// The name in the server's certificate, if it differs between servers.
         var tlsName: String?
         var comments: [String] = []
     }
 
-    /// `name`, or what of it can be a name here.
+    /// Sanitizes `text` into a valid name.
     static func name(_ text: String) -> String {
         let kept = String(text.map { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) ? $0 : "-" })
-        // What tells long names apart is mostly at their ends.
+        // Long names usually differ at the start or the end.
         if kept.count > 60 { return "\(kept.prefix(26))--\(kept.suffix(32))" }
         return kept.isEmpty ? "unnamed" : kept
     }
 
 }
 
-/// Gives each thing a name that no other has.
+/// Generates unique names.
 struct ImportNames {
     private var taken: Set<String> = []
-    /// The last number behind a name.
+    /// The last numeric suffix used for each name.
     private var numbers: [String: Int] = [:]
 
-    /// `text`, or what of it can be a name, with a number behind it where it is taken.
+    /// Returns the sanitized `text`, with a numeric suffix if the name is already in use.
     mutating func add(_ text: String) -> String {
         let name = ImportDraft.name(text)
         if taken.insert(name).inserted { return name }
@@ -232,7 +232,7 @@ struct ImportNames {
 }
 
 extension ImportDraft {
-    /// Certificates, authorities and pages that have to be on every node.
+    /// Certificates, CA files and error pages that every node needs.
     var files: [String] {
         var all: Set<String> = []
         func add(_ file: String?) { if let file { all.insert(file) } }
@@ -251,7 +251,7 @@ extension ImportDraft {
         return all.sorted()
     }
 
-    /// Says once, for all frontends and backends, what most of them have; the others keep their own.
+    /// Moves the most common timeouts and retry count to the top level. Frontends and backends keep only overrides.
     mutating func shareTimeouts() {
         for key in Timeout.allCases {
             let spans = frontends.compactMap { $0.timeouts[key] } + backends.compactMap { $0.timeouts[key] }
@@ -268,7 +268,7 @@ extension ImportDraft {
         for index in backends.indices where backends[index].retries == retries { backends[index].retries = nil }
     }
 
-    /// The most frequent value; the first of several.
+    /// The most frequent value; the first one in a tie.
     private static func most(_ values: [Int]) -> Int? {
         let counts = Dictionary(values.map { ($0, 1) }, uniquingKeysWith: +|)
         let highest = counts.values.max()

@@ -1,11 +1,11 @@
-// ImportNotes: what became of each directive of an imported file: the list that `triad import` prints on stderr.
+// ImportNotes: the outcome of each directive of an imported file, as `triad import` prints it on stderr.
 
-/// One directive and its fate.
+/// One directive and its outcome.
 struct ImportNote: Sendable, Hashable, CustomStringConvertible {
     enum Outcome: Sendable, Hashable {
-        /// Where it went: a key of triad.json5, and what differs if something does.
+        /// The resulting key of triad.json5, and any difference in behaviour.
         case converted(String)
-        /// Why it can go.
+        /// Why the directive is unnecessary.
         case notNeeded(String)
         /// What to do instead.
         case notConverted(String)
@@ -38,17 +38,17 @@ struct ImportNote: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// The notes of one file. Lines of `defaults` mean something in many sections: what is said twice is there once.
+/// The notes of one file, deduplicated because a `defaults` line is converted once per section.
 struct ImportNotes: Sendable, Equatable {
     let file: String
     private var all: [ImportNote] = []
     private var said: Set<ImportNote> = []
-    /// Those that a note is about.
+    /// The numbers of the lines that have a note.
     private(set) var lines: Set<Int> = []
 
     init(file: String) { self.file = file }
 
-    /// - Parameter directive: shown on one line, cut where it gets long or a password begins.
+    /// - Parameter directive: truncated at 60 characters, or before the value of an Authorization header.
     mutating func add(_ line: Int, _ directive: String, _ outcome: ImportNote.Outcome) {
         var directive = directive
         if let secret = directive.lowercased().firstRange(of: "authorization ") {
@@ -68,7 +68,7 @@ struct ImportNotes: Sendable, Equatable {
         }
     }
 
-    /// In the order of the file. What one section needs isn't needless.
+    /// The notes in line order. A "not needed" note is dropped if another section does need the directive.
     var sorted: [ImportNote] {
         struct Place: Hashable { let line: Int, directive: String }
         let needed = Set(all.filter { !$0.isNeedless }.map { Place(line: $0.line, directive: $0.directive) })
@@ -77,7 +77,7 @@ struct ImportNotes: Sendable, Equatable {
     }
 }
 
-/// A file that can't be read as what it should be.
+/// An error that prevents a file from being read or parsed.
 struct ImportProblem: Error, Sendable, Equatable, CustomStringConvertible {
     var file: String
     var line: Int
@@ -87,7 +87,7 @@ struct ImportProblem: Error, Sendable, Equatable, CustomStringConvertible {
 }
 
 extension ImportProblem {
-    /// Refuses a word that isn't text: whoever reads it would send or compare something else.
+    /// Rejects a word with invalid UTF-8, because the result would send or compare different bytes.
     static func check(_ word: String, file: String, line: Int) throws(ImportProblem) {
         guard word.contains("\u{fffd}") else { return }
         throw ImportProblem(

@@ -1,5 +1,5 @@
-// ImportTable: lines that no code reads, and what is said of them. An entry is the words of a line: `*` stands for any one, `…` for all
-// that follow. What a line has beyond its entry is left for `settle` to name.
+// ImportTable: a lookup table of outcomes for directives that have no converter. An entry is a pattern of words: `*`
+// matches one word and `…` matches the rest. Words beyond the pattern are left for `ImportNotes.settle` to report.
 
 struct ImportTable {
     typealias Reason = (why: String, lines: [String])
@@ -9,7 +9,7 @@ struct ImportTable {
         let outcome: ImportNote.Outcome
     }
 
-    /// By their first words; the more words, the earlier.
+    /// Entries by first word, longest first.
     private let entries: [String: [Entry]]
 
     init(notNeeded: [Reason], notConverted: [Reason]) {
@@ -22,7 +22,7 @@ struct ImportTable {
         entries = Dictionary(grouping: all) { $0.words[0] }.mapValues { $0.sorted { $0.words.count > $1.words.count } }
     }
 
-    /// nil for a line that has no entry. Takes the words that the entry is about.
+    /// Returns nil if no entry matches. Consumes the words that the entry covers.
     func outcome(_ words: inout ImportWords) -> ImportNote.Outcome? {
         for entry in (entries[words.keyword] ?? []) + (entries["*"] ?? [])
         where Self.fits(entry.words, words.line.words) {
@@ -36,7 +36,7 @@ struct ImportTable {
         return nil
     }
 
-    /// Whether the line begins so.
+    /// Whether the line starts with the entry's pattern.
     private static func fits(_ entry: [String], _ line: [String]) -> Bool {
         let fixed = entry.last == "…" ? entry.dropLast() : entry[...]
         return line.count >= fixed.count && zip(fixed, line).allSatisfy { $0 == "*" || $0 == $1 }

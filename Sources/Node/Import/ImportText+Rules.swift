@@ -1,4 +1,4 @@
-// ImportText+Rules: a frontend's rules and routes as the file has them.
+// ImportText+Rules: renders a frontend's rules and routes as JSON5.
 
 import Proxy
 import NodeConfiguration

@@ -1,5 +1,5 @@
-// ImportWords: a line whose words are taken one by one by whoever knows what they mean. What nobody takes is NOT CONVERTED: that is
-// what `ImportNotes.settle` says of it, so no word is lost because nobody looked for it.
+// ImportWords: a cursor over the words of a line. Converters consume the words that they understand, and
+// `ImportNotes.settle` reports the rest as NOT CONVERTED, so no word is dropped silently.
 
 /// One directive.
 struct ImportLine: Sendable, Equatable {
@@ -14,14 +14,14 @@ struct ImportLine: Sendable, Equatable {
 
 struct ImportWords {
     let line: ImportLine
-    /// What comes next.
+    /// The words not yet consumed.
     private(set) var rest: ArraySlice<String>
-    /// Words that mean nothing here.
+    /// Words that were consumed but can't be converted.
     private(set) var left: [String] = []
-    /// As notes have the line: what may be a secret isn't in it.
+    /// The line as it appears in notes, without possible secrets.
     var shown: String
 
-    /// The keyword is taken.
+    /// Starts after the keyword.
     init(_ line: ImportLine) {
         self.line = line
         rest = line.words.dropFirst()
@@ -34,14 +34,14 @@ struct ImportWords {
 
     mutating func take() -> String? { rest.popFirst() }
 
-    /// Takes the next words if they are these.
+    /// Consumes the next words if they equal `wanted`.
     mutating func take(_ wanted: String...) -> Bool {
         guard rest.starts(with: wanted) else { return false }
         rest = rest.dropFirst(wanted.count)
         return true
     }
 
-    /// Takes the next word if it is a number in `range`.
+    /// Consumes the next word if it is a number in `range`.
     mutating func takeNumber(_ range: ClosedRange<Int>) -> Int? {
         guard let number = rest.first.flatMap({ Int($0) }), range.contains(number) else { return nil }
         rest = rest.dropFirst()
@@ -53,19 +53,19 @@ struct ImportWords {
         return Array(rest)
     }
 
-    /// Takes `if …` or `unless …`.
+    /// Removes and returns the trailing `if …` or `unless …`.
     mutating func takeCondition() -> ArraySlice<String> {
         let start = rest.firstIndex { $0 == "if" || $0 == "unless" } ?? rest.endIndex
         defer { rest = rest[..<start] }
         return rest[start...]
     }
 
-    /// Names a word that was taken, and means nothing here.
+    /// Marks a consumed word as not converted.
     mutating func leave(_ word: String) { left.append(word) }
 }
 
 extension ImportNotes {
-    /// Says what became of a line, and which of its words nobody took.
+    /// Adds the line's note, plus a NOT CONVERTED note for any leftover words.
     mutating func settle(_ words: ImportWords, _ outcome: ImportNote.Outcome) {
         add(words.line.number, words.shown, outcome)
         let left = words.left + words.rest
@@ -73,6 +73,6 @@ extension ImportNotes {
         if left.isEmpty { return }
         add(
             words.line.number, "\(words.keyword) … \(left.joined(separator: " "))",
-            .notConverted("nothing here is like it"))
+            .notConverted("Triad has no equivalent"))
     }
 }

@@ -1,5 +1,5 @@
-// KeepalivedBlocks: keepalived's configuration as statements with blocks in braces. A statement is a line; `#` and `!`
-// begin a comment; "…" and '…' keep spaces; a brace may stand on the statement's line or on the next.
+// KeepalivedBlocks: parses keepalived's configuration into statements with nested blocks. A statement is one line, `#`
+// and `!` start a comment, and quotes protect spaces. An opening brace may be on the statement's line or the next.
 
 struct KeepalivedStatement: Sendable, Equatable {
     /// 1-based.
@@ -32,7 +32,7 @@ struct KeepalivedBlocks {
         for token in blocks.tokens { try ImportProblem.check(token.text, file: file, line: token.line) }
         let statements = try blocks.statements(depth: 0, opened: 0)
         if statements.isEmpty {
-            throw ImportProblem(file: file, line: 1, text: "holds no statement; is it keepalived's configuration?")
+            throw ImportProblem(file: file, line: 1, text: "no statement found; is this a keepalived configuration?")
         }
         return statements
     }
@@ -70,14 +70,15 @@ struct KeepalivedBlocks {
                     word?.append(character)
                 }
             }
-            if let quote { throw ImportProblem(file: file, line: index + 1, text: "a \(quote) is never closed") }
+            if let quote { throw ImportProblem(file: file, line: index + 1, text: "unclosed \(quote)") }
             if let word { tokens.append((index + 1, word, false)) }
         }
     }
 
     private mutating func statements(depth: Int, opened: Int) throws(ImportProblem) -> [KeepalivedStatement] {
         if depth > Self.depthMax {
-            throw ImportProblem(file: file, line: opened, text: "blocks are more than \(Self.depthMax) deep")
+            throw ImportProblem(
+                file: file, line: opened, text: "blocks are nested more than \(Self.depthMax) levels deep")
         }
         var statements: [KeepalivedStatement] = []
         while next < tokens.count {
@@ -85,10 +86,11 @@ struct KeepalivedBlocks {
             next += 1
             if token.isBrace, token.text == "}" {
                 if depth > 0 { return statements }
-                throw ImportProblem(file: file, line: token.line, text: "a } without its {")
+                throw ImportProblem(file: file, line: token.line, text: "unexpected } without a matching {")
             } else if token.isBrace {
                 guard !statements.isEmpty, !statements[statements.count - 1].hasBlock else {
-                    throw ImportProblem(file: file, line: token.line, text: "a { with nothing before it")
+                    throw ImportProblem(
+                        file: file, line: token.line, text: "unexpected { without a statement before it")
                 }
                 statements[statements.count - 1].block = try self.statements(depth: depth + 1, opened: token.line)
                 statements[statements.count - 1].hasBlock = true
@@ -98,7 +100,7 @@ struct KeepalivedBlocks {
                 statements.append(KeepalivedStatement(number: token.line, words: [token.text]))
             }
         }
-        if depth > 0 { throw ImportProblem(file: file, line: opened, text: "this { is never closed") }
+        if depth > 0 { throw ImportProblem(file: file, line: opened, text: "unclosed {") }
         return statements
     }
 }

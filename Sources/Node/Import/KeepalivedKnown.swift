@@ -1,13 +1,14 @@
-// KeepalivedKnown: keepalived's statements that lead to no key, by the block that they stand in (keepalived.conf(5)). Each node's part in
-// an election is decided by the nodes themselves. What no table has is NOT CONVERTED.
+// KeepalivedKnown: keepalived statements that map to no configuration key, in one table per block type (see
+// keepalived.conf(5)). A statement that is in no table is NOT CONVERTED.
 
 enum KeepalivedKnown {
-    /// nil for what isn't known in such a block.
+    /// Returns nil if the statement is unknown in this type of block.
     static func outcome(_ words: inout ImportWords, in block: String) -> ImportNote.Outcome? {
         blocks[block]?.outcome(&words)
     }
 
-    /// Whether a block's statements are named also where all of it is lost: they say what to write instead.
+    /// Whether a block's statements get notes even though the block isn't converted. Those notes say what to write
+    /// instead.
     static func explains(_ block: String) -> Bool { ["virtual_server", "real_server"].contains(block) }
 
     private static let blocks: [String: ImportTable] = [
@@ -17,34 +18,37 @@ enum KeepalivedKnown {
         "real_server": servers,
     ]
 
-    private static let mail = "no mail is sent: cluster/alerts.yml has alerts for Prometheus"
-    private static let announced = "the new owner announces at 0, 50, 200 and 1000 ms and every 10 s"
-    private static let gossip = "gossip.heartbeat (30 ms) and gossip.lease (150 ms) have defaults that are faster"
+    private static let mail = "Triad doesn't send email; use the Prometheus alerts in cluster/alerts.yml"
+    private static let announced = "the new owner announces the VIP after 0ms, 50ms, 200ms and 1s, then every 10s"
+    private static let gossip = "the defaults of gossip.heartbeat (30ms) and gossip.lease (150ms) are faster"
     private static let signed = "every datagram is signed with the gossip key (`triad keygen > gossip.key`)"
-    private static let death = "the nodes notice each other's death by heartbeats: gossip.heartbeat and gossip.lease"
-    private static let prefers = "a node's priority stays as it is; leadership.gateway watches a router"
+    private static let death = "the nodes detect failures with heartbeats; see gossip.heartbeat and gossip.lease"
+    private static let prefers = "node priorities are static; use leadership.gateway to track a router"
 
     private static let sections = ImportTable(
-        notNeeded: [("threads and files are the service manager's", ["use_pid_dir", "child_wait_time *"])],
+        notNeeded: [("the service manager handles processes and PID files", ["use_pid_dir", "child_wait_time *"])],
         notConverted: [
             (
-                "addresses and routes of the machine belong into its network configuration",
+                "put static addresses and routes in the machine's network configuration",
                 ["static_ipaddress", "static_routes", "static_rules", "track_group *"]
             ),
             (
-                "other files aren't read: put its content in its place",
+                "included files aren't read; paste their contents here and import again",
                 ["include *", "includer *", "includem *", "includew *", "includeb *", "includea *"]
             ),
             (death, ["bfd_instance *", "interface_up_down_delays", "linkbeat_interfaces"]),
             (announced, ["garp_group"]),
-            ("a node runs in the network that it is started in", ["net_namespace *", "net_namespace_ipvs *"]),
             (
-                "the kernel's balancer (LVS) isn't used: write a frontend of mode \"tcp\" with this address and port, "
-                    + "and its real_servers as a backend",
+                "a node runs in the network namespace that it is started in",
+                ["net_namespace *", "net_namespace_ipvs *"]
+            ),
+            (
+                "Triad doesn't use LVS; add a frontend in mode \"tcp\" with this address and port, "
+                    + "and a backend with the real_server entries",
                 ["virtual_server …", "virtual_server_group *", "SSL"]
             ),
             (
-                "a leader gives up the lead by itself when it doesn't serve clients or reaches fewer servers",
+                "the leader steps down automatically if it can't serve clients or reaches fewer servers than other nodes",
                 ["track_file *", "vrrp_track_file *"]
             ),
         ])
@@ -52,13 +56,13 @@ enum KeepalivedKnown {
     private static let instances = ImportTable(
         notNeeded: [
             (signed, ["authentication", "auth_hmac"]),
-            ("clusters differ by name and key", ["virtual_router_id *"]),
+            ("clusters are distinguished by name and key", ["virtual_router_id *"]),
             (gossip, ["advert_int *", "down_timer_adverts *", "lower_prio_no_advert …", "higher_prio_send_advert …"]),
-            ("nobody takes the lead back without nodes[].priority", ["nopreempt"]),
-            ("nodes[].priority says who takes it back", ["preempt"]),
+            ("Triad doesn't preempt unless nodes[].priority is set", ["nopreempt"]),
+            ("nodes[].priority controls preemption", ["preempt"]),
             ("all VIPs move together", ["group", "global_tracking", "sync_group_tracking_weight"]),
-            ("see the script itself", ["track_script", "track_process", "track_file"]),
-            ("a node that hears no majority loses the VIP", ["track_src_ip", "linkbeat_use_polling"]),
+            ("see the note for the tracked script, process or file", ["track_script", "track_process", "track_file"]),
+            ("a node without a quorum releases the VIP", ["track_src_ip", "linkbeat_use_polling"]),
             (
                 announced,
                 [
@@ -68,29 +72,29 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "the nodes talk to each other by UDP",
+                "the nodes use their own UDP protocol instead of VRRP",
                 [
                     "version *", "native_ipv6", "checksum_compatibility *", "old_unicast_checksum …", "unicast_ttl *",
                     "unicast_fault_no_peer", "check_unicast_src", "skip_check_adv_addr …", "strict_mode …",
                     "kernel_rx_buf_size *", "mcast_dst_ip *", "v3_checksum_as_v2 …",
                 ]
             ),
-            ("it changes no address", ["debug …", "accept", "promote_secondaries"]),
+            ("this has no effect on the VIP", ["debug …", "accept", "promote_secondaries"]),
         ],
         notConverted: [
             (mail, ["smtp_alert …"]),
-            ("a node whose link is down gives the VIP away", ["dont_track_primary"]),
-            ("packets to the VIP reach every program that listens", ["no_accept"]),
+            ("a node always releases the VIP when its link is down", ["dont_track_primary"]),
+            ("the VIP accepts packets for every listening process", ["no_accept"]),
             (
-                "write the routes that packets sent from the VIP need as vip.routes, and make others static",
+                "put routes for packets sent from the VIP in vip.routes, and make the others static",
                 ["virtual_routes", "virtual_rules"]
             ),
             (
-                "the VIP has the interface's own Ethernet address, and is announced by gratuitous ARP",
+                "the VIP uses the interface's own MAC address and is announced by gratuitous ARP",
                 ["use_vmac …", "use_vmac_addr", "vmac_xmit_base", "use_ipvlan …", "garp_extra_if …"]
             ),
             (
-                "connections survive a planned move with the gate (nftables), and end in a crash",
+                "connection state isn't synchronized: connections survive a planned failover (with nftables), but not a crash",
                 ["lvs_sync_daemon …", "lvs_sync_daemon_interface *"]
             ),
             (death, ["track_bfd"]),
@@ -99,7 +103,8 @@ enum KeepalivedKnown {
     /// Lists of names.
     private static let names = ImportTable(notNeeded: [("all VIPs move together", ["*"])], notConverted: [])
     private static let tracked = ImportTable(
-        notNeeded: [("see the script itself", ["*"])], notConverted: [(prefers, ["* weight …"])])
+        notNeeded: [("see the note for the tracked script, process or file", ["*"])],
+        notConverted: [(prefers, ["* weight …"])])
     private static let keys = ImportTable(
         notNeeded: [
             (
@@ -107,11 +112,11 @@ enum KeepalivedKnown {
                 ["auth_type *", "auth_pass *", "key * *", "active_key *", "anti_replay *", "time_window *", "mode *"]
             )
         ], notConverted: [])
-    /// Of a script that only looks for the proxy's process.
+    /// Statements inside a script block that only checks for the proxy's process.
     private static let scripts = ImportTable(
         notNeeded: [
             (
-                "the proxy is part of the same program",
+                "the proxy and the failover logic are one program, so no process check is needed",
                 [
                     "script …", "process …", "interval *", "timeout *", "weight *", "rise *", "fall *", "user …",
                     "init_fail", "param_match *", "quorum *", "delay *", "fork_delay *", "terminate_delay *",
@@ -120,30 +125,31 @@ enum KeepalivedKnown {
             )
         ], notConverted: [])
 
-    private static let checks = "say it in the backend's check: type, interval, timeout, rise and fall"
+    private static let checks = "configure this in the backend's check: type, interval, timeout, rise and fall"
     private static let services = ImportTable(
         notNeeded: [],
         notConverted: [
-            ("the backend's balance", ["lb_algo *", "lvs_sched *"]), ("mode \"tcp\"", ["protocol TCP"]),
-            ("only TCP is balanced", ["protocol *"]),
+            ("set the backend's balance", ["lb_algo *", "lvs_sched *"]),
+            ("set mode: \"tcp\" on the frontend", ["protocol TCP"]),
+            ("Triad balances only TCP", ["protocol *"]),
             (
-                "a node passes on the bytes itself: servers need no route back through it",
+                "Triad is a full proxy, so servers need no return route through it",
                 ["lb_kind *", "lvs_method …"]
             ),
             (
-                "balance: \"hash\" with hashOn: \"source\" keeps clients with their servers",
+                "use balance: \"hash\" with hashOn: \"source\" for sticky sessions",
                 ["persistence_timeout …", "persistence_engine *", "persistence_granularity *"]
             ),
             (checks, ["delay_loop *", "retry *", "delay_before_retry *", "connect_timeout *", "warmup *", "alpha"]),
-            ("a server of the backend, with this address", ["real_server …"]),
-            ("a server with backup: true", ["sorry_server * *"]),
-            ("the host of the backend's check", ["virtualhost *"]),
-            ("notify calls a program for events", ["quorum_up …", "quorum_down …"]), (mail, ["smtp_alert …"]),
+            ("add a server with this address to the backend", ["real_server …"]),
+            ("add a server with backup: true", ["sorry_server * *"]),
+            ("set host in the backend's check", ["virtualhost *"]),
+            ("use notify to run a command on events", ["quorum_up …", "quorum_down …"]), (mail, ["smtp_alert …"]),
         ])
     private static let servers = ImportTable(
         notNeeded: [],
         notConverted: [
-            ("the server's weight", ["weight *"]), ("the server's maxConnections", ["uthreshold *"]),
+            ("set the server's weight", ["weight *"]), ("set the server's maxConnections", ["uthreshold *"]),
             (
                 checks,
                 [
@@ -151,19 +157,19 @@ enum KeepalivedKnown {
                     "delay_before_retry *", "connect_timeout *", "warmup *",
                 ]
             ),
-            ("there is no such check", ["MISC_CHECK", "DNS_CHECK", "UDP_CHECK", "BFD_CHECK", "FILE_CHECK"]),
-            ("notify calls a program for events", ["notify_up …", "notify_down …"]), (mail, ["smtp_alert …"]),
+            ("unsupported check type", ["MISC_CHECK", "DNS_CHECK", "UDP_CHECK", "BFD_CHECK", "FILE_CHECK"]),
+            ("use notify to run a command on events", ["notify_up …", "notify_down …"]), (mail, ["smtp_alert …"]),
         ])
 
     private static let globals = ImportTable(
         notNeeded: [
-            ("nodes have ids", ["router_id *"]),
+            ("nodes are identified by nodes[].id", ["router_id *"]),
             (
-                "there are no scripts of others to run",
+                "Triad runs no tracking scripts",
                 ["script_user …", "enable_script_security", "use_symlink_paths …", "process_names", "umask *"]
             ),
             (
-                "the kernel's balancer isn't used",
+                "Triad doesn't use LVS",
                 ["lvs_flush", "lvs_flush_onstop …", "lvs_flush_on_stop …", "lvs_timeouts …", "lvs_sync_daemon …"]
             ),
             (
@@ -175,7 +181,7 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "the nodes talk to each other by UDP",
+                "the nodes use their own UDP protocol instead of VRRP",
                 [
                     "vrrp_mcast_group4 *", "vrrp_mcast_group6 *", "vrrp_version *", "vrrp_strict",
                     "vrrp_skip_check_adv_addr", "vrrp_check_unicast_src", "vrrp_higher_prio_send_advert …",
@@ -183,7 +189,7 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "threads go where the kernel puts them",
+                "Triad leaves thread scheduling to the kernel",
                 [
                     "vrrp_priority *", "checker_priority *", "vrrp_no_swap", "checker_no_swap", "vrrp_rt_priority *",
                     "checker_rt_priority *", "vrrp_rlimit_rttime *", "checker_rlimit_rttime *", "max_auto_priority …",
@@ -191,10 +197,10 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "the gate has rules of its own (nftables)",
+                "Triad manages its own nftables rules",
                 ["vrrp_iptables …", "vrrp_ipsets …", "vrrp_nftables …", "nftables …", "nftables_counters"]
             ),
-            ("interfaces may come and go", ["dynamic_interfaces …"]),
+            ("Triad tolerates interfaces that appear and disappear", ["dynamic_interfaces …"]),
         ],
         notConverted: [
             (
@@ -206,16 +212,16 @@ enum KeepalivedKnown {
                 ]
             ),
             (
-                "metrics are those of the status port: /metrics",
+                "Triad has no SNMP or D-Bus interface; use /metrics on the status port",
                 [
                     "enable_snmp_vrrp", "enable_snmp_checker", "enable_snmp_rfc", "enable_snmp_rfcv2",
                     "enable_snmp_rfcv3", "enable_traps", "snmp_socket *", "enable_dbus",
                 ]
             ),
             (
-                "a node runs in the network that it is started in",
+                "a node runs in the network namespace that it is started in",
                 ["net_namespace *", "namespace_with_ipsets", "instance *"]
             ),
-            ("the service manager runs programs", ["startup_script …", "shutdown_script …"]),
+            ("use the service manager to run other programs", ["startup_script …", "shutdown_script …"]),
         ])
 }

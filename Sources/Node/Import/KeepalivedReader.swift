@@ -1,19 +1,19 @@
-// KeepalivedReader: what a keepalived.conf adds to a draft: the VIPs, the nodes as far as unicast peers name them, and
-// who is preferred. It is one node's file: what only the others' files say (their priorities) is asked of the operator.
+// KeepalivedReader: adds the VIPs, the nodes (from unicast peers) and their priorities from keepalived.conf to a draft.
+// The file describes one node, so the other nodes' priorities become DECIDE comments.
 
 import Proxy
 
 struct KeepalivedReader {
     private(set) var draft: ImportDraft
     private(set) var notes: ImportNotes
-    /// This machine's address, as the files say it.
+    /// The address of the machine that the file belongs to.
     private var ownAddress: String?
     private var ownPriority: Int?
-    /// This machine's is the highest.
+    /// This machine is assumed to have the highest priority.
     private var isPreferred = true
     private var peers: [String] = []
     private var knownPeers: Set<String> = []
-    /// Addresses that are there.
+    /// The VIPs seen so far.
     private var vips: Set<String> = []
     private var states: Set<String> = []
     private var priorities: Set<Int> = []
@@ -56,15 +56,18 @@ struct KeepalivedReader {
         let command = line.words.dropFirst().joined(separator: " ")
         guard Self.asksForProxy(line.keyword == "process" ? "pidof \(command)" : command) else {
             let remedy =
-                "a leader gives up the lead by itself when it doesn't serve clients or reaches fewer servers; "
-                + "leadership.gateway adds a router that it has to reach"
+                "the leader steps down automatically if it can't serve clients or reaches fewer servers than other nodes; "
+                + "use leadership.gateway to also require a reachable router"
             return settle(statement, taking: 1, .notConverted(remedy))
         }
-        settle(statement, taking: 1, .notNeeded("the proxy is part of the same program"), entersBlock: false)
+        settle(
+            statement, taking: 1,
+            .notNeeded("the proxy and the failover logic are one program, so no process check is needed"),
+            entersBlock: false)
         for line in statement.block { settle(line, in: statement.keyword) }
     }
 
-    /// `killall -0 haproxy`, `systemctl is-active haproxy`: it looks for the proxy's process, and at nothing else.
+    /// Whether the command only checks for the proxy's process: `killall -0 haproxy`, `systemctl is-active haproxy`.
     private static func asksForProxy(_ command: String) -> Bool {
         let tools: Set<Substring> = ["kill", "killall", "pidof", "pgrep", "pkill", "systemctl", "service"]
         let proxies = Set(["haproxy", "nginx"].flatMap { [$0, "\($0).service", "\($0).pid"] })
@@ -80,7 +83,7 @@ struct KeepalivedReader {
 
     private mutating func notify(_ line: KeepalivedStatement) {
         let remedy =
-            "notify: { command: [\"/path\"], events: [\"vip-acquired\", \"vip-released\"] } calls it; it finds in TRIAD_EVENT what keepalived passes as arguments"
+            "use notify: { command: [\"/path\"], events: [\"vip-acquired\", \"vip-released\"] }; the command gets the event in TRIAD_EVENT, not as arguments"
         settle(line, taking: line.words.count, .notConverted(remedy))
     }
 
@@ -107,16 +110,17 @@ struct KeepalivedReader {
                 if seconds >= 1 { draft.preemptHold = Int(exactly: min(seconds, 3600).rounded(.down)) }
                 settle(
                     line, taking: 1,
-                    seconds >= 1 ? .converted("leadership.preemptHold") : .notNeeded("leadership.preemptHold is 10 s"))
+                    seconds >= 1
+                        ? .converted("leadership.preemptHold") : .notNeeded("leadership.preemptHold defaults to 10s"))
             case "state":
                 states.insert(state)
-                settle(line, taking: 1, .notNeeded("the nodes elect one of them"))
+                settle(line, taking: 1, .notNeeded("the nodes elect a leader"))
             default: member(line, interface: interface)
             }
         }
     }
 
-    /// What instances and groups of them may say.
+    /// Converts a statement that is valid in both `vrrp_instance` and `vrrp_sync_group`.
     private mutating func member(_ line: KeepalivedStatement, interface: String?) {
         if line.keyword.hasPrefix("notify") { return notify(line) }
         guard line.keyword == "track_interface" else { return settle(line, in: "vrrp_instance") }
@@ -125,14 +129,14 @@ struct KeepalivedReader {
             settle(
                 one, taking: 0,
                 isOwn
-                    ? .notNeeded("a node whose link is down gives the VIP away")
-                    : .notConverted("the VIP's interface alone is watched; leadership.gateway watches a router"))
+                    ? .notNeeded("a node always releases the VIP when its link is down")
+                    : .notConverted("only the VIP's interface is tracked; use leadership.gateway to track a router"))
         }
     }
 
     // MARK: words
 
-    /// Some lines are for one machine, or wait for a value.
+    /// Whether the line is conditional on the host (`@id`) or uses parameter substitution.
     private static func isConditional(_ line: KeepalivedStatement) -> Bool {
         line.keyword.hasPrefix("@")
             || line.words.contains {
@@ -140,7 +144,7 @@ struct KeepalivedReader {
             }
     }
 
-    /// As notes have it: without what may be a secret.
+    /// The line as it appears in notes, without possible secrets.
     private static func shown(_ line: KeepalivedStatement) -> String {
         let secrets: Set = ["auth_pass", "key", "password"]
         let count = line.words.prefix { !secrets.contains($0) }.count +| 1
@@ -161,15 +165,15 @@ struct KeepalivedReader {
         }
     }
 
-    /// Says what became of a line, which of its words nobody took, and the same of its block, unless all of that is lost.
-    /// - Parameter entersBlock: the caller doesn't read the block itself.
+    /// Adds the notes for a statement and its leftover words, then for its block unless the statement isn't converted.
+    /// - Parameter entersBlock: false if the caller reads the block itself.
     private mutating func settle(
         _ line: KeepalivedStatement, entersBlock: Bool = true, _ outcome: (inout ImportWords) -> ImportNote.Outcome?
     ) {
         var words = ImportWords(ImportLine(number: line.number, words: line.words))
         words.shown = Self.shown(line)
         let known: ImportNote.Outcome? = Self.isConditional(line) ? .notConverted(Self.condition) : outcome(&words)
-        let said = known ?? .notConverted("triad doesn't know this statement")
+        let said = known ?? .notConverted("unknown statement")
         notes.settle(words, said)
         if !entersBlock { return }
         if case .notConverted = said, !KeepalivedKnown.explains(line.keyword) { return }
@@ -177,39 +181,43 @@ struct KeepalivedReader {
     }
 
     private static let condition =
-        "what is for one machine or has variables isn't read: write the line as keepalived reads it on this machine"
+        "conditional lines and variables aren't supported; write the line as keepalived expands it on this machine"
 
-    /// The state is only how an instance begins: the highest priority owns the address, unless it may not take it back.
+    /// Converts `priority`. `state` is only the initial state: the highest priority owns the VIP unless `nopreempt` is
+    /// set.
     private mutating func priority(_ line: KeepalivedStatement, state: String, neverPreempts: Bool) {
         guard let number = Int(line.argument ?? ""), (1...1000).contains(number) else {
-            return settle(line, taking: 0, .notConverted("a priority is a number from 1 to 255"))
+            return settle(line, taking: 0, .notConverted("the priority must be a number from 1 to 255"))
         }
         priorities.insert(number)
-        // keepalived ignores it in state MASTER.
+        // keepalived ignores `nopreempt` in state MASTER.
         if neverPreempts, state != "MASTER" {
-            let why = "with nopreempt nobody takes the lead back: neither without nodes[].priority"
+            let why = "with nopreempt there is no preemption, which is Triad's default without nodes[].priority"
             return settle(line, taking: 1, .notNeeded(why))
         }
         ownPriority = number
         isPreferred = state == "MASTER"
         let others =
             isPreferred
-            ? "the others have none until you write it" : "write those of the others, which their own files say"
+            ? "the other nodes have no priority unless you set one"
+            : "copy the other nodes' priorities from their own files"
         settle(line, taking: 1, .converted("nodes[].priority of this machine; \(others)"))
     }
 
     private mutating func vip(_ line: KeepalivedStatement, interface: String?) {
         let parts = line.keyword.split(separator: "/", omittingEmptySubsequences: false)
         guard let address = parts.first.flatMap({ SocketAddress(address: String($0), port: 0) }) else {
-            return settle(line, taking: 0, .notConverted("this is no IP address"))
+            return settle(line, taking: 0, .notConverted("not an IP address"))
         }
         let longest = address.isIPv6 ? 128 : 32
         let prefix = parts.count > 1 ? parts.last.flatMap { Int(String($0)) } ?? 0 : longest
         guard (1...longest).contains(prefix), address.unusableKind == nil else {
-            return settle(line, taking: 0, .notConverted("this is no address that a machine can have"))
+            return settle(
+                line, taking: 0,
+                .notConverted("invalid prefix length, or an address that can't be assigned to a machine"))
         }
         guard !Self.isConditional(line), vips.insert(address.host).inserted else {
-            return settle(line, taking: line.words.count, .notNeeded("the VIP is there already"))
+            return settle(line, taking: line.words.count, .notNeeded("this VIP is already listed"))
         }
         var (device, label) = (interface, "")
         settle(line) { words in
@@ -217,7 +225,7 @@ struct KeepalivedReader {
                 switch option {
                 case "dev": device = words.take() ?? device
                 case "label": label = words.take().map { "; the label \($0) isn't set" } ?? ""
-                // What the kernel does with an address of its own.
+                // The kernel's defaults cover these options.
                 case "scope", "brd", "broadcast": _ = words.take()
                 default: words.leave(option)
                 }
@@ -229,7 +237,7 @@ struct KeepalivedReader {
 
     private mutating func peer(_ line: KeepalivedStatement) {
         guard let address = SocketAddress(address: line.keyword, port: 0), address.unusableKind == nil else {
-            return settle(line, taking: 0, .notConverted("this is no IP address: write it into nodes"))
+            return settle(line, taking: 0, .notConverted("not an IP address; add this peer to nodes manually"))
         }
         if !Self.isConditional(line), knownPeers.insert(address.host).inserted { peers.append(address.host) }
         settle(line, taking: 0, .converted("nodes"))
@@ -242,27 +250,27 @@ struct KeepalivedReader {
             notes.add(
                 1, "instances that prefer different machines",
                 .notConverted(
-                    "all VIPs have one owner, the leader; every node balances, so spread clients by DNS if they must be"
+                    "the leader owns all VIPs; every node can serve traffic, so use DNS to spread clients across nodes if needed"
                 ))
         }
         var known = peers.filter { $0 != ownAddress }
         if let ownAddress { known.insert(ownAddress, at: 0) }
-        // Peers of haproxy's file have names; keepalived's addresses have none.
+        // Prefer haproxy's peers, which have names, unless keepalived lists more machines.
         if draft.nodes.isEmpty || known.count > draft.nodes.count {
             draft.nodes = known.enumerated().map { ImportDraft.Machine(id: "n\($0 + 1)", address: $1) }
         }
         guard let ownPriority else { return }
         if !isPreferred {
-            // Until somebody knows better nobody is preferred among them.
+            // Give all nodes the same priority until the operator fills in the real ones.
             for index in draft.nodes.indices where draft.nodes[index].address != ownAddress {
                 draft.nodes[index].priority = ownPriority
-                draft.nodes[index].comment = "DECIDE: its priority, from its own keepalived.conf"
+                draft.nodes[index].comment = "DECIDE: this node's priority, from its own keepalived.conf"
             }
         }
         if let own = draft.nodes.firstIndex(where: { $0.address == ownAddress && ownAddress != nil }) {
             draft.nodes[own].priority = ownPriority
         } else {
-            let asked = "DECIDE: priority: \(ownPriority) belongs to the machine of this keepalived.conf"
+            let asked = "DECIDE: set priority: \(ownPriority) on the node that this keepalived.conf came from"
             if draft.nodes.isEmpty { draft.nodes = [ImportDraft.Machine(id: "n1")] }
             draft.nodes[0].comment = asked
         }
@@ -270,7 +278,7 @@ struct KeepalivedReader {
 }
 
 extension ImportDraft {
-    /// Adds nodes until there are as many as a cluster should have: an odd number, at least three.
+    /// Adds placeholder nodes until the count is odd and at least three.
     mutating func completeNodes() {
         var names = ImportNames()
         for node in nodes { _ = names.add(node.id) }

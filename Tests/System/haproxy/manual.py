@@ -123,7 +123,7 @@ listen web
         web("http-response allow\n    http-response deny"),
         asking("/"),
     ),
-    Feature("ids without a format", web("http-request set-header X-Id %[unique-id]"), asking("/"), lost="can't be written"),
+    Feature("ids without a format", web("http-request set-header X-Id %[unique-id]"), asking("/"), lost="can't be converted"),
     Feature(
         "HTTP/2 to servers is offered over TLS alone",
         web("use_backend h2 if { path /h2 }") + "backend h2\n    server c $c alpn h2\n",
