@@ -77,7 +77,7 @@ import Testing
         #expect(during.broken(.init()).count == 1)
         let late = window(record, fresh: [request(300, .refused), request(301, .answered)])
         #expect(late.broken(.init(outageMs: 50)).count == 1)
-        #expect(during.moves == "n1 → n2 after 140 ms, nobody had it for 40.0 ms")
+        #expect(during.moves == "n1 → n2 after 140 ms, no owner for 40.0 ms")
     }
 
     @Test func keptConnectionsLoseOnlyWhatWasUnderWay() {

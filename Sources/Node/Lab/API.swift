@@ -6,16 +6,16 @@ package import NodeBase
 
 package enum API {
     package static let command = Subcommand(
-        name: "api", summary: "runs the demo API",
+        name: "api", summary: "runs the demo API, a small HTTP server for testing",
         options: [
-            .value("id", "N", "the number it answers with", required: true),
-            .value("port", "PORT", "where it listens (8080)"),
-            .value("address", "ADDRESS", "the address it listens on (0.0.0.0)"),
+            .value("id", "N", "sets the number that identifies this server in responses", required: true),
+            .value("port", "PORT", "sets the port to listen on (default 8080)"),
+            .value("address", "ADDRESS", "sets the IP address to listen on (default 0.0.0.0)"),
         ],
         details: [
-            "It answers {\"message\": \"API #N\"} on / and 200 on /health, until it is stopped. For trying out what takes long:",
-            "/slow?bytes=N&seconds=T sends N bytes over T seconds, /echo is a WebSocket that echoes. SIGUSR1 makes it answer",
-            "everything with 500, or ends that.",
+            "Serves {\"message\": \"API #N\"} on / and 200 on /health until it is stopped. To test long-lived connections, use",
+            "/slow?bytes=N&seconds=T, which sends N bytes over T seconds, or /echo, a WebSocket echo service.",
+            "SIGUSR1 toggles a failure mode in which every request gets 500.",
         ],
         run: { arguments throws(UsageProblem) in
             guard let number = try arguments.integer("id", in: 0...1_000_000) else {
@@ -24,15 +24,15 @@ package enum API {
             let port = try arguments.integer("port", in: 1...65535) ?? 8080
             let host = arguments["address"] ?? "0.0.0.0"
             guard let address = SocketAddress(address: host, port: UInt16(port)) else {
-                throw UsageProblem("--address \(host): an IP address is needed")
+                throw UsageProblem("--address \(host): expected an IP address")
             }
             return serve(number, at: address)
         })
 
-    /// Returns only when it can't serve: 1.
+    /// Serves until the process is stopped. Returns 1 if the server can't start.
     private static func serve(_ number: Int, at address: SocketAddress) -> Int32 {
         do {
-            // As the first process of a container nothing else would end it.
+            // PID 1 of a container ignores signals that have no handler.
             signal(SIGTERM) { _ in _exit(0) }
             signal(SIGINT) { _ in _exit(0) }
             signal(SIGUSR1) { _ in

@@ -1,18 +1,18 @@
-// APIServer: the demo API, a small HTTP/1.1 server that says who it is. For the demo, the tests and compose.
+// APIServer: the demo API, a small HTTP/1.1 server that identifies itself. The demo, tests and compose use it.
 //
 // One thread, one reactor. It never blocks and never keeps more of a request than its head.
 //
 // A connection: head ──complete──▶ body ──skipped──▶ answered ──▶ head (keep-alive) or closed.
 //                    ├──/slow──▶ streaming, a little each 20 ms ──all sent──▶ head or closed
 //                    └──/echo, upgraded──▶ WebSocket: every frame comes back, until a close frame
-// RFC 9112; a body with Transfer-Encoding is not read: the answer closes the connection.
+// RFC 9112. A body with Transfer-Encoding is not read; the response closes the connection instead.
 
 import CLinux
 import Glibc
 import Proxy
 import Synchronization
 
-/// Answers `{"message": "API #N"}` on `/` and 200 on `/health`; streams on `/slow`, echoes a WebSocket on `/echo`.
+/// Serves `{"message": "API #N"}` on `/`, 200 on `/health`, a slow stream on `/slow` and a WebSocket echo on `/echo`.
 struct APIServer: ~Copyable {
     private enum Kind {
         static let listener: UInt8 = 1
@@ -22,9 +22,9 @@ struct APIServer: ~Copyable {
     private enum Limit {
         static let connections = 10_000
         static let head = 16 << 10
-        /// Answers waiting for a client that pipelines and does not read.
+        /// Response bytes buffered for a client that pipelines and doesn't read.
         static let output = 256 << 10
-        /// Between two pieces of a stream.
+        /// The interval between two chunks of a stream.
         static let streamEveryMs: Int32 = 20
     }
 
@@ -39,7 +39,7 @@ struct APIServer: ~Copyable {
         var isWebSocket = false
     }
 
-    /// Everything is answered with 500.
+    /// Failure mode, toggled by SIGUSR1: every request gets 500.
     static let isBroken = Atomic(false)
 
     private let reactor: Reactor
@@ -48,11 +48,11 @@ struct APIServer: ~Copyable {
     private var connections: [Connection?] = []
     private var generations: [UInt32] = []
     private var free: [Int] = []
-    /// Slots that stream.
+    /// The slots of connections that are sending a `/slow` response.
     private var streaming: [Int] = []
     private var scratch = [UInt8](repeating: 0, count: 1 << 16)
 
-    /// Listens at once.
+    /// Starts listening immediately.
     init(number: Int, address: SocketAddress) throws(SystemError) {
         let reactor = try Reactor()
         let listener = try Self.listen(address)
@@ -89,7 +89,7 @@ struct APIServer: ~Copyable {
         }
     }
 
-    /// Gives every stream what is due by now.
+    /// Sends each stream the bytes that are due.
     private mutating func continueStreams() {
         let slots = streaming
         streaming = []
@@ -129,10 +129,10 @@ struct APIServer: ~Copyable {
         free.append(slot)
     }
 
-    /// Reads all there is, answers every complete request, writes what fits.
+    /// Reads all available input, responds to every complete request, and writes as much as the socket accepts.
     private mutating func serve(_ slot: Int) {
         guard var connection = connections[slot] else { return }
-        // Taken out of the table meanwhile, so that its arrays are not copied.
+        // Clear the table's references to the arrays, so that mutating them doesn't copy them.
         connections[slot]?.input = []
         connections[slot]?.output = []
         var isOpen = true
@@ -141,7 +141,7 @@ struct APIServer: ~Copyable {
             case .moved: answer(&connection)
             case .wouldBlock: break reading
             case .ended, .failed:
-                // The answer to what was complete still goes out: a client may half-close.
+                // The client may have half-closed, so still send the responses to complete requests.
                 connection.closesWhenSent = true
                 isOpen = !connection.output.isEmpty
             }
@@ -160,7 +160,7 @@ struct APIServer: ~Copyable {
         if !isOpen { close(slot) }
     }
 
-    /// False when the connection is over.
+    /// Writes pending output. Returns false if the connection must be closed.
     private func flush(_ connection: inout Connection) -> Bool {
         while !connection.output.isEmpty {
             switch LabSystem.send(connection.descriptor, connection.output) {
@@ -218,7 +218,7 @@ struct APIServer: ~Copyable {
     }
 }
 
-/// A response body that takes its time. Its bytes tell their own place, so that a torn one is noticed.
+/// A slow response body. Each byte's value depends on its offset, so that clients can detect corruption.
 struct APIStream: Equatable {
     enum Limit {
         static let bytes = 1 << 30
@@ -238,10 +238,11 @@ struct APIStream: Equatable {
 
     var isOver: Bool { sent == bytes }
 
-    /// 251 is prime, so that no lost packet leaves the pattern as it was.
+    /// 251 is prime, so a lost packet almost always shifts the pattern.
     private static let period = [UInt8](0..<251)
 
-    /// The bytes at these places. Copied in runs: byte by byte this module, which isn't optimized, would keep a core busy.
+    /// The bytes at these offsets. They are copied in bulk, because a loop over bytes would keep a core busy in this
+    /// unoptimized module.
     static func pattern(at places: Range<Int>) -> [UInt8] {
         let start = places.lowerBound % period.count
         var bytes = period
@@ -249,7 +250,7 @@ struct APIStream: Equatable {
         return Array(bytes[start..<start + places.count])
     }
 
-    /// What is due, at most 64 KiB.
+    /// Returns the bytes that are due, at most 64 KiB.
     mutating func take(at now: UInt64) -> [UInt8] {
         let elapsed = Double(now > startedAt ? now - startedAt : 0) / 1e9
         let due = elapsed >= seconds ? bytes : Int(Double(bytes) * elapsed / seconds)
@@ -269,11 +270,11 @@ struct APIRequest: Equatable {
     var isValid = true
     /// After the `?`.
     var query = ""
-    /// Of a request for a WebSocket on `/echo` (RFC 6455, 4.2.1).
+    /// The key of a WebSocket handshake on `/echo` (RFC 6455, 4.2.1).
     var webSocketKey: String?
     private var wantsWebSocket = false
 
-    /// The head's length with its empty line, nil while that has not arrived.
+    /// The head's length including the empty line; nil if the head is incomplete.
     static func headLength(_ bytes: [UInt8]) -> Int? {
         guard bytes.count >= 4 else { return nil }
         for end in 3..<bytes.count
@@ -353,7 +354,7 @@ struct APIRequest: Equatable {
 
     private var slowHead: [UInt8] {
         guard let length = stream(startingAt: 0)?.bytes else {
-            return Self.response(status: "405 Method Not Allowed", "{\"error\": \"GET is needed\"}\n", closes)
+            return Self.response(status: "405 Method Not Allowed", "{\"error\": \"use GET\"}\n", closes)
         }
         let head = "HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: \(length)\r\n"
         return Array((head + "Connection: \(closes ? "close" : "keep-alive")\r\n\r\n").utf8)

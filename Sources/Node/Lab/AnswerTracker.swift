@@ -1,20 +1,21 @@
-// AnswerTracker: who answers for an address, from numbered probes and the answers to them. Pure.
+// AnswerTracker: derives which host answers for an IP address from numbered ARP or NDP probes and their replies. No
+// I/O.
 //
-// Every host hears every probe, so that two owners at one moment are two answers to one probe. A *run* is a span of
-// probes that one station answered; it is over when none was answered for `graceNs`. Two runs that share a probe, or of
-// which one begins within the other, are two owners; a gap lies between the last probe of one and the first of the next.
+// Every host receives every probe, so two simultaneous owners show up as two replies to one probe. A *station* is a MAC
+// address. A *run* is a span of probes that one station answered; it ends after `graceNs` without a reply. Overlapping
+// runs mean two owners. A gap lies between the last probe of one run and the first of the next.
 //
-// A line of its log (times are CLOCK_BOOTTIME nanoseconds):
+// Log format (times are CLOCK_BOOTTIME nanoseconds):
 //   + STATION PROBE SENT AT    a run begins: the first probe it answered, when that was sent, when the answer came
-//   - STATION PROBE SENT AT    it is over: the last probe it answered
+//   - STATION PROBE SENT AT    a run ends: the last probe it answered
 //   ~ STATION FROM TO MISSED   within a run: probes without an answer, between two answers
-//   g STATION AT KIND          it announced the address unasked: request, reply or advertisement
+//   g STATION AT KIND          a gratuitous announcement: request, reply or advertisement
 //   s FROM TO                  the observer itself was not scheduled
-//   t AT PROBES                everything up to here is in the log
+//   t AT PROBES                the log is complete up to this time
 
 /// Turns probes and answers into the lines of a log.
 struct AnswerTracker {
-    /// How long a station must be silent until its run is over.
+    /// A run ends when its station hasn't answered for this long.
     static let graceNs: UInt64 = 20_000_000
 
     private struct Run {
@@ -36,7 +37,7 @@ struct AnswerTracker {
             lines.append("+ \(station) \(probe) \(sent) \(at)")
             return
         }
-        // A second answer to one probe, or one that was overtaken.
+        // A duplicate or reordered reply.
         if probe <= runs[index].lastProbe { return }
         let missed = probe - runs[index].lastProbe - 1
         if missed > 0 { lines.append("~ \(station) \(runs[index].lastAt) \(at) \(missed)") }
@@ -49,8 +50,8 @@ struct AnswerTracker {
         lines.append("g \(station) \(at) \(kind)")
     }
 
-    /// Ends the runs of stations that have been silent for long enough.
-    /// - Parameter sent: when the latest probe was sent: a station is silent only while it is asked.
+    /// Ends the runs of stations that haven't answered within the grace period.
+    /// - Parameter sent: when the latest probe was sent. Time without probes doesn't count against a station.
     mutating func elapse(sent: UInt64) {
         runs.removeAll { run in
             guard sent >= run.lastSent + Self.graceNs else { return false }
@@ -69,7 +70,7 @@ struct AnswerTracker {
     }
 }
 
-/// What an observer's log says.
+/// A parsed observer log.
 struct AnswerLog: Sendable {
     struct Run: Equatable, Sendable {
         var station: String
@@ -87,15 +88,15 @@ struct AnswerLog: Sendable {
     }
 
     private(set) var runs: [Run] = []
-    /// The owner's own silences, each shorter than the grace.
+    /// Intervals shorter than the grace period in which an owner missed probes.
     private(set) var lapses: [(station: String, from: UInt64, to: UInt64, missed: Int)] = []
     private(set) var announcements: [Announcement] = []
     private(set) var stalls: [(from: UInt64, to: UInt64)] = []
-    /// Everything up to this moment is known.
+    /// The log is complete up to this time.
     private(set) var completeTo: UInt64 = 0
 
     init(_ text: String) {
-        // A line that is still being written has no end yet.
+        // Skip a partly written last line.
         let whole = text[..<(text.lastIndex(of: "\n") ?? text.startIndex)]
         for line in whole.split(separator: "\n") { read(line.split(separator: " ").map(String.init)) }
     }
@@ -118,9 +119,9 @@ struct AnswerLog: Sendable {
         }
     }
 
-    /// As a record of ownership. The order is that of the probes: a run that ended with an earlier probe than another began
-    /// with was over before; one that shares a probe with it was not.
-    /// - Parameter names: what stations are called; others go by their Ethernet address.
+    /// Converts the log to an ownership record. Changes are ordered by probe number rather than time, so two runs that
+    /// share a probe overlap.
+    /// - Parameter names: host names by MAC address. Other stations are named by their MAC address.
     func ownership(_ names: [String: String]) -> OwnershipRecord {
         typealias Step = (probe: Int, isEnd: Bool, change: OwnershipRecord.Change)
         var steps: [Step] = []

@@ -1,7 +1,7 @@
-// Demo: the command `triad demo`: a whole cluster in this machine, broken in the ways that matter while a client uses
-// it, with what the client saw and whether the promises held.
+// Demo: `triad demo` runs a whole cluster on this machine, injects failures under load, and reports what the clients
+// saw and whether the failover guarantees ("promises") held.
 //
-// Everything is in a Lab: nothing is left behind, however it ends. One thread, which blocks.
+// Everything runs in a `Lab`, so nothing is left behind however the demo ends. Single-threaded and blocking.
 
 import Glibc
 import Proxy
@@ -9,33 +9,37 @@ package import NodeBase
 
 package enum Demo {
     package static let command = Subcommand(
-        name: "demo", summary: "runs a whole cluster on this machine, breaks it and judges it",
+        name: "demo", summary: "runs a cluster on this machine, injects failures and measures failover",
         options: [
-            .value("seconds", "N", "how long it takes at least, all steps together (30)"),
-            .flag("stay", "goes on when the steps are over, and says how to look at it and break it"),
+            .value("seconds", "N", "sets the minimum total duration in seconds (default 30)"),
+            .flag("stay", "keeps the cluster running afterwards, and prints commands to inspect and break it"),
             .value(
                 "fencing", "MODE",
-                "auto (the default): gate where nft works, else wait; trust: as fast as gate, not as safe",
+                "selects the fencing mode; auto (default) uses gate if nft works, otherwise wait; trust is as fast as gate but less safe",
                 .words(["auto", "gate", "wait", "trust"])),
             .value(
                 "scenario", "NAME",
-                "instead of the story: one promise about failover, or all, measured from outside, with a table at the end; "
+                "measures one failover scenario, or all, instead of running the default steps, and prints a table; "
                     + "NAME is one of \(scenarios.joined(separator: ", "))", .words(scenarios)),
-            .value("picture", "FILE", "the scenario `\(scaling)` draws what happened into this SVG", .file),
-            .value("repeat", "N", "how often each scenario (3)"),
-            .value("minutes", "N", "how long the scenario `busy` takes (10)"),
-            .value("timings", "WHICH", "those for one fast network (lan), or default", .words(["default", "lan"])),
-            .flag("ipv6", "every address is an IPv6 one (scenarios)"),
-            .flag("https", "clients come over HTTPS (scenarios)"),
-            .value("binary", "FILE", "the nodes run this triad instead of this very program (scenarios)", .file),
+            .value("picture", "FILE", "writes an SVG chart of the `\(scaling)` scenario to FILE", .file),
+            .value("repeat", "N", "repeats each scenario N times (default 3)"),
+            .value("minutes", "N", "sets the duration of the `busy` scenario (default 10)"),
+            .value(
+                "timings", "WHICH", "selects the gossip timings: default, or lan for one fast network",
+                .words(["default", "lan"])),
+            .flag("ipv6", "uses IPv6 addresses throughout (scenarios only)"),
+            .flag("https", "makes the clients use HTTPS (scenarios only)"),
+            .value(
+                "binary", "FILE", "runs the nodes with this binary instead of the current one (scenarios only)", .file),
             .value(
                 "upgrade-to", "FILE",
-                "the scenario `rolling` changes to this one, with the next repetition back, and so on", .file),
+                "upgrades to this binary in the `rolling` scenario; every second repetition downgrades again", .file),
         ],
         details: [
-            "Builds three nodes, five demo APIs of nine configured ones and two clients in network namespaces of their own;",
-            "kills the leader, crashes the next one, stops and starts APIs and hands over. Prints what each step cost the",
-            "clients. Exit code 0 when every promise held, else 1. Needs root or user namespaces, and iproute2.",
+            "Starts three nodes, five of nine configured demo APIs and two clients in separate network namespaces. It then",
+            "kills the leader, crashes the next one, stops and starts APIs, and hands over leadership, printing the effect on",
+            "the clients at each step. Exits with 0 if every promise (failover guarantee) held, otherwise 1.",
+            "Requires iproute2, and either root or user namespaces.",
         ],
         run: { given throws(UsageProblem) in
             var options = Options()
@@ -47,7 +51,7 @@ package enum Demo {
             return run(options, try scenarioOptions(given, fencing: options.fencing))
         })
 
-    /// Not one of `all`: it is no fault, and has a table of its own.
+    /// Not part of `all`, because it injects no failover and prints its own table.
     private static let scaling = "scaling"
     private static let scenarios = ["all"] + LabScenario.allCases.map(\.rawValue) + [scaling]
 
@@ -78,7 +82,7 @@ package enum Demo {
         }
     }
 
-    /// nil when none is asked for.
+    /// Returns nil without `--scenario`.
     private static func scenarioOptions(
         _ given: Arguments, fencing: String
     ) throws(UsageProblem) -> DemoScenarios.Options? {
@@ -91,14 +95,14 @@ package enum Demo {
         for name in ["binary", "upgrade-to"] {
             guard let file = given[name] else { continue }
             guard file.hasPrefix("/"), access(file, X_OK) == 0 else {
-                throw UsageProblem("--\(name) \(file): the absolute path of a program is needed")
+                throw UsageProblem("--\(name) \(file): expected the absolute path of an executable file")
             }
         }
         options.cluster.binary = given["binary"] ?? options.cluster.binary
         options.scenario.upgrade = given["upgrade-to"]
         options.isIPv6 = given.has("ipv6")
         options.cluster.isSecure = given.has("https")
-        // Without the gate a new leader waits until the kernel of the old one must have let go.
+        // Without the nftables gate, a new leader waits until the VIP must have expired in the old leader's kernel.
         if fencing == "wait" { options.scenario.crashMs = 1500 }
         if given["timings"] == "lan" {
             options.cluster.gossip = DemoScenarios.lan
@@ -107,8 +111,8 @@ package enum Demo {
         return options
     }
 
-    /// Without root, in a user namespace of this process's own: then true. The process's own network is left, since
-    /// one that belongs to others may be left for the lab's hosts but not returned to.
+    /// Gains the right to create network namespaces; returns true if that required a user namespace. The process also
+    /// leaves its original network namespace, because it couldn't return there after entering a lab host.
     private static func becomeAbleToMakeNetworks() throws(LabProblem) -> Bool {
         if (try? LabSystem.leaveNetwork()) != nil { return false }
         do throws(LabProblem) {
@@ -118,9 +122,9 @@ package enum Demo {
         } catch {
             throw LabProblem(
                 """
-                the demo makes network namespaces: that takes root, or a user namespace, which this system refuses
-                (\(error)). Run it as root: sudo triad demo. In a container that takes --privileged.
-                Or allow user namespaces, whichever of these the system has:
+                cannot create network namespaces: this requires root or a user namespace, which this system denies
+                (\(error)). Run `sudo triad demo`; in a container, also use --privileged.
+                Or enable user namespaces with whichever of these settings the system has:
                   sysctl -w kernel.unprivileged_userns_clone=1
                   sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
                   sysctl -w user.max_user_namespaces=10000
@@ -148,7 +152,7 @@ package enum Demo {
             return made.isBroken ? 1 : 0
         } catch {
             if isInterrupted() {
-                LabSystem.say("\ninterrupted; everything is removed\n")
+                LabSystem.say("\ninterrupted; the demo cluster has been removed\n")
                 return 130
             }
             LabSystem.say("\(steps?.cluster.logTails() ?? "")\n", to: STDERR_FILENO)
@@ -156,32 +160,33 @@ package enum Demo {
         }
     }
 
-    /// How to look at the cluster and break it from another terminal.
+    /// Commands for inspecting the cluster and injecting failures from another terminal.
     private static func guide(_ cluster: LabCluster, isOwnUser: Bool) -> String {
         let user = isOwnUser ? "--user=/proc/\(getpid())/ns/user --preserve-credentials " : ""
         let enter = { (host: LabHost) in "nsenter \(user)--net=\(host.path)" }
         let hosts = cluster.lab.network.hosts
-        var text = "\nThe cluster stays up until Ctrl-C here. From another terminal\(isOwnUser ? "" : " as root"):\n\n"
-        text += "  # a shell inside a machine of the demo\n"
+        var text =
+            "\nThe cluster runs until you press Ctrl-C here. From another terminal\(isOwnUser ? "" : " as root"):\n\n"
+        text += "  # open a shell on a demo host\n"
         for host in hosts where !host.addresses.isEmpty {
             text += "  \(enter(host)) sh    # \(host.name) \(host.addresses[0])\n"
         }
         guard let client = hosts.first(where: { $0.name == LabNetwork.clientName }) else { return text }
         let triad = LabSystem.triad
         let status = "http://10.77.0.11:\(LabCluster.statusPort)"
-        text += "\n  # look\n"
+        text += "\n  # inspect the cluster\n"
         text += "  \(enter(client)) \(triad) status --url \(status)\n"
         text += "  \(enter(client)) \(triad) watch --url \(status)\n"
         text += "  \(enter(client)) \(triad) load \(cluster.url) --rate 200 --new-connections\n"
-        text += "\n  # change\n"
+        text += "\n  # drain a server, hand over leadership\n"
         text += "  \(enter(client)) \(triad) drain api/api_2 --url \(status) --token-file \(cluster.tokenFile)\n"
         text += "  \(enter(client)) \(triad) handover --url \(status) --token-file \(cluster.tokenFile)\n"
-        text += "\n  # break\n"
+        text += "\n  # inject failures\n"
         for node in cluster.lab.nodes {
             guard let process = cluster.nodes[node] else { continue }
             let all = ((try? cluster.processes(node)) ?? []).map(String.init).joined(separator: " ")
             text += "  kill -9 \(process.pid)      # \(node)'s main process\n"
-            text += "  kill -9 \(all)      # all of \(node)\n"
+            text += "  kill -9 \(all)      # all processes of \(node)\n"
         }
         for number in cluster.apis.keys.sorted() {
             if let process = cluster.apis[number] { text += "  kill -9 \(process.pid)      # API #\(number)\n" }

@@ -1,8 +1,8 @@
-// DemoScaling: `triad demo --scenario scaling`: a load that rises and falls before a cluster with `autoscale`, and two executors
-// that start and stop demo APIs for it, one of which is killed at the top. Prints requests, failures and instances over time,
-// and draws them if asked.
+// DemoScaling: `triad demo --scenario scaling` ramps load up and down against a cluster with `autoscale`. Two `triad
+// autoscale` executors start and stop demo APIs, and one is killed at peak load. Prints requests, failures and server
+// counts over time, and optionally draws a chart.
 //
-// One thread, which blocks.
+// Single-threaded and blocking.
 
 import Glibc
 import Proxy
@@ -13,27 +13,27 @@ enum DemoScaling {
     private static let rules = ScalingRules(
         min: 2, max: 8, share: .requests(60), upCoolDown: .seconds(3))
     private static let coolDown = "15s"
-    /// Requests a second of each client; one more begins with every step up, and ends with every step down.
+    /// Requests per second of each client. Each step up starts one client, and each step down ends one.
     private static let rate = 60
     private static let steps = 7
     private static let stepSeconds = 8
     private static let topSeconds = 16
-    /// After the last step: window, cool-down, drain and stop.
+    /// Time after the last step for the averaging window, cool-down, drain and stop.
     private static let tailSeconds = 45
 
-    /// A second of the run.
+    /// One second of the run.
     struct Sample {
         var second: Int
         var wanted: Int
         /// Up and ready.
         var serving: Int
-        /// Up, whatever is wanted of them.
+        /// Up, in any admin state.
         var up: Int
         var requests = 0
         var failed = 0
     }
 
-    /// Exit code: 1 when a request failed, or the servers didn't follow.
+    /// Returns the exit code: 1 if a request failed or the server count didn't follow the load.
     static func run(
         _ options: DemoScenarios.Options, picture: String?, interruption: @escaping () -> Bool
     ) throws
@@ -71,10 +71,10 @@ enum DemoScaling {
             }
             let (samples, requests, failed) = try load(cluster) {
                 lab.signal(executors[0], SIGKILL, group: false)
-                LabSystem.say("the first \"triad autoscale\" is killed\n")
+                LabSystem.say("killed the first \"triad autoscale\" process\n")
             }
             for executor in executors {
-                LabSystem.say("\nwhat \(executor.name) did:\n\(LabSystem.readText(executor.output) ?? "")")
+                LabSystem.say("\noutput of \(executor.name):\n\(LabSystem.readText(executor.output) ?? "")")
                 LabSystem.say(LabSystem.readText(executor.errors) ?? "")
             }
             if let picture { try LabSystem.write(picture, ScalingPicture(samples).svg, mode: 0o666) }
@@ -85,7 +85,7 @@ enum DemoScaling {
         }
     }
 
-    /// What `--exec` is given: the demo APIs as processes on the host of the APIs.
+    /// Writes the script for `--exec`, which starts and stops demo API processes on the API host.
     static func writeProgram(_ cluster: LabCluster) throws -> String {
         let lab = cluster.lab
         let addresses = (1...9).map { "\($0)) address=\(lab.network.api($0)) ;;" }.joined(
@@ -114,7 +114,7 @@ enum DemoScaling {
         return path
     }
 
-    /// The clients, and a look at the first node that answers every second.
+    /// Runs the clients, and samples the status of the first responding node every second.
     /// - Parameter atTheTop: called once, while the load is highest.
     private static func load(
         _ cluster: LabCluster, atTheTop: () -> Void
@@ -126,7 +126,7 @@ enum DemoScaling {
         LabSystem.say("   time  requests/s  wanted  serving\n")
         for second in 0..<whole + tailSeconds {
             while loads.count < steps, second >= loads.count * stepSeconds {
-                // The first client goes on to the end: there is always something to lose.
+                // The first client runs until the end, so that failures during scale-down are noticed.
                 let number = loads.count
                 let span = whole - 2 * number * stepSeconds + (number == 0 ? tailSeconds : 0)
                 loads.append(
@@ -144,7 +144,7 @@ enum DemoScaling {
                         serving: up.count { $0.admin == "ready" }, up: up.count))
                 if second % 4 == 0 {
                     let columns = [
-                        ("\(second) s", 7), (JSONWriter.text(backend.autoscale?.load ?? 0, decimals: 0), 12),
+                        ("\(second)s", 7), (JSONWriter.text(backend.autoscale?.load ?? 0, decimals: 0), 12),
                         ("\(backend.autoscale?.desired ?? 0)", 8), ("\(samples.last?.serving ?? 0)", 9),
                     ]
                     LabSystem.say(
@@ -159,7 +159,7 @@ enum DemoScaling {
         let results = loads.flatMap { $0.results() }
         for result in results where result.start >= from {
             let second = Int((result.start - from) / 1_000_000_000)
-            // A second in which no node could be asked, or after the last one, is the one before it.
+            // Count the request in the latest earlier sample if its own second has none.
             guard let place = samples.lastIndex(where: { $0.second <= second }) else { continue }
             samples[place].requests += 1
             if !result.outcome.isSuccess { samples[place].failed += 1 }
@@ -173,25 +173,26 @@ enum DemoScaling {
         var broken: [String] = []
         if requests == 0 || failed > 0 { broken.append("\(failed) of \(requests) requests failed") }
         if most < steps {
-            broken.append("\(steps * rate) requests/s need \(steps) servers; there were \(most) at most")
+            broken.append("\(steps * rate) requests/s need \(steps) servers, but the peak was \(most)")
         }
-        if most > steps + 1 { broken.append("\(most) servers, where \(steps) are enough") }
-        if last != rules.min { broken.append("\(last) servers at the end, not \(rules.min)") }
+        if most > steps + 1 { broken.append("scaled up to \(most) servers, but \(steps) are enough") }
+        if last != rules.min { broken.append("the final server count is \(last), expected \(rules.min)") }
         LabSystem.say(
-            "\n\(failed) of \(requests) requests failed; servers from \(samples.first?.serving ?? 0) to \(most) and back to "
+            "\n\(failed) of \(requests) requests failed; servers scaled from \(samples.first?.serving ?? 0) to \(most) and back to "
                 + "\(last)\n")
         for sentence in broken { LabSystem.say("    BROKEN: \(sentence)\n") }
-        LabSystem.say(broken.isEmpty ? "every promise held\n" : "\(broken.count) promises broken\n")
+        LabSystem.say(
+            broken.isEmpty ? "every promise held\n" : "\(DemoWindow.counted(broken.count, "promise")) broken\n")
         return broken.isEmpty ? 0 : 1
     }
 }
 
-/// Requests a second, servers wanted and servers serving, over time. Pure.
+/// An SVG chart of the request rate and the desired and serving server counts over time. No I/O.
 struct ScalingPicture {
     private static let (width, height, left, bottom, top) = (860, 340, 56, 300, 30)
 
     private let samples: [DemoScaling.Sample]
-    /// Without the first and the last second, which aren't whole.
+    /// The samples without the first and last, which cover partial seconds.
     private let load: [DemoScaling.Sample]
     private let seconds: Int
     private let loadMax: Double
@@ -278,7 +279,7 @@ struct ScalingPicture {
         points.map { "\(text($0.0)),\(text($0.1))" }.joined(separator: " ")
     }
 
-    /// Each value holds until the next one.
+    /// The points of a step line: each value holds until the next.
     private func stairs(_ value: (DemoScaling.Sample) -> Int) -> String {
         var points: [(Double, Double)] = []
         for sample in samples where value(sample) > 0 {

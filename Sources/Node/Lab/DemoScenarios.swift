@@ -1,6 +1,7 @@
-// DemoScenarios: `triad demo --scenario`: every promise about failover, measured from outside, several times, as a table.
+// DemoScenarios: `triad demo --scenario` runs each failover scenario several times, measures it from outside the nodes,
+// and prints a table.
 //
-// Each scenario gets a lab and a cluster of its own; its repetitions share them. One thread, which blocks.
+// Each scenario gets its own lab and cluster, which its repetitions share. Single-threaded and blocking.
 
 import Glibc
 import Proxy
@@ -10,19 +11,19 @@ enum DemoScenarios {
         var scenarios: [LabScenario]
         var repetitions = 3
         var isIPv6 = false
-        /// In a user namespace this process can have one lab only.
+        /// The process is in a user namespace, where it can create only one lab.
         var isOwnUser = false
         var cluster = LabClusterOptions()
         var scenario = LabScenarioOptions()
     }
 
-    /// Timings for machines that share one quiet network and never wait long for a processor.
+    /// Timings for machines on one quiet network that never wait long for a CPU.
     static let lan = "heartbeat: \"15ms\", lease: \"60ms\", electionTimeout: [\"80ms\", \"120ms\"]"
 
-    /// Exit code: 1 when a promise did not hold.
+    /// Returns the exit code: 1 if a promise was broken.
     static func run(_ options: Options, interruption: @escaping () -> Bool) throws -> Int32 {
         if options.isOwnUser, options.scenarios.count > 1 {
-            throw LabProblem("--scenario all needs root; without, give the scenarios one at a time")
+            throw LabProblem("--scenario all requires root; use sudo, or run one scenario at a time")
         }
         var rows: [Row] = []
         var isFirst = true
@@ -55,17 +56,17 @@ enum DemoScenarios {
         }
         LabSystem.say("\n" + table(rows))
         let broken = rows.reduce(0) { $0 + $1.broken }
-        LabSystem.say(broken == 0 ? "\nevery promise held\n" : "\n\(broken) promises broken\n")
+        LabSystem.say(broken == 0 ? "\nevery promise held\n" : "\n\(DemoWindow.counted(broken, "promise")) broken\n")
         return broken == 0 ? 0 : 1
     }
 
     private static func header(_ cluster: LabCluster) -> String {
         let inForce = cluster.lab.nodes.compactMap { cluster.status($0)?.fencing }.first ?? "unknown"
         let timings = cluster.options.gossip.isEmpty ? "default timings" : cluster.options.gossip
-        return "fencing \(cluster.options.fencing) (in force: \(inForce)), \(timings)"
+        return "fencing \(cluster.options.fencing) (active: \(inForce)), \(timings)"
             + (cluster.options.isSecure ? ", clients over HTTPS\n" : "\n")
-            + "clients: 200 new connections/s, 200 requests/s over 50 kept connections, 20/s with an empty neighbour cache, "
-            + "5 downloads of 10 s, a WebSocket with 20 frames/s; timeout 250 ms\n\n"
+            + "clients: 200 new connections/s, 200 requests/s over 50 keep-alive connections, 20/s with an empty neighbour cache, "
+            + "5 downloads of 10s, a WebSocket with 20 frames/s; timeout 250ms\n\n"
     }
 
     private struct Row {
@@ -97,10 +98,10 @@ enum DemoScenarios {
         }
     }
 
-    /// A line per scenario; metrics of several runs with a slash between them.
+    /// A Markdown table with one row per scenario. The results of repeated runs are separated by slashes.
     private static func table(_ rows: [Row]) -> String {
         var text =
-            "| event | the clients' outage | with empty neighbour cache | the VIP moved after | without an owner "
+            "| event | client outage | with empty neighbour cache | VIP moved after | without an owner "
         text += "| two owners | failed or broken |\n|---|---|---|---|---|---|---|\n"
         for scenario in LabScenario.allCases {
             let runs = rows.filter { $0.scenario == scenario }
@@ -108,8 +109,9 @@ enum DemoScenarios {
             let list = { (value: (Row) -> String) in runs.map(value).joined(separator: " / ") }
             let cells = [
                 scenario.title, list { DemoWindow.ms($0.outageMs) }, list { DemoWindow.ms($0.coldMs) },
-                list { $0.movedMs.map { DemoWindow.ms($0) } ?? "not" }, list { DemoWindow.ms($0.gapMs) },
-                list { $0.overlaps == 0 ? "never" : "\($0.overlaps) times" }, list { "\($0.failed) of \($0.requests)" },
+                list { $0.movedMs.map { DemoWindow.ms($0) } ?? "no move" }, list { DemoWindow.ms($0.gapMs) },
+                list { $0.overlaps == 0 ? "never" : DemoWindow.counted($0.overlaps, "time") },
+                list { "\($0.failed) of \($0.requests)" },
             ]
             text += "| " + cells.joined(separator: " | ") + " |\n"
         }

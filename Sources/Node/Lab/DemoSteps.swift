@@ -1,25 +1,26 @@
-// DemoSteps: the story that `triad demo` tells: a list of what is done to the cluster, and what is printed of it.
+// DemoSteps: the default sequence of failures in `triad demo`, and its output.
 //
-// Each step: act ── wait until the cluster is whole again ── let the clients go on a while ── judge the window (DemoWindow).
+// Each step acts, waits for the cluster to recover, keeps the load running for a while, and then evaluates that time
+// window (`DemoWindow`).
 
 import Glibc
 import Proxy
 
 final class DemoSteps {
     let cluster: LabCluster
-    /// What was promised of each step, and what of it did not hold.
+    /// Each step's promise and its violations.
     private var promises: [(text: String, broken: [BrokenPromise])] = []
     var isBroken: Bool { promises.contains { !$0.broken.isEmpty } }
-    /// In steps that were broken.
+    /// Total scheduling stalls of this machine during steps that broke a promise.
     private var stoodStillMs = 0.0
-    /// How long all of it takes at least.
+    /// The minimum duration of the whole demo.
     private let seconds: Double
     private var secondsPerStep: Double { seconds / Double(story.count + 1) }
     private let isColoured = isatty(STDOUT_FILENO) == 1
     private var number = 0
     /// Requests that failed in each step, by its number.
     private var failures: [(step: Int, count: Int)] = []
-    /// Those in which the VIP moved.
+    /// The steps in which the VIP moved.
     private var moves: [Int] = []
     private let isRoot: Bool
     private var fresh: LabLoad?
@@ -37,19 +38,19 @@ final class DemoSteps {
         self.seconds = seconds
     }
 
-    /// One thing that is done to the cluster, and what it may cost.
+    /// One action on the cluster, and the disruption that it may cause.
     private struct Step {
         var title: String
-        /// What it costs on a machine that does nothing else.
+        /// The typical disruption on an idle machine.
         var usually: String?
         var allowance = DemoWindow.Allowance()
-        /// The window begins right before it.
+        /// The measurement window starts just before this runs.
         var act: () throws -> Void
-        /// Waits until the cluster is whole, and says so in a line.
+        /// Waits for the cluster to recover, and returns a line that describes its state.
         var settle: () throws -> String
     }
 
-    /// Each step is made when its turn comes, since only then it is known who leads.
+    /// Steps are built lazily, because each depends on the current leader.
     private var story: [() throws -> Step] {
         [killLeader, crashLeader, crashedReturns, stopAPI, startAPI, handOver]
     }
@@ -60,7 +61,7 @@ final class DemoSteps {
         try end()
     }
 
-    // MARK: the story
+    // MARK: the steps
 
     private func begin() throws {
         let nodes = try lab.nodes.map { "\($0) \(try lab.network.host($0).addresses[0])" }.joined(separator: ", ")
@@ -70,7 +71,7 @@ final class DemoSteps {
             \(bold("Triad demo"))  three nodes, one virtual IP, five of nine APIs, all on this machine
               nodes        \(nodes)
               VIP          \(lab.network.vip), fencing \(cluster.options.fencing)
-              clients      \(Self.freshRate) requests/s on new connections, \(Self.keptRate)/s on 8 kept ones; timeout 250 ms
+              clients      \(Self.freshRate) requests/s on new connections, \(Self.keptRate)/s on 8 keep-alive connections; timeout 250ms
 
 
             """)
@@ -83,26 +84,28 @@ final class DemoSteps {
         fresh = try cluster.startLoad("new", rate: Self.freshRate, newConnections: true)
         kept = try cluster.startLoad("kept", rate: Self.keptRate, newConnections: false)
         say("start of all nodes")
-        line("VIP", "\(owner) took it after \(DemoWindow.ms(owned))")
+        line("VIP", "\(owner) acquired it after \(DemoWindow.ms(owned))")
         if cluster.options.mayBeGated {
             line(
                 "gate",
                 cluster.isGated
                     ? "the kernel blocks the VIP on any node whose lease has expired (nftables)"
-                    : "none, since nft is missing or refused here. With it a crash costs clients a quarter of a second, not"
+                    : "off: nft is missing or not permitted. With the gate, a crash causes an outage of 250ms instead of"
             )
-            if !cluster.isGated { line("", "1.3 s, and a planned move cuts no connection: apt install nftables") }
+            if !cluster.isGated {
+                line("", "1.3s, and a planned failover breaks no connections. To enable it: apt install nftables")
+            }
         }
         line("state", "agreed on all nodes after \(DemoWindow.ms(settled)): API 1 to 5 up, 6 to 9 down")
         LabSystem.say("\n")
         let fresh = fresh
-        try lab.wait("the client's first answers") { (fresh?.results().count ?? 0) >= Self.freshRate / 2 }
+        try lab.wait("the client receives its first responses") { (fresh?.results().count ?? 0) >= Self.freshRate / 2 }
     }
 
     private func killLeader() throws -> Step {
         let leader = try cluster.waitForOwner()
         return Step(
-            title: "kill -9 of the leader's main process (\(leader))", usually: "an outage of 10 ms",
+            title: "kill -9 of the leader's main process (\(leader))", usually: "an outage of 10ms",
             allowance: .init(outageMs: 50, keptMayFail: true)
         ) { [cluster] in
             try cluster.killMain(leader)
@@ -110,7 +113,7 @@ final class DemoSteps {
             try cluster.waitForOwner(besides: leader)
             try cluster.bringBack(leader)
             try cluster.waitUntilSettled()
-            return "\(leader) was started again and agrees"
+            return "\(leader) was restarted and is in sync"
         }
     }
 
@@ -121,27 +124,27 @@ final class DemoSteps {
         let isSoon = trusts || cluster.isGated
         return Step(
             title: "crash of the leader (\(leader)): all its processes killed, its link down",
-            usually: isSoon ? "an outage of 250 ms" : "an outage of 1.3 s",
-            // In `trust` the dead machine's address may outlive it by the second that the kernel gives it.
+            usually: isSoon ? "an outage of 250ms" : "an outage of 1.3s",
+            // In `trust` mode the crashed node keeps the VIP until its one-second lifetime expires in the kernel.
             allowance: .init(outageMs: isSoon ? 350 : 1500, keptMayFail: true, overlapMs: trusts ? 1100 : 0)
         ) { [cluster] in
             try cluster.crash(leader)
         } settle: { [cluster] in
             try cluster.waitForOwner(besides: leader)
             try cluster.waitForAgreement("without \(leader)", among: rest)
-            return "\(rest.joined(separator: " and ")) agree"
+            return "\(rest.joined(separator: " and ")) are in sync"
         }
     }
 
     private func crashedReturns() throws -> Step {
         guard let crashed = lab.nodes.first(where: { cluster.status($0) == nil }) else {
-            throw LabProblem("the node that crashed answers")
+            throw LabProblem("the crashed node still responds")
         }
-        return Step(title: "return of \(crashed)") { [cluster] in
+        return Step(title: "restart of \(crashed)") { [cluster] in
             try cluster.bringBack(crashed)
         } settle: { [cluster] in
             try cluster.waitUntilSettled()
-            return "\(crashed) caught up and agrees"
+            return "\(crashed) has caught up and is in sync"
         }
     }
 
@@ -168,11 +171,11 @@ final class DemoSteps {
 
     private func handOver() throws -> Step {
         let leader = try cluster.waitForOwner()
-        // With the gate what is under way goes on at the old owner: nothing may fail.
+        // With the nftables gate, in-flight requests finish on the old owner, so none may fail.
         let isGated = cluster.isGated
         return Step(
-            title: "planned hand-over by the leader (\(leader)), asked of another node",
-            usually: "2 ms without an owner",
+            title: "planned handover from the leader (\(leader)), requested through another node",
+            usually: "2ms without a VIP owner",
             allowance: .init(outageMs: isGated ? nil : 50, withoutOwnerMs: 10, onlyInFlight: !isGated)
         ) { [cluster] in
             let other = cluster.lab.nodes.first { $0 != leader } ?? leader
@@ -181,7 +184,7 @@ final class DemoSteps {
         } settle: { [cluster] in
             try cluster.waitForOwner(besides: leader)
             try cluster.waitForAgreement("a new leader") { $0.leader != leader }
-            return "all nodes agree"
+            return "all nodes agree on the new leader"
         }
     }
 
@@ -190,8 +193,10 @@ final class DemoSteps {
         let (new, old) = (try cluster.stop(fresh), try cluster.stop(kept))
         let failed = (new + old).count { !$0.outcome.isSuccess }
         let record = try lab.ownership()
-        LabSystem.say(bold("all in all") + "\n")
-        line("requests", "\(new.count + old.count): \(new.count) on new connections, \(old.count) on kept ones")
+        LabSystem.say(bold("summary") + "\n")
+        line(
+            "requests",
+            "\(new.count + old.count): \(new.count) on new connections, \(old.count) on keep-alive connections")
         let parts = failures.filter { $0.count > 0 }.map { "\($0.count) in step \($0.step)" }
         let between = failed - failures.reduce(0) { $0 + $1.count }
         let list = (parts + (between > 0 ? ["\(between) between the steps"] : [])).listed
@@ -199,8 +204,9 @@ final class DemoSteps {
         line("VIP", "moved in step \(moves.map(String.init).listed)")
         LabSystem.say("\n" + bold("promises") + "\n")
         let overlaps: [BrokenPromise] =
-            record.overlaps.isEmpty || cluster.options.fencing == "trust" ? [] : ["\(record.overlaps.count) times"]
-        promises.append(("two nodes never have the VIP at once", overlaps))
+            record.overlaps.isEmpty || cluster.options.fencing == "trust"
+            ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
+        promises.append(("two nodes never own the VIP at the same time", overlaps))
         for (text, broken) in promises {
             let sign = broken.isEmpty ? coloured("held  ", 32) : coloured("BROKEN", 31)
             LabSystem.say("  \(sign)  \(text)\n" + broken.map { "          \($0)\n" }.joined())
@@ -213,12 +219,12 @@ final class DemoSteps {
                     : coloured("\(count) of \(promises.count) promises did not hold", 31)) + "\n")
         if count > 0, stoodStillMs > 100 {
             LabSystem.say(
-                "this machine stood still for \(DemoWindow.ms(stoodStillMs)) meanwhile: try again when it is less busy\n"
+                "this machine stalled for \(DemoWindow.ms(stoodStillMs)) during those steps; try again when it is less busy\n"
             )
         }
         if !isRoot {
             LabSystem.say(
-                "you aren't root, so other programs of this machine disturb the times; `sudo triad demo` gives the cluster a "
+                "without root, other programs can distort the timings; `sudo triad demo` raises the cluster's "
                     + "priority, and `--scenario all` measures every promise\n")
         }
     }
@@ -229,11 +235,11 @@ final class DemoSteps {
         let from = System.bootNanoseconds()
         try step.act()
         let state = try step.settle()
-        // The clients go on for the rest of the step's time, at least for half a second.
+        // Keep the load running for the rest of the step, and for at least half a second.
         let end = max(from + UInt64(secondsPerStep * 1e9), System.bootNanoseconds() + 500_000_000)
         try lab.wait("the step's time is over", seconds: secondsPerStep + 5) { System.bootNanoseconds() >= end }
         let to = System.bootNanoseconds()
-        // Every request that began before then has ended one client timeout later.
+        // After one client timeout, every request that started in the window has ended.
         try lab.wait("the last requests have ended") { System.bootNanoseconds() >= to + 300_000_000 }
         let window = DemoWindow(
             from: from, to: to, ownership: try lab.ownership(), fresh: fresh?.results() ?? [],
@@ -247,15 +253,16 @@ final class DemoSteps {
         line("VIP", window.moves)
         let overlapMs = window.overlaps.reduce(0) { $0 + $1.milliseconds }
         if overlapMs > 0 {
-            line("", "two nodes had it for \(DemoWindow.ms(overlapMs)), until the kernel of the dead one let go")
+            line("", "two nodes had it for \(DemoWindow.ms(overlapMs)), until it expired in the crashed node's kernel")
         }
         line("client", DemoWindow.describe(window.fresh, until: to))
-        line("kept", DemoWindow.describe(window.kept, until: to))
-        line("answered", window.answered)
+        line("keep-alive", DemoWindow.describe(window.kept, until: to))
+        line("responses", window.answered)
         line("state", state)
         if let usually = step.usually {
-            let machine = stoodStill >= 1 ? "; meanwhile this machine stood still for \(DemoWindow.ms(stoodStill))" : ""
-            line("usually", usually + machine)
+            let machine =
+                stoodStill >= 1 ? "; this machine stalled for \(DemoWindow.ms(stoodStill)) during the step" : ""
+            line("typical", usually + machine)
         }
         if !broken.isEmpty { stoodStillMs += stoodStill }
         for sentence in broken { line("", coloured("BROKEN: \(sentence)", 31)) }

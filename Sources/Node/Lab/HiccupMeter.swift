@@ -1,6 +1,6 @@
-// HiccupMeter: whether this machine ran its processes: a thread on each processor, with the lab's own priority, that wakes every
-// millisecond and notes when it was late. What takes the processor from it (a host that gives it to another guest, above all)
-// takes it from nodes and clients, too: of a time of a few milliseconds that was measured meanwhile nobody can be judged.
+// HiccupMeter: detects scheduling stalls. One thread per CPU, at the lab's priority, wakes every millisecond and
+// records when it was late. A stall (typically a hypervisor running another guest) also delays nodes and clients, so
+// millisecond timings measured during one are unreliable.
 
 import CLinux
 import Glibc
@@ -8,10 +8,10 @@ import Proxy
 import Synchronization
 
 final class HiccupMeter: Sendable {
-    /// Watches from its first use to the end of this process.
+    /// Measures from its first use until the process ends.
     static let shared = HiccupMeter()
 
-    /// Shorter ones are everyday.
+    /// Shorter delays are normal and are ignored.
     private static let stallMinNs: UInt64 = 1_000_000
     private static let stallsMax = 100_000
 
@@ -23,7 +23,7 @@ final class HiccupMeter: Sendable {
         }
     }
 
-    /// The longest time in which a processor stood still, from a moment on, milliseconds.
+    /// The longest stall of any CPU since `moment`, in milliseconds.
     func longestStallMs(since moment: UInt64) -> Double {
         stalls.withLock { stalls in
             stalls.reduce(0) { longest, stall in
@@ -32,7 +32,7 @@ final class HiccupMeter: Sendable {
         }
     }
 
-    /// How long processors stood still between two moments, all in all, milliseconds.
+    /// The sum of all CPUs' stalls between two times, in milliseconds.
     func stoodStillMs(from: UInt64, to: UInt64) -> Double {
         stalls.withLock { stalls in
             stalls.reduce(0) { sum, stall in

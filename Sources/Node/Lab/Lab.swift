@@ -1,11 +1,11 @@
-// Lab: a place to run a real cluster in one machine: a network of its own, processes that can't outlive it, and an
-// exact record of who owned the VIP. For `triad demo` and the end-to-end tests.
+// Lab: runs a real cluster on one machine, with a private network, processes that can't outlive it, and an exact record
+// of VIP ownership. `triad demo` and the end-to-end tests use it.
 //
-// It belongs to one thread at a time, and blocks. Nothing of it survives: the network namespaces have no names, every
-// process it starts is in a process namespace whose first process ends when a pipe of this process closes (so also
-// after kill -9), and the shell around that one removes the directory.
+// A lab is used by one thread at a time, and its calls block. It leaves nothing behind, even after kill -9. Its network
+// namespaces are anonymous. Its processes run in a PID namespace whose init exits when a pipe from this process closes,
+// and a wrapper shell then removes the directory.
 //
-// `interruption` is polled in every wait, so that Ctrl-C ends a demo in the middle of a step.
+// Every wait polls `interruption`, so that Ctrl-C can end a demo in the middle of a step.
 
 import CLinux
 import Glibc
@@ -27,24 +27,24 @@ final class Lab {
     private let holder: Holder
     private var monitor: LabProcess
     private var observer: LabProcess?
-    /// Namespace numbers as the monitor reports them.
+    /// Host names by the namespace IDs that `ip monitor` reports.
     private var namespaceNames: [Int: String] = [:]
     private var running: [LabProcess] = []
-    /// Of the processes that `isRunning` found ended.
+    /// The exit codes that `isRunning` has collected.
     private(set) var exitCodes: [pid_t: Int32] = [:]
     /// Nanoseconds to subtract from the wall clock to get CLOCK_BOOTTIME.
     private let wallOffset: UInt64
     private var marks = 0
     private var isOver = false
-    /// True ends every wait with an error.
+    /// When this returns true, every wait throws.
     var interruption: () -> Bool = { false }
 
     /// Builds the network and starts recording ownership.
     /// - Parameters:
-    ///   - forGood: this thread starts nothing but the lab's processes from now on. In a user namespace that is
-    ///     the only way; otherwise the thread's children are the lab's only when the lab starts them.
-    ///   - inMemory: logs and the nodes' data are kept in memory, so that what else uses the disk does not count.
-    ///   - isIPv6: every address is one.
+    ///   - forGood: this thread enters the lab's PID namespace permanently, as a user namespace requires.
+    ///     Otherwise it enters only to start the lab's processes.
+    ///   - inMemory: keep logs and node data on tmpfs, so that other disk activity doesn't affect timings.
+    ///   - isIPv6: use IPv6 addresses throughout.
     init(
         nodes: [String] = ["n1", "n2", "n3"], forGood: Bool = false, inMemory: Bool = false, isIPv6: Bool = false
     ) throws {
@@ -64,12 +64,12 @@ final class Lab {
         try identifyNamespaces()
     }
 
-    /// Ends everything; the directory stays when `keepDirectory` was called.
+    /// Kills all processes. The directory is removed unless `keepDirectory` was called.
     func tearDown() {
         let all = isOver ? [] : running + [monitor]
         isOver = true
         for process in all { kill(-process.pid, SIGKILL) }
-        // Before the holder's end: its namespace is over only when the last child in it has been waited for.
+        // Reap the children first: the PID namespace can't end until all of them are reaped.
         for process in all { _ = LabSystem.exitCode(process.pid, wait: true) }
         running = []
         holder.end()
@@ -77,13 +77,13 @@ final class Lab {
 
     deinit { tearDown() }
 
-    /// For looking into a failure: logs and the ownership record are not removed.
+    /// Keeps the logs and the ownership record, for debugging a failure.
     func keepDirectory() { try? LabSystem.write("\(directory)/keep", "") }
 
     // MARK: waiting
 
-    /// Polls a condition until it holds. The error after the deadline says what did not happen.
-    /// - Returns: how long it took, milliseconds.
+    /// Polls `condition` until it holds. After the deadline, throws an error that includes `what`.
+    /// - Returns: the elapsed time in milliseconds.
     @discardableResult
     func wait(
         _ what: String, seconds: Double = 60, _ condition: () throws -> Bool
@@ -92,7 +92,7 @@ final class Lab {
         while !(try condition()) {
             if interruption() { throw LabProblem("interrupted") }
             if Double(System.bootNanoseconds() - start) > seconds * 1e9 {
-                throw LabProblem("not within \(seconds.formatted) s: \(what)")
+                throw LabProblem("timed out after \(seconds.formatted)s waiting for: \(what)")
             }
             LabSystem.pause(milliseconds: 10)
         }
@@ -103,7 +103,7 @@ final class Lab {
 
     /// Starts a process in a host of the network, as the leader of a process group of its own.
     func start(_ name: String, _ command: [String], on host: String, log: String) throws -> LabProcess {
-        // Whatever else this machine is busy with is not part of the experiment.
+        // Raise the priority, so that other load on this machine doesn't distort the measurements.
         let spawn = LabSystem.Spawn(command: command, output: log + ".out", errors: log + ".log", isRaised: true)
         let pid = try holder.spawn(spawn, in: try network.host(host))
         let process = LabProcess(name: name, pid: pid, output: log + ".out", errors: log + ".log")
@@ -111,7 +111,7 @@ final class Lab {
         return process
     }
 
-    /// Runs a command of this program on a host to its end: exit code and what it printed.
+    /// Runs a `triad` command on a host, waits for it, and returns its exit code and output.
     func run(_ arguments: [String], on host: String, seconds: Double = 60) throws -> LabAnswer {
         marks += 1
         let log = "\(directory)/command-\(marks)"
@@ -141,7 +141,7 @@ final class Lab {
         return false
     }
 
-    /// Waits for the leader's end: its exit code.
+    /// Waits for the group leader to exit, and returns its exit code.
     func waitForEnd(_ process: LabProcess, seconds: Double) throws -> Int32 {
         var code: Int32?
         try wait("\(process.name) ends", seconds: seconds) {
@@ -152,7 +152,7 @@ final class Lab {
         return code ?? -1
     }
 
-    /// CLOCK_BOOTTIME of a time of day, milliseconds since 1970, as the nodes' logs have it.
+    /// Converts a log timestamp (milliseconds since 1970) to CLOCK_BOOTTIME nanoseconds.
     func bootNanoseconds(wallMs: Int64) -> UInt64 {
         let wall = UInt64(max(0, wallMs)) * 1_000_000
         return wall > wallOffset ? wall - wallOffset : 0
@@ -160,7 +160,8 @@ final class Lab {
 
     // MARK: ownership
 
-    /// From now on an owner is who answers for the VIP, not who has the address: with the gate these differ.
+    /// Starts the observer. Ownership then means answering for the VIP rather than having the address, which differ
+    /// when nftables rules (the gate) block a node.
     func observe() throws {
         guard observer == nil else { return }
         let log = "\(directory)/observer"
@@ -169,16 +170,16 @@ final class Lab {
         observer = process
         try wait("the observer sees the link") {
             guard isRunning(process) else {
-                throw LabProblem("the observer: \(LabSystem.readText(process.errors) ?? "")")
+                throw LabProblem("the observer exited: \(LabSystem.readText(process.errors) ?? "")")
             }
             return answersSoFar().completeTo > 0
         }
     }
 
-    /// Who has answered for the VIP so far.
+    /// The observer's log as written so far; the latest replies may be missing.
     func answersSoFar() -> AnswerLog { AnswerLog(LabSystem.readText("\(directory)/observer.answers") ?? "") }
 
-    /// Who answered for the VIP, everything up to this moment.
+    /// The observer's log, after waiting until it is complete up to now.
     func answers() throws -> AnswerLog {
         let now = System.bootNanoseconds()
         var log = answersSoFar()
@@ -189,12 +190,13 @@ final class Lab {
         return log
     }
 
-    /// Who owned the VIP, everything up to this moment.
+    /// The ownership record, complete up to now.
     func ownership() throws -> OwnershipRecord {
         observer == nil ? try addresses() : try answers().ownership(network.stations)
     }
 
-    /// Who had the address: one of the switch's own marks the end, so that nothing earlier is missing.
+    /// The ownership record from address events. A marker address on the switch proves that no earlier event is
+    /// missing.
     func addresses() throws -> OwnershipRecord {
         marks += 1
         let mark = network.isIPv6 ? "fd78::\(marks)/128" : "10.255.\(marks / 250 % 250).\(marks % 250)/32"
@@ -207,20 +209,21 @@ final class Lab {
         return try addressRecord(of: events)
     }
 
-    /// What has been reported so far: for polling, since it starts no process. The last change may still be missing.
+    /// The ownership record so far, which may lack the latest change. It starts no process, so it is suitable for
+    /// polling.
     func ownershipSoFar() throws -> OwnershipRecord {
         observer == nil ? try addressRecord(of: readEvents()) : answersSoFar().ownership(network.stations)
     }
 
-    /// At its start `ip monitor` looks up all names in /run/netns, and says this of one that somebody is making or removing, or has
-    /// left behind. The lab's hosts have no names.
+    /// A harmless error: at startup `ip monitor` reads /run/netns, and prints this for an entry that is stale or being
+    /// changed. The lab's namespaces are anonymous, so they are never the cause.
     private static let namelessNamespace = "Error: Peer netns reference is invalid."
 
     private func addressRecord(of events: [AddressEvent]) throws -> OwnershipRecord {
         let lost = (LabSystem.readText(monitor.errors) ?? "").split(separator: "\n").filter {
             $0 != Self.namelessNamespace
         }
-        if !lost.isEmpty { throw LabProblem("the ownership record has holes: \(lost.joined(separator: "; "))") }
+        if !lost.isEmpty { throw LabProblem("the ownership record is incomplete: \(lost.joined(separator: "; "))") }
         return OwnershipRecord(
             changes: events.compactMap { event in
                 guard event.address == "\(network.vip)/\(network.vipPrefix)", let number = event.namespace,
@@ -230,12 +233,12 @@ final class Lab {
             })
     }
 
-    /// Gives every host an address that only it has until the monitor has reported it: proof that the monitor hears the
-    /// host, and by which number.
+    /// Adds a unique address on each host until the monitor reports it. This proves that the monitor covers the host,
+    /// and reveals the host's namespace ID.
     private func identifyNamespaces() throws {
         for (index, host) in network.hosts.enumerated() {
             let probe = network.isIPv6 ? "fd79::\(index + 1)/128" : "10.254.0.\(index + 1)/32"
-            try wait("the monitor hears \(host.name)") {
+            try wait("the address monitor reports \(host.name)") {
                 try network.ip(["addr add \(probe) dev lo", "addr del \(probe) dev lo"], in: host)
                 guard let event = readEvents().first(where: { $0.address == probe }), let number = event.namespace
                 else { return false }
@@ -249,9 +252,9 @@ final class Lab {
         (LabSystem.readText(monitor.output) ?? "").split(separator: "\n").compactMap { AddressEvent(line: $0) }
     }
 
-    // MARK: the process namespace
+    // MARK: the PID namespace
 
-    /// The first process of the lab's process namespace, and the pipe that it lives by.
+    /// The init process of the lab's PID namespace, and the pipe that keeps it alive.
     private final class Holder {
         private let namespace: Int32
         private let pipe: Int32
@@ -263,7 +266,7 @@ final class Lab {
             var ends: [Int32] = [0, 0]
             if clinux_pipe_nonblocking(&ends) < 0 { throw LabProblem(call: "pipe") }
             defer { System.close(ends[0]) }
-            // `cat` must wait on its end.
+            // `cat` needs blocking reads.
             _ = fcntl(ends[0], F_SETFL, 0)
             // The first process of a namespace inherits its orphans: with SIGCHLD ignored they leave no zombies.
             let first = "trap '' CHLD; read -r pid rest </proc/self/stat; echo $pid; exec cat >/dev/null"
@@ -285,7 +288,8 @@ final class Lab {
             }
             guard let inner else {
                 System.close(ends[1])
-                throw LabProblem("no process namespace: \(LabSystem.readText(errors) ?? "unshare did not start")")
+                throw LabProblem(
+                    "cannot create a PID namespace: \(LabSystem.readText(errors) ?? "unshare did not start")")
             }
             namespace = open("/proc/\(inner)/ns/pid", O_RDONLY | O_CLOEXEC)
             if namespace < 0 { throw LabProblem(call: "/proc/\(inner)/ns/pid") }
@@ -315,7 +319,7 @@ final class Lab {
     }
 }
 
-/// What a command came to.
+/// The exit code and output of a command.
 struct LabAnswer {
     var code: Int32
     var output: String

@@ -1,16 +1,16 @@
-// LabClients: everybody who uses the VIP of a lab at once: new connections, kept ones, clients whose kernel knows no
-// neighbour, slow downloads and a WebSocket; and what became of them in a window of time.
+// LabClients: runs every kind of client against the lab's VIP at once (new connections, keep-alive connections, an
+// empty neighbour cache, slow downloads, a WebSocket), and collects their results for a time window.
 //
-// It belongs to the lab's thread, and blocks.
+// Use it only on the lab's thread. Its calls block.
 
 import Proxy
 
-/// How many of each.
+/// The number and rate of each kind of client.
 struct LabClientsOptions {
-    /// A second.
+    /// Per second.
     var newConnections = 200
     var keptConnections = 50
-    /// Requests a second over all of the kept connections.
+    /// Requests per second across all keep-alive connections.
     var keptRate = 200
     var coldConnections = 20
     var downloads = 5
@@ -29,7 +29,7 @@ final class LabClients {
     private let cold: LabLoad
     private let streams: LabLoad
 
-    /// Starts them, and waits until each kind has been answered.
+    /// Starts the clients, and waits until each kind has had a successful request.
     init(_ cluster: LabCluster, _ options: LabClientsOptions = LabClientsOptions()) throws {
         self.cluster = cluster
         timeoutMs = options.timeoutMs
@@ -45,7 +45,7 @@ final class LabClients {
             ["--downloads", "\(options.downloads)", "--seconds", "\(options.downloadSeconds)"]
                 + ["--websockets", "\(options.webSockets)", "--bytes", "\(options.downloadBytes)"])
         let all = self.all
-        try cluster.lab.wait("every kind of client is answered") {
+        try cluster.lab.wait("every kind of client receives a response") {
             all.allSatisfy { $0.results().contains { $0.outcome.isSuccess } }
         }
     }
@@ -56,11 +56,11 @@ final class LabClients {
         for load in all { _ = try cluster.stop(load) }
     }
 
-    /// What happened from one moment to another, when every request of that time has ended.
+    /// Waits until every request of the window has ended, and returns the window's results.
     func window(from: UInt64, to: UInt64) throws -> DemoWindow {
         let loads = [fresh, kept, cold]
         try cluster.lab.wait("every request of the window has ended", seconds: 30) {
-            // A request that ended later than any of the window can proves that all of them are in the log.
+            // Once the timeout has passed, a result from after the window proves that the log is complete.
             System.bootNanoseconds() >= to + UInt64(timeoutMs + 50) * 1_000_000
                 && loads.allSatisfy { ($0.lastEnd ?? 0) > to }
         }

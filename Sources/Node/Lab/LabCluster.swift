@@ -1,7 +1,7 @@
-// LabCluster: three real nodes, the demo APIs behind them and clients in front, in a lab. For `triad demo` and the
-// end-to-end tests. What happens to it is said in the words of an operator: kill, crash, freeze, terminate, return.
+// LabCluster: real nodes, demo APIs and clients in a `Lab`, with operations to kill, crash, freeze, terminate and
+// restart nodes. `triad demo` and the end-to-end tests use it.
 //
-// It belongs to the lab's thread, and blocks.
+// Use it only on the lab's thread. Its calls block.
 
 import Glibc
 import Proxy
@@ -20,16 +20,16 @@ struct LabClusterOptions {
     var backend = ""
     /// More lines for the top level of the configuration, in JSON5.
     var extra = ""
-    /// VIPs beside that of the network, `ADDRESS/PREFIX`.
+    /// VIPs in addition to the network's own, as `ADDRESS/PREFIX`.
     var moreVIPs: [String] = []
-    /// Clients come over HTTPS.
+    /// Clients use HTTPS.
     var isSecure = false
-    /// Put before the command that runs a node.
+    /// A wrapper command that is prepended to each node's command line.
     var through: [String] = []
-    /// What the nodes run at first; clients and commands are always this program.
+    /// The nodes' initial binary. Clients and commands always use `LabSystem.triad`.
     var binary = LabSystem.triad
 
-    /// Whether the gate decides who owns the VIP where `nft` works: then only who answers for it is an owner.
+    /// The fencing mode may use the nftables gate, so ownership must be measured by who answers for the VIP.
     var mayBeGated: Bool { fencing == "auto" || fencing == "gate" }
 }
 
@@ -41,12 +41,12 @@ struct LabLoad {
     /// The requests that have ended so far.
     func results() -> [LoadResult] {
         let text = LabSystem.readText(log) ?? ""
-        // A line that is still being written has no end yet.
+        // Skip a partly written last line.
         let whole = text[..<(text.lastIndex(of: "\n") ?? text.startIndex)]
         return whole.split(separator: "\n").compactMap { LoadResult(line: $0) }
     }
 
-    /// When the last request that has ended did; for polling, since it reads no more than the end of the log.
+    /// When the latest request ended. Reads only the tail of the log, so it is suitable for polling.
     var lastEnd: UInt64? {
         let text = LabSystem.readTail(log, bytes: 4096) ?? ""
         return text[..<(text.lastIndex(of: "\n") ?? text.startIndex)].split(separator: "\n").last
@@ -58,7 +58,7 @@ struct LabLoad {
 }
 
 final class LabCluster {
-    /// The VIP that clients use who are started from now on.
+    /// The VIP for clients that are started from now on.
     var frontAddress: String
     var url: String {
         options.isSecure
@@ -69,7 +69,7 @@ final class LabCluster {
 
     let lab: Lab
     let options: LabClusterOptions
-    /// What a node runs when it is started the next time, where that is another than at first.
+    /// Per-node overrides of `options.binary`, applied at the node's next start.
     var binaries: [String: String] = [:]
     private(set) var nodes: [String: LabProcess] = [:]
     private(set) var apis: [Int: LabProcess] = [:]
@@ -93,7 +93,7 @@ final class LabCluster {
         }
     }
 
-    /// For all nodes, and for the name that no client asks for.
+    /// Creates one self-signed certificate for all nodes. Clients send no SNI, so it is also the default certificate.
     private func makeCertificate() throws {
         let command = [
             "openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "2",
@@ -102,7 +102,8 @@ final class LabCluster {
         ]
         let openssl = try lab.start("openssl", command, on: LabNetwork.clientName, log: certificate)
         guard try lab.waitForEnd(openssl, seconds: 15) == 0 else {
-            throw LabProblem("no certificate for HTTPS: \(LabSystem.readText(openssl.errors) ?? "") (install openssl)")
+            throw LabProblem(
+                "cannot create a certificate for HTTPS: \(LabSystem.readText(openssl.errors) ?? "") (install openssl)")
         }
     }
 
@@ -168,19 +169,19 @@ final class LabCluster {
 
     func startAll() throws {
         for number in options.apis { try startAPI(number) }
-        // The first look decides, and with a long interval it is the only one for a while.
+        // The APIs must be up before the first health check, because the next one may be much later.
         for number in options.apis { try waitForAPI(number) }
         for node in lab.nodes { try start(node) }
         for node in lab.nodes { try waitForAnswer(node) }
     }
 
-    /// Waits for a node's status port; a node that ends instead is an error that says what it said.
+    /// Waits for a node's status port. If the node exits instead, throws an error that includes its log.
     func waitForAnswer(_ node: String) throws {
         try lab.wait("\(node) answers on its status port") {
             if status(node) != nil { return true }
             guard lab.isRunning(try process(node)) else {
                 throw LabProblem(
-                    "\(node) ended at its start:\n\(LabSystem.readText("\(lab.directory)/\(node).log") ?? "")")
+                    "\(node) exited during startup:\n\(LabSystem.readText("\(lab.directory)/\(node).log") ?? "")")
             }
             return false
         }
@@ -191,17 +192,17 @@ final class LabCluster {
         return process
     }
 
-    /// kill -9 of the main process alone: its fence lives on to let go of the VIP.
+    /// kill -9 of only the main process. The fence process survives and releases the VIP.
     func killMain(_ node: String) throws { lab.signal(try process(node), SIGKILL, group: false) }
 
-    /// kill -9 of every process of the node at once: stopped first, so that none acts on another's end.
+    /// kill -9 of all the node's processes. They are stopped first, so that none can react to another's exit.
     func killAll(_ node: String) throws {
         let all = try processes(node)
         for pid in all { kill(pid, SIGSTOP) }
         for pid in all { kill(pid, SIGKILL) }
     }
 
-    /// As if the power went: the link goes down with the processes.
+    /// Simulates a power failure: the link goes down along with the processes.
     func crash(_ node: String) throws {
         let all = try processes(node)
         for pid in all { kill(pid, SIGSTOP) }
@@ -218,7 +219,7 @@ final class LabCluster {
         for pid in try processes(node) { kill(pid, SIGCONT) }
     }
 
-    /// Every process of a node, the fence before what it watches over: the main process, its fence, the fence's tools.
+    /// All processes of a node, with the main process last so that the fence can't react to a signal sent to it.
     func processes(_ node: String) throws -> [pid_t] {
         let main = nodes[node]?.pid
         return LabSystem.processes(inNetwork: try lab.network.host(node).descriptor)
@@ -231,14 +232,14 @@ final class LabCluster {
     /// Whether a node's main process has ended.
     func hasEnded(_ node: String) -> Bool { nodes[node].map { !lab.isRunning($0) } ?? true }
 
-    /// How a node's main process ended, nil while it runs.
+    /// The exit code of a node's main process; nil while it runs.
     func exitCode(_ node: String) -> Int32? { nodes[node].flatMap { lab.exitCodes[$0.pid] } }
 
     /// Starts a node again after its processes ended, with its link up.
     func bringBack(_ node: String) throws {
         let old = try process(node)
         try lab.wait("every process of \(node) is gone", seconds: 60) {
-            // A fence that lost its main process needs a moment to let go; it must not find its successor at work.
+            // An orphaned fence process needs a moment to release the VIP, and must finish before its successor starts.
             try !lab.isRunning(old) && processes(node).isEmpty
         }
         if downLinks.contains(node) {
@@ -269,18 +270,18 @@ final class LabCluster {
         lab.signal(process, signal, group: true)
     }
 
-    // MARK: asking
+    // MARK: queries
 
-    /// A node's own view, nil when it gives none.
+    /// A node's own status; nil if it doesn't respond.
     func status(_ node: String) -> LabStatus? { report(node).map(LabStatus.init) }
 
-    /// The same as it is.
+    /// A node's raw status report; nil if it doesn't respond.
     func report(_ node: String) -> StatusReport? {
         guard let answer = ask("/status", at: node), answer.status == 200 else { return nil }
         return StatusReport(json: answer.body)
     }
 
-    /// Whether a node says that it can serve.
+    /// Whether the node's `/ready` returns 200.
     func isReady(_ node: String) -> Bool { ask("/ready", at: node)?.status == 200 }
 
     private func ask(_ path: String, at node: String) -> (status: Int, body: [UInt8])? {
@@ -290,17 +291,17 @@ final class LabCluster {
         return LabHTTP.get(path, of: address, from: client)
     }
 
-    /// Whether the gate is in force on every node, by what they say themselves.
+    /// Whether every node reports that the nftables gate is active.
     var isGated: Bool { lab.nodes.allSatisfy { status($0)?.fencing == "gate" } }
 
-    /// Runs a command of an operator, at a node.
+    /// Runs an admin command against a node.
     func operate(_ arguments: [String], at node: String) throws -> LabAnswer {
         let address = try lab.network.host(node).addresses[0]
         let url = "http://\(lab.network.endpoint(address, Int(Self.statusPort)))"
         return try lab.run(arguments + ["--url", url, "--token-file", tokenFile], on: LabNetwork.clientName)
     }
 
-    /// Who owns the VIP alone at this moment, by the kernel's record; for polling.
+    /// The VIP's current owner; nil unless there is exactly one. Suitable for polling.
     func owner() throws -> String? {
         let owners = try lab.ownershipSoFar().owners
         return owners.count == 1 ? owners[0] : nil
@@ -317,8 +318,8 @@ final class LabCluster {
         return found ?? ""
     }
 
-    /// Waits until every one of the nodes says the same: state, leader, and what else is asked.
-    /// - Returns: how long it took, milliseconds.
+    /// Waits until the nodes report the same state, term and leader, and each satisfies `condition`.
+    /// - Returns: the elapsed time in milliseconds.
     @discardableResult
     func waitForAgreement(
         _ what: String, among asked: [String]? = nil, seconds: Double = 60,
@@ -330,7 +331,7 @@ final class LabCluster {
             return try lab.wait("all of \(asked.joined(separator: ", ")) agree: \(what)", seconds: seconds) {
                 let views = asked.map { status($0) }
                 last = views.map { view in
-                    guard let view else { return "silent" }
+                    guard let view else { return "unreachable" }
                     return "\(view.node) \(view.role) term \(view.term) leader \(view.leader ?? "-") "
                         + "index \(view.index) digest \(view.digest) up \(view.up.joined(separator: " "))"
                 }.joined(separator: "; ")
@@ -346,7 +347,7 @@ final class LabCluster {
         }
     }
 
-    /// Waits until the cluster serves: agreed, one owner, and exactly these APIs up everywhere.
+    /// Waits until the nodes agree, the VIP has one owner, and exactly these APIs are up on every node.
     func waitUntilSettled(up numbers: [Int]? = nil, seconds: Double = 60) throws {
         let expected = (numbers ?? options.apis).map { "api_\($0)" }
         try waitForOwner(seconds: seconds)
@@ -360,7 +361,7 @@ final class LabCluster {
 
     // MARK: clients
 
-    /// A client on the client host, until it is stopped.
+    /// Starts a `triad load` client, which runs until it is stopped.
     func startLoad(
         _ name: String, rate: Int = 100, newConnections: Bool = false, connections: Int = 8,
         on host: String = LabNetwork.clientName, more: [String] = []
@@ -368,14 +369,14 @@ final class LabCluster {
         loads += 1
         let log = "\(lab.directory)/load-\(loads)-\(name)"
         var command = [LabSystem.triad, "load", url, "--rate", "\(rate)"]
-        // As many requests as a closed loop makes would fill the disk.
+        // A closed-loop client's request log would fill the disk.
         if !more.contains("--closed-loop") { command += ["--log", "\(log).requests"] }
         command += newConnections ? ["--new-connections"] : ["--connections", "\(connections)"]
         let process = try lab.start(name, command + more, on: host, log: log)
         return LabLoad(process: process, log: "\(log).requests")
     }
 
-    /// Downloads and WebSockets on the client host, until they are stopped.
+    /// Starts downloads and WebSockets on the client host, which run until they are stopped.
     func startStreams(_ options: [String]) throws -> LabLoad {
         loads += 1
         let log = "\(lab.directory)/streams-\(loads)"
@@ -384,7 +385,7 @@ final class LabCluster {
         return LabLoad(process: process, log: "\(log).requests")
     }
 
-    /// Ends a client as Ctrl-C would: all its requests.
+    /// Stops a client with SIGINT, and returns all its results.
     func stop(_ load: LabLoad) throws -> [LoadResult] {
         lab.signal(load.process, SIGINT, group: false)
         _ = try lab.waitForEnd(load.process, seconds: 10)

@@ -1,13 +1,13 @@
 // LabNetwork: network namespaces joined by a bridge, as a small switched network in one machine.
 //
 //   n1 ─┐        ┌─ client    n1 .11  n2 .12  n3 .13 … of 10.77.0.0/24, all on eth0
-//   n2 ─┼─ switch ─ cold      client .200, cold .201 (it forgets its neighbours); apis .21 to .29
-//   n3 ─┘   │    └─ apis      observer: no address, it only listens and asks
-//        observer             over IPv6 the same of fd77::/64
+//   n2 ─┼─ switch ─ cold      client .200, cold .201 (clears its neighbour cache); apis .21 to .29
+//   n3 ─┘   │    └─ apis      observer: no address, only sends probes and listens
+//        observer             IPv6 uses the same numbers in fd77::/64
 //
-// The namespaces have no names: they live while this object or a process in them does, so that nothing is left
-// behind however the process ends. Links go down on the switch's side, as if a cable were pulled. Traffic between two
-// members is cut at the receiver, one way at a time, by a policy rule: iproute2 alone is needed for it.
+// The namespaces are anonymous and exist only while this object or a process in them does, so nothing is left behind.
+// Links go down on the switch's side, as if a cable were pulled. Traffic between two hosts is dropped at the receiver,
+// one direction at a time, by a policy routing rule, which needs only iproute2.
 
 import Glibc
 import Proxy
@@ -15,9 +15,9 @@ import Proxy
 /// One host of the network.
 final class LabHost {
     let name: String
-    /// Addresses without prefix; the first is the one that others know it by.
+    /// Addresses without prefix length; the first is the primary one.
     let addresses: [String]
-    /// The namespace, open.
+    /// An open descriptor of the network namespace.
     let descriptor: Int32
 
     init(name: String, addresses: [String]) throws(LabProblem) {
@@ -106,17 +106,17 @@ final class LabNetwork {
     /// The switch's side of a host's link.
     private static func port(_ host: String) -> String { "p-\(host)" }
 
-    /// A host's Ethernet address, by its place in `hosts`.
+    /// A host's MAC address, from its index in `hosts`.
     private static func station(_ index: Int) -> String {
         ([0x02, 0x77, 0, 0, 0, UInt8(index + 11)] as [UInt8]).stationText
     }
 
-    /// Who is behind an Ethernet address.
+    /// Host names by MAC address.
     var stations: [String: String] {
         Dictionary(uniqueKeysWithValues: hosts.enumerated().map { (Self.station($0), $1.name) })
     }
 
-    /// Runs `ip` lines in a host, all or an error. Of an IPv6 network they are about IPv6 unless they say otherwise.
+    /// Runs a batch of `ip` commands on a host, and throws if one fails. An IPv6 network uses `ip -6`.
     func ip(_ lines: [String], in host: LabHost) throws(LabProblem) {
         let script = "\(directory)/ip.batch"
         let errors = "\(directory)/ip.errors"
@@ -130,7 +130,7 @@ final class LabNetwork {
         }
     }
 
-    /// Runs an `nft` script in a host, all of it or an error.
+    /// Runs an `nft` script on a host, and throws if it fails.
     func nft(_ script: String, in host: LabHost) throws(LabProblem) {
         let path = "\(directory)/nft.batch"
         let errors = "\(directory)/nft.errors"
@@ -173,12 +173,12 @@ final class LabNetwork {
         try ip(addresses.map { "rule del pref 1 iif eth0 from \($0)/\(vipPrefix) blackhole" }, in: receiver)
     }
 
-    /// Loses part of the gossip that a host receives, at random; 0 loses none. In a table of its own, which the fence
-    /// must leave alone. Needs `nft`.
+    /// Randomly drops a percentage of the gossip that a host receives; 0 turns this off. The rule has its own nftables
+    /// table, which Triad must not touch. Needs `nft`.
     func lose(percent: Int, at name: String) throws(LabProblem) {
         let chain =
             "chain in { type filter hook input priority -300; udp dport 7946 numgen random mod 100 < \(percent) drop; }"
-        // Declared before it is deleted, so that it may or may not be there.
+        // Declare the table first, so that deleting it succeeds even if it didn't exist.
         let rest = percent > 0 ? "table inet lab_loss { \(chain)\n}\n" : ""
         try nft("table inet lab_loss {}\ndelete table inet lab_loss\n\(rest)", in: try host(name))
     }

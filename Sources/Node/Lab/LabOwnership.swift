@@ -1,17 +1,17 @@
-// LabOwnership: who owned the VIP when, from the kernel's own address events, or (with the gate, where a node may keep
-// the address without answering for it) from an observer's log: AnswerTracker makes that one. Pure.
+// LabOwnership: the history of VIP ownership. It comes from the kernel's address events or, when the nftables gate lets
+// a node keep the address without answering for it, from the observer's log (AnswerTracker.swift). No I/O.
 //
-// One netlink socket hears every namespace (`ip -ts -o monitor all-nsid address`), so that the order of the lines is
-// the order in which the kernel made the changes, whichever node they were on. Overlaps are judged by that order; the
-// times are those at which the line was printed, and serve only to measure spans.
+// One netlink socket monitors every namespace (`ip -ts -o monitor all-nsid address`), so the lines are in the order of
+// the kernel's changes across all nodes. Overlaps are detected by that order. Timestamps say when a line was printed,
+// and are used only to measure durations.
 
-/// Every change of ownership, in order. Times are CLOCK_BOOTTIME nanoseconds. They may be a little out of order, as answers that
-/// overtake each other are: then a span has no length.
+/// Every change of ownership, in order. Times are CLOCK_BOOTTIME nanoseconds. Reordered replies can make times go
+/// slightly backwards; such a span has zero length.
 struct OwnershipRecord: Sendable {
     struct Change: Equatable, Sendable {
         var at: UInt64
         var node: String
-        /// The address came to the node, or left it.
+        /// True if the node acquired the address, false if it lost it.
         var owns: Bool
     }
 
@@ -25,10 +25,10 @@ struct OwnershipRecord: Sendable {
 
     /// A span in which no node had the address.
     struct Gap: Equatable, Sendable {
-        /// Who lost it; nil before the first owner.
+        /// The previous owner; nil before the first owner.
         var after: String?
         var from: UInt64
-        /// Who had it next; nil: nobody until the end of the record.
+        /// The next owner; nil if there is none in the record.
         var before: String?
         var to: UInt64?
 
@@ -36,24 +36,24 @@ struct OwnershipRecord: Sendable {
     }
 
     private(set) var changes: [Change] = []
-    /// Spans in which an owner was silent and then went on as before: no change of ownership, but a gap to a client.
+    /// Spans in which an owner briefly stopped answering. Ownership didn't change, but clients saw a gap.
     var lapses: [Gap] = []
 
     init(changes: [Change]) {
         for change in changes { add(change) }
     }
 
-    /// Renewals of an address that is there already change nothing.
+    /// Ignores renewals of an address that the node already has.
     private mutating func add(_ change: Change) {
         guard owners.contains(change.node) != change.owns else { return }
         if change.owns { owners.append(change.node) } else { owners.removeAll { $0 == change.node } }
         changes.append(change)
     }
 
-    /// Who has the address at the end of the record.
+    /// The nodes that have the address at the end of the record.
     private(set) var owners: [String] = []
 
-    /// Who had it at a moment: none, one, or (a broken promise) more.
+    /// The nodes that had the address at `moment`. More than one violates the single-owner guarantee.
     func owners(at moment: UInt64) -> [String] {
         var owners: [String] = []
         for change in changes.prefix(while: { $0.at <= moment }) {
@@ -87,7 +87,7 @@ struct OwnershipRecord: Sendable {
         return all
     }
 
-    /// Only what happened since a moment; who owned it then is kept as a first change.
+    /// The record after `moment`. The owners at that time become its first changes.
     func since(_ moment: UInt64) -> OwnershipRecord {
         let before = owners(at: moment).map { Change(at: moment, node: $0, owns: true) }
         var rest = OwnershipRecord(changes: before + changes.filter { $0.at > moment })
@@ -109,7 +109,7 @@ struct OwnershipRecord: Sendable {
 struct AddressEvent: Equatable, Sendable {
     /// Nanoseconds since 1970.
     var at: UInt64
-    /// The namespace's number in the listening one; nil: the listening one itself.
+    /// The namespace ID as seen from the monitor; nil for the monitor's own namespace.
     var namespace: Int?
     var isDeleted: Bool
     /// With its prefix: `10.77.0.100/32`.

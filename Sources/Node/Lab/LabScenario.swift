@@ -1,8 +1,8 @@
-// LabScenario: what is done to a cluster whose every kind of client is busy, and what it may cost them: one scenario for
-// each promise about failover. `triad demo --scenario` runs them with the promised metrics as limits, the end-to-end
-// tests with wide ones; that there are never two owners is exact in both.
+// LabScenario: one scenario per failover guarantee ("promise"): an action on a loaded cluster, and the disruption that
+// it may cause. `triad demo --scenario` uses the promised times as limits, and the end-to-end tests use looser ones.
+// Both strictly forbid two simultaneous VIP owners.
 //
-// Every scenario leaves the cluster as it found it. It belongs to the lab's thread, and blocks.
+// Every scenario restores the cluster afterwards. Use it only on the lab's thread. Its calls block.
 
 import Glibc
 import Proxy
@@ -26,74 +26,76 @@ enum LabScenario: String, CaseIterable {
     var title: String {
         switch self {
         case .killMain: "kill -9 of the leader's main process"
-        case .killAll: "kill -9 of all its processes at once"
+        case .killAll: "kill -9 of all the leader's processes"
         case .crash: "crash: all processes killed, link down"
-        case .freeze: "all its processes frozen, then woken"
-        case .stall: "all its processes stand still until another node leads"
+        case .freeze: "leader frozen, then resumed"
+        case .stall: "leader frozen until another node is elected"
         case .cutLink: "each link between two nodes cut in turn"
-        case .cutOff: "leader cut off from the other nodes"
-        case .loss: "30 % of the gossip lost"
-        case .noServer: "leader reaches no server"
-        case .handovers: "hand-overs in a row"
+        case .cutOff: "leader partitioned from the other nodes"
+        case .loss: "30% gossip packet loss"
+        case .noServer: "leader can't reach any server"
+        case .handovers: "consecutive handovers"
         case .terminate: "SIGTERM of the leader"
-        case .rolling: "all nodes restarted, one after the other"
-        case .busy: "all cores busy with load through the proxy"
+        case .rolling: "rolling restart of all nodes"
+        case .busy: "all cores saturated by proxy traffic"
         }
     }
 
-    /// Nothing of what a client began may break.
+    /// No request or connection may break in this scenario.
     var isPlanned: Bool { [.cutLink, .handovers, .terminate, .rolling].contains(self) }
 
-    /// How a cluster for it differs from the usual one: with the gate a planned move keeps what takes long, for as long as
-    /// the drain; without, it begins only after the drain.
+    /// The scenario's `timeouts.drain`. With the nftables gate, long connections survive a planned move for that long.
+    /// Without it, the VIP moves only after the drain.
     func drain(mayBeGated: Bool) -> String {
         switch self {
         case .handovers: mayBeGated ? "600s" : "2s"
         case .stall: "600s"
-        // Longer than a download: only what never ends by itself is cut off.
+        // Longer than a download, so that only WebSockets are cut off.
         case .rolling: "15s"
         default: "8s"
         }
     }
 }
 
-/// How much of each scenario.
+/// Durations, counts and limits of the scenarios.
 struct LabScenarioOptions {
     var freezeSeconds = 10.0
     var lossSeconds = 60.0
     var cutSeconds = 2.0
     var handovers = 20
-    /// How long nothing may break after SIGTERM: less than the drain.
+    /// How long after SIGTERM nothing may break. Must be shorter than the drain.
     var terminateSeconds = 7.0
     /// The drain of a rolling restart.
     var rollingDrainSeconds = 15.0
-    /// The binary that the nodes run after a rolling restart, and after the next one the former again; nil: the same.
+    /// The binary that a rolling restart upgrades to; the next restart reverts it. nil keeps the binary.
     var upgrade: String?
     var busyMinutes = 10.0
-    /// How much longer than promised anything may take.
+    /// A factor applied to all promised time limits.
     var slack = 1.0
-    /// The longest outage after a crash, milliseconds: what the cluster's timings and its fencing promise.
+    /// The longest outage allowed after a crash, in milliseconds. It depends on the timings and the fencing mode.
     var crashMs = 350.0
 }
 
-/// What one run came to.
+/// The result of one run of a scenario.
 struct LabOutcome {
     var scenario: LabScenario
     var window: DemoWindow
-    /// When the VIP was at its new place, after the beginning, milliseconds; nil when it didn't move.
+    /// Milliseconds from the start until the new owner had the VIP; nil if it didn't move.
     var movedMs: Double?
     /// Anything else that was measured, in words.
     var notes: [String] = []
     /// Promises that did not hold.
     var broken: [BrokenPromise] = []
 
-    /// `outage 241 ms, empty cache 238 ms; moved after 244 ms; nobody for 240 ms; never two owners; …`
+    /// `outage 241 ms, with empty cache 238 ms; moved after 244 ms; no owner for at most 240 ms; never two owners; …`
     var summary: String {
         let ms = DemoWindow.ms
         var parts = ["outage \(ms(window.longestOutageMs)), with empty cache \(ms(window.coldOutageMs))"]
         if let movedMs { parts.append("moved after \(ms(movedMs))") }
-        parts.append("no owner for \(ms(window.withoutOwnerMs)) at most")
-        parts.append(window.overlaps.isEmpty ? "never two owners" : "TWO OWNERS \(window.overlaps.count) times")
+        parts.append("no owner for at most \(ms(window.withoutOwnerMs))")
+        parts.append(
+            window.overlaps.isEmpty
+                ? "never two owners" : "TWO OWNERS \(DemoWindow.counted(window.overlaps.count, "time"))")
         let causes = window.causes.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
         parts.append(
             "\(window.causeCount) of \(window.requests) failed or broken\(causes.isEmpty ? "" : " (\(causes))")")
@@ -105,16 +107,17 @@ final class LabScenarios {
     let cluster: LabCluster
     let options: LabScenarioOptions
     private let clients: LabClients?
-    /// A node that has just started may have forgotten an owner, and holds up the next one for a while.
+    /// The next scenario waits until this time. A restarted node may have forgotten a lease, and briefly delays
+    /// failover.
     var quietUntil: UInt64 = 0
     var lab: Lab { cluster.lab }
 
-    /// - Parameter clients: nil for `busy`, whose load is its own.
+    /// - Parameter clients: nil for `busy`, which generates its own load.
     init(_ cluster: LabCluster, _ clients: LabClients?, _ options: LabScenarioOptions) {
         self.cluster = cluster
         self.clients = clients
         self.options = options
-        // Nodes that have just met need a moment to share what sessions are resumed by.
+        // A new cluster needs a moment to share its TLS session ticket keys.
         if cluster.options.isSecure { quietUntil = System.bootNanoseconds() + 4_000_000_000 }
     }
 
@@ -157,14 +160,14 @@ final class LabScenarios {
         return outcome
     }
 
-    /// Clients that lost their node go on with their sessions at the next one, which then signs nothing for them.
+    /// Checks that clients resume their TLS sessions on the new leader, without full handshakes.
     private func judgeSessions(_ outcome: inout LabOutcome, _ before: [LabStatus], _ after: [LabStatus]) {
         func sum(_ views: [LabStatus], _ count: (LabStatus) -> Int) -> Int { views.reduce(0) { $0 + count($1) } }
         let handshakes = sum(after, \.handshakes) - sum(before, \.handshakes)
         let resumed = sum(after, \.resumed) - sum(before, \.resumed)
-        outcome.notes.append("\(resumed) of \(handshakes) TLS sessions went on at the next node")
+        outcome.notes.append("\(resumed) of \(handshakes) TLS sessions resumed on the new leader")
         if handshakes == 0 || resumed * 100 < handshakes * 95 {
-            outcome.broken.append("only \(resumed) of \(handshakes) TLS sessions went on")
+            outcome.broken.append("only \(resumed) of \(handshakes) TLS sessions were resumed")
         }
     }
 
@@ -176,13 +179,13 @@ final class LabScenarios {
         try cluster.thaw(leader)
         try cluster.waitUntilSettled()
         var outcome = try outcome(.freeze, from: from, goOn: 1)
-        // What it believed before must not make it answer again: one move, away from it, is all.
+        // Exactly one move: the resumed node must not answer for the VIP again because of stale state.
         judge(&outcome, .outage(options.crashMs, moves: 1))
         return outcome
     }
 
-    /// As when a host takes the processor away from a virtual machine for a moment: the lead moves, and the connections
-    /// of the node that wakes go on. Clients that wait no longer than the stall give up on theirs; none is reset.
+    /// Simulates a hypervisor briefly pausing a virtual machine: leadership moves, and the resumed node's connections
+    /// continue. Clients with a shorter timeout than the stall give up, but no connection is reset.
     private func stall(_ leader: String) throws -> LabOutcome {
         let from = System.bootNanoseconds()
         try cluster.freeze(leader)
@@ -251,7 +254,7 @@ final class LabScenarios {
         try cluster.waitForOwner(besides: leader)
         var outcome = try outcome(.noServer, from: from, goOn: 0.5)
         judge(&outcome, .outage(4000, moves: 1))
-        // A leader that came to lead by such a move stays for ten seconds, whatever it reaches.
+        // A node that became leader this way keeps leadership for ten seconds, whichever servers it reaches.
         quietUntil = System.bootNanoseconds() + 11_000_000_000
         try lab.network.heal(addresses: servers, at: try lab.network.host(leader))
         try cluster.waitUntilSettled()
@@ -274,17 +277,18 @@ final class LabScenarios {
             try cluster.waitForAgreement("a leader after \(leader)") { $0.leader != leader }
         }
         var outcome = try outcome(.handovers, from: from, goOn: 1)
-        outcome.notes.append("\(options.handovers) asked for, each done within \(DemoWindow.ms(longestMs))")
+        outcome.notes.append(
+            "\(DemoWindow.counted(options.handovers, "handover")), each within \(DemoWindow.ms(longestMs))")
         let gaps = outcome.window.changes.gaps.map(\.milliseconds).sorted()
         if let median = gaps.isEmpty ? nil : gaps[gaps.count / 2] {
-            outcome.notes.append("without an owner \(DemoWindow.ms(median)) in the median")
+            outcome.notes.append("median time without an owner \(DemoWindow.ms(median))")
         }
         judge(&outcome, .nothing(moves: options.handovers))
         return outcome
     }
 
     private func terminate(_ leader: String) throws -> LabOutcome {
-        // Outlasts any drain, and neither side says anything: this client learns of the end only when it is told.
+        // An idle download that outlasts any drain. Its client notices the end only if the node closes the connection.
         let silent = [
             "--downloads", "1", "--bytes", "2", "--seconds", "600", "--websockets", "0", "--patience", "600000",
         ]
@@ -294,7 +298,7 @@ final class LabScenarios {
         try cluster.terminate(leader)
         try cluster.waitForOwner(besides: leader)
         let moved = System.bootNanoseconds()
-        // Until the drain is over nothing breaks; then what never ends by itself, the WebSocket, has to.
+        // Nothing may break during the drain. The WebSocket must break afterwards, so the window ends before that.
         let end = from + UInt64(options.terminateSeconds * 1e9)
         while System.bootNanoseconds() < end, !cluster.hasEnded(leader) {
             try goOn(until: min(end, System.bootNanoseconds() + 100_000_000))
@@ -302,10 +306,10 @@ final class LabScenarios {
         var outcome = try outcome(.terminate, from: from, to: max(moved, System.bootNanoseconds() - 100_000_000))
         judge(&outcome, .nothing(moves: 1))
         try lab.wait("\(leader) ends", seconds: 30) { cluster.hasEnded(leader) }
-        try lab.wait("a client that waits for its answer is told that none comes") { !listener.results().isEmpty }
+        try lab.wait("the idle client's connection is closed") { !listener.results().isEmpty }
         let told = try cluster.stop(listener).first?.outcome.word ?? "nothing"
-        outcome.notes.append("who still waits for an answer then is told: \(told)")
-        // Others notice it when they have lost their patience: not in the next run.
+        outcome.notes.append("an idle client's connection ends with: \(told)")
+        // Other clients notice only when their timeout expires. Wait, so that this doesn't count in the next run.
         let noticed = System.bootNanoseconds() + 4_000_000_000
         if cluster.exitCode(leader) != 0 { outcome.broken.append("exit code \(cluster.exitCode(leader) ?? -1)") }
         try bringBack(leader)
@@ -313,9 +317,9 @@ final class LabScenarios {
         return outcome
     }
 
-    // MARK: nothing wrong
+    // MARK: no failure
 
-    /// Load as fast as it is answered, through the proxy, for minutes: nobody may take that for a dead leader.
+    /// Runs closed-loop load through the proxy for minutes. The busy leader must not be mistaken for a failed one.
     private func keepBusy(_ leader: String) throws -> LabOutcome {
         let terms = lab.nodes.map { cluster.status($0)?.term }
         let from = System.bootNanoseconds()
@@ -337,7 +341,7 @@ final class LabScenarios {
         }
         let spent = Double(after.all - idle.all)
         let busy = 100 - 100 * Double(after.idle - idle.idle) / max(1, spent)
-        outcome.notes.append("\((busy * 10).rounded() / 10) % of all cores busy")
+        outcome.notes.append("CPU utilization \((busy * 10).rounded() / 10)%")
         outcome.notes += loads.compactMap { $0.summary.split(separator: "\n").first { $0.contains(" requests, ") } }
             .map(String.init)
         outcome.notes.append(lapses(window))
@@ -347,8 +351,8 @@ final class LabScenarios {
 
     func bringBack(_ node: String) throws {
         try cluster.bringBack(node)
-        // The lease and the address that it may have forgotten, and the start of the process. The keys of clients' TLS sessions come a
-        // second or two later.
+        // Allow for startup, and for expiry of any lease or address that the node has forgotten. TLS session ticket
+        // keys arrive a second or two later.
         quietUntil = System.bootNanoseconds() + (cluster.options.isSecure ? 3_500_000_000 : 1_500_000_000)
         try cluster.waitUntilSettled()
     }
@@ -373,47 +377,49 @@ final class LabScenarios {
     func judge(_ outcome: inout LabOutcome, _ promise: DemoWindow.Allowance) {
         let window = outcome.window
         let stoodStillMs = HiccupMeter.shared.stoodStillMs(from: window.from, to: window.to)
-        if stoodStillMs >= 1 { outcome.notes.append("this machine stood still for \(DemoWindow.ms(stoodStillMs))") }
+        if stoodStillMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stoodStillMs))") }
         let allowed = promise.stretched(
             stoodStillMs: min(stoodStillMs, Self.stoodStillMaxMs), slack: options.slack)
         outcome.broken += window.broken(allowed)
         if window.cold.isEmpty { outcome.broken.append("a client sent nothing") }
     }
 
-    /// Of a scenario that goes on for a minute, most was long before or after what is judged.
+    /// Caps the credit for stalls, because in a long scenario most are unrelated to the measured event.
     private static let stoodStillMaxMs = 200.0
 
-    /// What the owner missed of the probes without losing the VIP.
+    /// Describes the spans in which the owner missed probes without losing the VIP.
     private func lapses(_ window: DemoWindow) -> String {
         let all = window.changes.lapses.filter { $0.from < window.to }
         let sum = all.reduce(0) { $0 + $1.milliseconds }
-        return all.isEmpty ? "no lapse" : "\(all.count) lapses, \(DemoWindow.ms(sum)) in all"
+        return all.isEmpty
+            ? "no missed probes"
+            : "the owner missed probes \(DemoWindow.counted(all.count, "time")), \(DemoWindow.ms(sum)) in total"
     }
 }
 
 extension DemoWindow.Allowance {
-    /// What nobody announced: new clients wait so long, milliseconds, and connections may break.
+    /// For an unplanned failure: new clients wait at most `milliseconds`, and connections may break.
     fileprivate static func outage(_ milliseconds: Double, moves: Int) -> Self {
         Self(outageMs: milliseconds, keptMayFail: true, overlapMs: -1, settlingMs: nil, moves: moves)
     }
 
-    /// What is planned, or concerns no client: nothing fails, and no connection breaks.
-    /// - Parameter moves: nil: the VIP stays where it is, or others have to judge that.
+    /// For a planned or harmless event: no request fails, and no connection breaks.
+    /// - Parameter moves: the expected number of VIP moves; nil: not checked.
     static func nothing(moves: Int? = nil) -> Self {
         Self(
             withoutOwnerMs: moves.map { _ in 5 }, overlapMs: -1, settlingMs: nil, moves: moves, keepsConnections: true)
     }
 }
 
-/// What a new leader needs after the old one is gone, by its own log and the observer's. Milliseconds; nil: not seen.
+/// The phases of a failover in milliseconds, from the new leader's log and the observer's log; nil: not observed.
 struct TakeOver {
     /// Until a follower campaigns: its election timeout, and the pre-vote.
     private(set) var detection: Double?
-    /// Until it is elected: the votes, each on disk.
+    /// Until the node is elected, which includes writing each vote to disk.
     private(set) var election: Double?
-    /// Until it answers for the VIP: what it waits for the old owner's sake, and the address.
+    /// Until the node answers for the VIP: waiting out the old owner's lease, then adding the address.
     private(set) var address: Double?
-    /// Until its first gratuitous announcement is on the link; it may come before the first answer.
+    /// Until the node's first gratuitous announcement. Negative if that came before its first reply.
     private(set) var announcement: Double?
 
     init(_ cluster: LabCluster, old: String, at start: UInt64, log: AnswerLog) {
@@ -422,7 +428,7 @@ struct TakeOver {
             let node = stations[run.station]
         else { return }
         let lines = (LabSystem.readText("\(cluster.lab.directory)/\(node).log") ?? "").split(separator: "\n")
-        // The first of a kind after the start: `2026-11-23T08:46:14.761Z n2 election: n2 campaigns in term 2`.
+        // Finds the first event of a kind after the start: `2026-11-23T08:46:14.761Z n2 election: n2 …`.
         let moment = { (kind: String, text: String) -> UInt64? in
             for line in lines {
                 let words = line.split(separator: " ", maxSplits: 3)
@@ -430,7 +436,7 @@ struct TakeOver {
                     let ms = WallTime.ms(String(words[0]))
                 else { continue }
                 let at = cluster.lab.bootNanoseconds(wallMs: ms)
-                // Times of the log are cut to milliseconds.
+                // Log timestamps are truncated to milliseconds.
                 if at + 1_000_000 > start { return at }
             }
             return nil

@@ -1,12 +1,12 @@
-// LabStatus: what a node of the lab says about itself, asked over its status port as a user would ask.
+// LabStatus: a lab node's status report, fetched from its status port.
 //
-// Blocking, with a short timeout: a node that is gone answers nothing, which is an answer.
+// Requests block, with a short timeout after which the node counts as unreachable.
 
 import Proxy
 import NodeBase
 import NodeReport
 
-/// A node's report, and what the demo and the tests ask of it.
+/// A node's status report, with accessors for the demo and the tests.
 @dynamicMemberLookup
 struct LabStatus {
     let report: StatusReport
@@ -17,10 +17,10 @@ struct LabStatus {
     var digest: String { report.state.digest }
     var configDigest: String { report.state.configDigest }
 
-    /// But for servers that are down: some of the lab's never run.
+    /// The node's problems, except those about down servers, because some of the lab's servers never run.
     var problems: [String] { report.problems.map(\.text).filter { !$0.contains(" lacks servers: ") } }
 
-    /// Of all backends.
+    /// The servers of all backends.
     var servers: [StatusReport.Server] { report.backends.flatMap(\.servers) }
 
     /// `up`, `down`, `unknown`; nil when there is no such server.
@@ -29,7 +29,7 @@ struct LabStatus {
     /// The servers that are agreed to be up.
     var up: [String] { servers.filter { $0.health == "up" }.map(\.id) }
 
-    /// TLS handshakes with clients so far, and those of them that went on with a session.
+    /// TLS handshakes with clients so far, and how many of them resumed a session.
     var handshakes: Int { count(.newTLS12, .newTLS13) + resumed }
     var resumed: Int { count(.resumedTLS12, .resumedTLS13) }
 
@@ -39,7 +39,7 @@ struct LabStatus {
 }
 
 enum LabHTTP {
-    /// One GET from a host of the lab; nil when there is no complete answer in time.
+    /// Sends one GET from a lab host. Returns nil if no complete response arrives in time.
     static func get(
         _ path: String, of address: SocketAddress, from host: LabHost, timeoutMs: Int = 500
     ) -> (status: Int, body: [UInt8])? {

@@ -1,16 +1,16 @@
 // LabSystem: the operating-system calls of the lab and of the client tools: files, sockets read into arrays,
 // child processes, network namespaces of the calling thread.
 //
-// Nothing here is on a node's path: `triad run` never uses it. Buffers are Swift arrays handed to the kernel for the
-// length of one call; errno is read right after each call. Any thread, except `inside`, which changes the calling
-// thread's namespace for the length of its closure, so that the closure may not suspend.
+// `triad run` never uses this code. Buffers are Swift arrays passed to the kernel for one call, and errno is read right
+// after each call. The functions work on any thread. `inside` changes the calling thread's namespace while its closure
+// runs, so the closure must not suspend.
 
 import CLinux
 import Glibc
 import Proxy
 import NodeBase
 
-/// Something the lab could not do, in words for the user.
+/// A lab error, with a message for the user.
 struct LabProblem: Error, CustomStringConvertible {
     let description: String
 
@@ -21,7 +21,7 @@ struct LabProblem: Error, CustomStringConvertible {
 }
 
 enum LabSystem {
-    /// This process's own program, to start others like it.
+    /// The path of this process's executable.
     static let program = readLink("/proc/self/exe") ?? "triad"
 
     /// The binary that was built with this process: this one or, for a test bundle, the one next to it.
@@ -41,7 +41,7 @@ enum LabSystem {
         return UInt64(now.tv_sec) * 1_000_000_000 + UInt64(now.tv_nsec)
     }
 
-    /// Writes text to a descriptor, all of it, whatever it is (blocking).
+    /// Writes all of `text` to a descriptor, blocking if necessary.
     static func say(_ text: String, to descriptor: Int32 = STDOUT_FILENO) {
         let bytes = Array(text.utf8)
         var done = 0
@@ -53,7 +53,7 @@ enum LabSystem {
         }
     }
 
-    /// Waits, for a poll of a condition or a rate; never as a substitute for a condition.
+    /// Sleeps between polls or to pace a rate. Never use it instead of waiting for a condition.
     static func pause(milliseconds: Int) { usleep(UInt32(milliseconds) * 1000) }
 
     // MARK: sockets
@@ -119,7 +119,7 @@ enum LabSystem {
 
     static func readText(_ path: String) -> String? { read(path).map { String(decoding: $0, as: UTF8.self) } }
 
-    /// - Parameter mode: what a new file may at most be, before the umask.
+    /// - Parameter mode: the permissions of a new file, before the umask.
     static func write(_ path: String, _ text: String, mode: mode_t = 0o600) throws(LabProblem) {
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
         if descriptor < 0 { throw LabProblem(call: "cannot write \(path)") }
@@ -128,16 +128,16 @@ enum LabSystem {
     }
 
     static func makeDirectory(_ path: String) throws(LabProblem) {
-        if mkdir(path, 0o700) < 0 { throw LabProblem(call: "cannot make the directory \(path)") }
+        if mkdir(path, 0o700) < 0 { throw LabProblem(call: "cannot create the directory \(path)") }
     }
 
     /// A new directory that only this user can enter.
-    /// - Parameter inMemory: on tmpfs, where a busy disk can't be in the way; else below TMPDIR or /tmp.
+    /// - Parameter inMemory: use tmpfs, which a busy disk can't slow down, instead of TMPDIR or /tmp.
     static func makeTemporaryDirectory(_ name: String, inMemory: Bool) throws(LabProblem) -> String {
         let ordinary = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
         let parent = inMemory && access("/dev/shm", W_OK) == 0 ? "/dev/shm" : ordinary
         var template = "\(parent)/\(name)-XXXXXX".utf8CString.map { $0 }
-        if mkdtemp(&template) == nil { throw LabProblem(call: "cannot make a directory in \(parent)") }
+        if mkdtemp(&template) == nil { throw LabProblem(call: "cannot create a directory in \(parent)") }
         return String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
@@ -148,7 +148,7 @@ enum LabSystem {
         return String(decoding: bytes[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Where a command is: on PATH, or where system commands are (an ordinary user's PATH may lack those).
+    /// Finds a command on PATH or in the sbin directories, which an ordinary user's PATH may lack.
     static func find(_ command: String) -> String? {
         command.contains("/") ? command : Subprocess.find(command, in: searchPath)
     }
@@ -158,10 +158,10 @@ enum LabSystem {
         return own + ":/usr/local/sbin:/usr/sbin:/sbin"
     }
 
-    /// What the machine's cores have spent so far, and how much of it idle, in ticks.
+    /// The total and idle CPU time of all cores, in ticks.
     static func processorTimes() -> (all: UInt64, idle: UInt64) {
         let line = (readText("/proc/stat") ?? "").split(separator: "\n").first ?? ""
-        // user nice system idle iowait irq softirq steal; what guests used is in user already.
+        // user nice system idle iowait irq softirq steal; guest time is already included in user.
         let ticks = line.split(separator: " ").dropFirst().prefix(8).map { UInt64($0) ?? 0 }
         guard ticks.count == 8 else { return (0, 0) }
         return (ticks.reduce(0, +), ticks[3] + ticks[4])
@@ -169,7 +169,7 @@ enum LabSystem {
 
     // MARK: processes
 
-    /// What a child gets besides its arguments. It starts a process group of its own.
+    /// The command, standard streams and priority of a child process, which gets its own process group.
     struct Spawn {
         var command: [String]
         /// A file for standard output, appended to; nil: /dev/null.
@@ -178,7 +178,7 @@ enum LabSystem {
         var errors: String?
         /// A descriptor for standard input; nil: /dev/null.
         var input: Int32?
-        /// Above ordinary processes, where that is allowed.
+        /// Run at nice -10, if permitted.
         var isRaised = false
     }
 
@@ -198,7 +198,7 @@ enum LabSystem {
         let appending = O_WRONLY | O_CREAT | O_APPEND
         posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, spawn.output ?? "/dev/null", appending, 0o600)
         posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, spawn.errors ?? "/dev/null", appending, 0o600)
-        // Nothing else: a socket that a child holds, too, doesn't end when it is closed here.
+        // Close all other descriptors: a socket that a child inherited would stay open after it is closed here.
         clinux_close_from(&actions, STDERR_FILENO + 1)
 
         var attributes = posix_spawnattr_t()
@@ -227,7 +227,7 @@ enum LabSystem {
         return pid
     }
 
-    /// Only what a child needs: settings of the user's own cluster (TRIAD_…) must not reach the lab's nodes.
+    /// A minimal environment, so that the user's TRIAD_… variables don't reach the lab's nodes.
     private static var childEnvironment: [String] {
         // Times that `ip -ts` prints are read back as UTC.
         var environment = ["PATH=\(searchPath)", "TZ=UTC", "LANG=C.UTF-8"]
@@ -271,12 +271,12 @@ enum LabSystem {
         _ namespace: Int32, _ body: () throws(LabProblem) -> Value
     ) throws(LabProblem) -> Value { try visit(namespace, "net", clinux_enter_network_namespace, body) }
 
-    /// From now on this thread's children belong to another process namespace. There may be no way back.
+    /// Puts this thread's future children in another PID namespace. This may be irreversible.
     static func enterProcesses(_ namespace: Int32) throws(LabProblem) {
         if clinux_enter_process_namespace(namespace) < 0 { throw LabProblem(call: "setns") }
     }
 
-    /// Children that the closure starts belong to another process namespace.
+    /// Puts the children that the closure starts in another PID namespace.
     static func insideProcesses<Value>(
         _ namespace: Int32, _ body: () throws(LabProblem) -> Value
     ) throws(LabProblem) -> Value { try visit(namespace, "pid", clinux_enter_process_namespace, body) }
@@ -302,24 +302,24 @@ enum LabSystem {
         let home = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC)
         if home < 0 { throw LabProblem(call: "/proc/thread-self/ns/net") }
         defer { System.close(home) }
-        if clinux_unshare_network() < 0 { throw LabProblem(call: "a network namespace of its own") }
+        if clinux_unshare_network() < 0 { throw LabProblem(call: "cannot create a network namespace") }
         defer { comeBack(home, clinux_enter_network_namespace) }
         let descriptor = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC)
         if descriptor < 0 { throw LabProblem(call: "/proc/thread-self/ns/net") }
         return descriptor
     }
 
-    /// Leaves the network that this process came from for a new one, without links.
+    /// Moves this process to a new network namespace without links.
     static func leaveNetwork() throws(LabProblem) {
-        if clinux_unshare_network() < 0 { throw LabProblem(call: "a network namespace") }
+        if clinux_unshare_network() < 0 { throw LabProblem(call: "cannot create a network namespace") }
     }
 
-    /// Becomes root of a new user namespace, in which networks may be made without being root. Only before threads
-    /// are started.
+    /// Becomes root of a new user namespace, which allows creating network namespaces without privileges. Call it
+    /// before starting any thread.
     static func becomeRootOfOwn() throws(LabProblem) {
         let user = getuid()
         let group = getgid()
-        if clinux_unshare_user() < 0 { throw LabProblem(call: "a user namespace") }
+        if clinux_unshare_user() < 0 { throw LabProblem(call: "cannot create a user namespace") }
         try write("/proc/self/setgroups", "deny")
         try write("/proc/self/uid_map", "0 \(user) 1")
         try write("/proc/self/gid_map", "0 \(group) 1")

@@ -1,4 +1,4 @@
-// Load: the command `triad load`, a steady client that says who answered and what failed.
+// Load: `triad load`, a constant-rate HTTP load generator that reports responses per server and failures.
 
 import Glibc
 import Proxy
@@ -6,28 +6,28 @@ package import NodeBase
 
 package enum Load {
     package static let command = Subcommand(
-        name: "load", summary: "sends steady load and says who answered and what failed",
+        name: "load", summary: "generates HTTP load and reports responses per server, failures and latency",
         positionals: [.init(name: "URL")],
         options: [
-            .value("host", "NAME", "the site's name, for the field Host and for TLS; the URL's address unless told"),
-            .value("rate", "N", "requests a second, 0.1 to 100000 (100)"),
-            .value("seconds", "N", "how long; until Ctrl-C unless told"),
-            .flag("new-connections", "a new connection for each request, else persistent ones are used in turn"),
-            .value("connections", "N", "how many persistent connections (16)"),
-            .value("timeout", "MS", "a request that takes longer has failed (250)"),
-            .value("log", "FILE", "a line per request: start and end in ns, outcome, who answered", .file),
+            .value("host", "NAME", "sets the Host header and the TLS server name (default: the URL's address)"),
+            .value("rate", "N", "sets the requests per second, 0.1 to 100000 (default 100)"),
+            .value("seconds", "N", "stops after N seconds (default: run until Ctrl-C)"),
+            .flag("new-connections", "opens a new connection for each request instead of using keep-alive"),
+            .value("connections", "N", "sets the number of keep-alive connections (default 16)"),
+            .value("timeout", "MS", "counts a request as failed after MS milliseconds (default 250)"),
+            .value("log", "FILE", "writes one line per request: start and end in ns, outcome, server", .file),
             .flag(
                 "closed-loop",
-                "as fast as the answers come, on all the persistent connections at once; --rate is not used"),
+                "sends each connection's next request as soon as the response arrives; ignores --rate"),
             .value(
                 "forget-neighbour", "INTERFACE",
-                "the kernel forgets the URL's Ethernet address before each connection, so that every one asks again "
-                    + "who has it (root)"),
+                "clears the target's ARP or NDP cache entry on INTERFACE before each connection "
+                    + "(requires root)"),
         ],
         details: [
-            "Sends N requests a second, whether or not earlier ones have been answered, until --seconds are over or Ctrl-C.",
-            "Prints a line a second with who answered; at the end failures by cause, latencies and outages. Exit code 1 when",
-            "any request failed, or none could be sent.",
+            "Sends requests at a fixed rate, without waiting for earlier responses, until --seconds elapse or you press Ctrl-C.",
+            "Prints the responses per server every second, and finally the failures by cause, latencies and outages.",
+            "Exits with 1 if any request failed or none could be sent.",
         ],
         run: { arguments throws(UsageProblem) in run(try options(arguments)) })
 
@@ -35,7 +35,7 @@ package enum Load {
         do {
             var engine = try LoadEngine(options)
             let rate =
-                options.isClosedLoop ? "as many requests as are answered" : "\(options.rate.formatted) requests/s"
+                options.isClosedLoop ? "as many requests as are answered" : "closed-loop load"
             LabSystem.say(
                 "\(rate) to \(options.target)\(options.path), "
                     + (options.usesNewConnections ? "each on a new connection" : "\(options.connections) connections")
@@ -66,17 +66,18 @@ package enum Load {
         options.forgetsOn = given["forget-neighbour"]
         options.isClosedLoop = given.has("closed-loop")
         if options.isClosedLoop, options.usesNewConnections {
-            throw UsageProblem("--closed-loop is for persistent connections: leave out one of it and --new-connections")
+            throw UsageProblem(
+                "--closed-loop needs keep-alive connections and can't be combined with --new-connections")
         }
         return options
     }
 
-    /// `http://ADDRESS[:PORT][/PATH]` or `https://…`. Names are not looked up, save localhost.
+    /// Parses `http://ADDRESS[:PORT][/PATH]` or `https://…`. The only host name accepted is localhost.
     static func url(_ text: String) throws(UsageProblem) -> LoadOptions {
         let isSecure = text.hasPrefix("https://")
         let rest = text.firstRange(of: "://").map { text[$0.upperBound...] } ?? text[...]
         guard isSecure || text.hasPrefix("http://") || rest == text else {
-            throw UsageProblem("\(text): http:// or https:// is needed")
+            throw UsageProblem("\(text): the URL must begin with http:// or https://")
         }
         let authority = rest.prefix { $0 != "/" && $0 != "?" }
         let path = rest.dropFirst(authority.count)
@@ -93,7 +94,7 @@ package enum Load {
             target.port > 0
         else {
             throw UsageProblem(
-                "\(text): http://ADDRESS[:PORT][/PATH] with an IP address is needed (--host gives the site's name)")
+                "\(text): expected http://ADDRESS[:PORT][/PATH] with an IP address; pass the host name with --host")
         }
         guard path.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
             throw UsageProblem("\(text): the path must be ASCII")

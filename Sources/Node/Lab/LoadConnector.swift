@@ -1,4 +1,4 @@
-// LoadConnector: brings a client's connection to where it can send: connected, and for `https` with its TLS handshake behind it.
+// LoadConnector: completes a load client's TCP connection and, for `https`, its TLS handshake.
 
 import Proxy
 
@@ -11,16 +11,16 @@ struct LoadConnector {
     /// nil: clear text.
     private let tls: TLSClient?
 
-    /// - Parameter serverName: what is asked for; nil: nothing. Any certificate is good: load is no judge of it.
+    /// - Parameter serverName: the SNI; nil sends none. Certificates aren't verified.
     init(isSecure: Bool, serverName: String?) throws {
         var settings = TLSClientSettings(name: serverName)
         settings.trust = .anyone
         tls = isSecure ? try TLSClient(settings) : nil
     }
 
-    /// Goes on with a connection that was begun, after something happened to it.
-    /// - Parameter client: by this number it goes on with its last session, as a browser does, whose connections share it. More
-    ///   connections at a time, as in an outage, don't make more clients.
+    /// Advances a pending connection after a readiness event.
+    /// - Parameter client: selects the TLS session to resume. A client's connections share one session, as a browser's
+    ///   do, so extra connections during an outage don't count as new clients.
     func advance(_ channel: inout Channel, _ readiness: Readiness, client: Int) -> Step {
         if channel.isClear {
             let code = channel.pendingError

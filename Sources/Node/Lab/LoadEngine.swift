@@ -1,12 +1,12 @@
-// LoadEngine: sends requests at a steady rate and notes how each ends. Open loop: the moment of a request depends on the
-// rate alone, never on the answers to earlier ones.
+// LoadEngine: sends requests at a constant rate and records each outcome. It is open-loop: start times depend only on
+// the rate, never on earlier responses.
 //
-// One thread, one reactor; nothing blocks. Every request ends: by an answer, a failure or the timeout.
+// One thread, one reactor; nothing blocks. Every request ends with a response, a failure or a timeout.
 //
 // A connection: free ──start──▶ connecting ──connected──▶ waiting ──answer──▶ idle (keep-alive) ──start──▶ waiting
 //                                                                   └──────▶ lingering (until the peer closes too)
-//   waiting, used before, closed by the peer before a byte of the answer ──once──▶ connecting: the close and the request
-//   crossed on the way, and a GET may be sent again (RFC 9112, 9.3.1).
+// If the peer closes a reused connection before the first response byte, the request is retried once on a new
+// connection. The close probably crossed the request, and a GET may be repeated (RFC 9112, 9.3.1).
 
 import CLinux
 import Glibc
@@ -16,11 +16,11 @@ import NodeBase
 /// What to send, where and how often.
 struct LoadOptions: Equatable {
     var target = SocketAddress(high: 0, low: 0, port: 80, isIPv6: false)
-    /// TLS, whoever the server's certificate is from.
+    /// Use TLS, without verifying the server's certificate.
     var isSecure = false
     /// For the Host field.
     var host = ""
-    /// What TLS asks for; nil: nothing, as with addresses.
+    /// The SNI; nil sends none, as for an IP address.
     var serverName: String?
     var path = "/"
     /// Requests a second.
@@ -31,9 +31,9 @@ struct LoadOptions: Equatable {
     /// Persistent connections, used in turn.
     var connections = 16
     var timeoutMs = 250
-    /// A line per request goes there.
+    /// The path of a log file with one line per request.
     var log: String?
-    /// The kernel forgets the target's Ethernet address before each connection, on this interface.
+    /// The interface on which to clear the target's neighbour cache entry before each connection.
     var forgetsOn: String?
     /// Each connection sends its next request as soon as the last one is answered, whatever the rate.
     var isClosedLoop = false
@@ -59,7 +59,7 @@ struct LoadEngine: ~Copyable {
         var channel = Channel.none
         var generation: UInt32 = 0
         var state = State.free
-        /// The request that it carries, and when that started and must have ended.
+        /// The current request's number, start time and deadline.
         var request = -1
         var start: UInt64 = 0
         var deadline: UInt64 = 0
@@ -168,7 +168,7 @@ struct LoadEngine: ~Copyable {
         }
     }
 
-    /// Consumes the signal. A second one ends the process at once, as the user then expects.
+    /// Consumes the signal and unblocks it, so that a second Ctrl-C ends the process immediately.
     private func takeSignal() {
         reactor.unregister(signals)
         var set = LabSystem.signalSet([SIGINT, SIGTERM])
@@ -177,7 +177,7 @@ struct LoadEngine: ~Copyable {
         pthread_sigmask(SIG_UNBLOCK, &set, nil)
     }
 
-    // MARK: a request's life
+    // MARK: request lifecycle
 
     private mutating func start(request: Int) {
         let now = System.bootNanoseconds()
@@ -243,7 +243,7 @@ struct LoadEngine: ~Copyable {
 
     private mutating func send(_ slot: Int) {
         switch connections[slot].channel.send(requestBytes, from: 0) {
-        // A request is far smaller than an empty send buffer, so that it goes whole or not at all.
+        // A request is much smaller than an empty send buffer, so there are no partial writes.
         case .moved: break
         case .wouldBlock, .ended: lost(slot, .closed)
         case .failed(let code): lost(slot, Self.outcome(errno: code))
@@ -278,7 +278,7 @@ struct LoadEngine: ~Copyable {
 
     private mutating func received(_ slot: Int) {
         guard connections[slot].state == .waiting else { return close(slot) }
-        // Taken out of the table meanwhile: two fields of one element can't be changed at once.
+        // Move the buffer out of the table, because two fields of one element can't be mutated at once.
         var input: [UInt8] = []
         swap(&input, &connections[slot].input)
         let step = connections[slot].response.read(&input)
@@ -328,7 +328,7 @@ struct LoadEngine: ~Copyable {
         }
     }
 
-    /// The request failed, and its connection with it.
+    /// Records a failed request and closes its connection.
     private mutating func end(_ slot: Int, _ outcome: LoadOutcome) {
         let connection = connections[slot]
         active -= 1
@@ -391,7 +391,7 @@ struct LoadEngine: ~Copyable {
         }
     }
 
-    /// The peer ended a connection that it had promised to keep. No request was lost, so it is none of the metrics.
+    /// Records that the peer closed an idle keep-alive connection. No request was lost, so this isn't a failure.
     private mutating func noteDropped() {
         let now = System.bootNanoseconds()
         metrics.dropped += 1

@@ -1,8 +1,7 @@
-// LoadMetrics: what the load client counts: answers by server, failures by cause, latencies, outages. Pure.
+// LoadMetrics: the load client's statistics: responses by server, failures by cause, latencies and outages. No I/O.
 //
-// Outages are judged in the order in which requests *started*, whatever the order of their ends: an outage goes from the
-// start of the first failed request to the start of the first one after it that succeeded. Memory is bounded,
-// however long a run lasts.
+// Outages follow the order in which requests *started*. An outage lasts from the start of the first failed request to
+// the start of the next successful one. Memory use is bounded, however long a run lasts.
 
 /// How one request ended.
 enum LoadOutcome: Equatable, Sendable {
@@ -18,20 +17,20 @@ enum LoadOutcome: Equatable, Sendable {
     case reset
     /// The connection ended before the response was complete.
     case closed
-    /// Connected, but TLS found no agreement.
+    /// Connected, but the TLS handshake failed.
     case handshake
     /// Not an HTTP/1.1 response.
     case malformed
     /// A response, but not a 2xx or 3xx.
     case status(Int)
-    /// No request: the peer ended an idle connection without having said so in its last answer.
+    /// Not a request: the peer closed an idle connection without announcing that in its last response.
     case dropped
-    /// The client's own machine could not start it: no port or descriptor left.
+    /// A local error, such as running out of ports or descriptors.
     case local
 
     var isSuccess: Bool { self == .answered || self == .reconnected }
 
-    /// The word for it in summaries and logs.
+    /// The outcome's name in summaries and logs.
     var word: String {
         switch self {
         case .answered: "ok"
@@ -61,7 +60,7 @@ struct LoadResult: Equatable, Sendable {
     /// `START END OUTCOME WHO`, as `--log` writes it.
     var line: String { "\(start) \(end) \(outcome.word) \(who ?? "-")\n" }
 
-    /// Reads a line of a log; only success or failure of the outcome is kept apart.
+    /// Parses a line of `--log`; fails if it is malformed.
     init?(line: Substring) {
         let words = line.split(separator: " ", maxSplits: 3)
         guard words.count == 4, let start = UInt64(words[0]), let end = UInt64(words[1]) else { return nil }
@@ -137,7 +136,7 @@ struct LoadOutage: Equatable, Sendable {
 
 /// Finds outages in results given in the order of their starts.
 struct LoadOutages: Sendable {
-    /// More than that are only counted: whoever has that many needs no list.
+    /// The most outages that are listed. Further ones are only counted.
     static let kept = 1000
 
     private(set) var all: [LoadOutage] = []
@@ -146,7 +145,7 @@ struct LoadOutages: Sendable {
 
     init() {}
 
-    /// Those of a whole log, in any order.
+    /// Finds the outages in `results`, which may be in any order.
     init(_ results: [LoadResult]) {
         for result in results.sorted(by: { ($0.start, $0.end) < ($1.start, $1.end) }) { add(result) }
     }
@@ -166,32 +165,32 @@ struct LoadOutages: Sendable {
     }
 }
 
-/// Everything the client knows at the end.
+/// The totals of a run.
 struct LoadMetrics: Sendable {
     private(set) var requests = 0
     private(set) var failed = 0
     private(set) var reconnected = 0
-    /// Idle connections that the peer ended unannounced.
+    /// Idle connections that the peer closed without notice.
     var dropped = 0
     /// Failures by cause and answers by server, in order of first appearance.
     private(set) var causes: [(name: String, count: Int)] = []
     private(set) var servers: [(name: String, count: Int)] = []
     private(set) var latencies = LatencyHistogram()
     private(set) var outages = LoadOutages()
-    /// The longest time between the ends of two successes that followed each other.
+    /// The longest time between the ends of two consecutive successful requests.
     private(set) var longestWithoutSuccess: UInt64 = 0
     private var lastSuccess: UInt64?
-    /// TLS handshakes, and those of them that went on with a session.
+    /// TLS handshakes, and how many of them resumed a session.
     private(set) var handshakes = 0
     private(set) var resumed = 0
-    /// By how much a request started later than planned, because this client was not scheduled in time.
+    /// The longest delay of a request's start because this client wasn't scheduled in time.
     var lagMax: UInt64 = 0
 
     // Results wait here until those of all earlier requests are in.
     private var pending: [LoadResult?] = []
     private var pendingFirst = 0
 
-    /// - Parameter number: of the request, from 0, in the order of starts.
+    /// - Parameter number: the request's sequence number, from 0, in start order.
     mutating func add(_ result: LoadResult, number: Int) {
         requests += 1
         if result.outcome.isSuccess {
@@ -236,26 +235,26 @@ struct LoadMetrics: Sendable {
         var text = "\(requests) requests, \(failed) failed"
         if failed > 0 { text += " (" + causes.map { "\($0.name) \($0.count)" }.joined(separator: ", ") + ")" }
         if reconnected > 0 { text += ", \(reconnected) answered on a second connection" }
-        if dropped > 0 { text += ", \(dropped) idle connections ended by the peer" }
+        if dropped > 0 { text += ", \(dropped) idle connections closed by the peer" }
         text += "\n"
         if !servers.isEmpty { text += "answered: \(Self.list(servers))\n" }
         let latency = { (fraction: Double) in Self.milliseconds(latencies.percentile(fraction) * 1000) }
         text +=
             requests == failed
-            ? "latency: unknown, since there was no answer\n"
+            ? "latency: unknown, because no request succeeded\n"
             : "latency: p50 \(latency(0.5)), p99 \(latency(0.99)), max \(Self.milliseconds(latencies.maximum * 1000))\n"
         if handshakes > 0 { text += "TLS: \(handshakes) handshakes, \(resumed) of them resumed\n" }
         for outage in outages.all {
             let length = Self.milliseconds((outage.end ?? now) - outage.start)
-            text += "outage: \(length)\(outage.end == nil ? " and not over" : ""), \(outage.failed) failed\n"
+            text += "outage: \(length)\(outage.end == nil ? " and ongoing" : ""), \(outage.failed) failed\n"
         }
-        if outages.count > outages.all.count { text += "and \(outages.count - outages.all.count) outages more\n" }
+        if outages.count > outages.all.count { text += "outages not listed: \(outages.count - outages.all.count)\n" }
         guard let lastSuccess else { return text + "longest without an answer: all the time\n" }
         let atEnd = now - lastSuccess
         let longest = max(longestWithoutSuccess, atEnd)
         let silence = longest > intervalNs ? longest - intervalNs : 0
         text += "longest without an answer: \(Self.milliseconds(silence))"
-        if lagMax > 20_000_000 { text += "; this client itself was late by up to \(Self.milliseconds(lagMax))" }
+        if lagMax > 20_000_000 { text += "; this client fell behind schedule by up to \(Self.milliseconds(lagMax))" }
         return text + "\n"
     }
 

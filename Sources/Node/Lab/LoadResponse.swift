@@ -1,4 +1,4 @@
-// LoadResponse: one answer to the load client, read as checks and commands read theirs. Pure.
+// LoadResponse: parses one response for the load client, with the same reader as health checks. No I/O.
 
 import Proxy
 
@@ -10,19 +10,19 @@ struct LoadResponse {
         case refused
     }
 
-    /// The rest of a longer one isn't waited for.
+    /// The client doesn't wait for the rest of a longer body.
     private static let bodyBytesMax = 16 << 20
 
     private var reader = ResponseReader(readsBodyOf: StatusRanges([200...599]), bodyBytesMax: bodyBytesMax)
     private var isOld = false
     private var endsWithConnection = false
     private(set) var hasBegun = false
-    /// 0 until it is complete.
+    /// 0 until the response is complete.
     private(set) var status = 0
 
     var body: [UInt8] { reader.body }
 
-    /// Takes all of `input`.
+    /// Consumes all of `input`.
     mutating func read(_ input: inout [UInt8]) -> Step {
         if !hasBegun { isOld = input.starts(with: "HTTP/1.0".utf8) }
         hasBegun = hasBegun || !input.isEmpty
@@ -30,7 +30,7 @@ struct LoadResponse {
         return take(reader.read(input))
     }
 
-    /// The connection ended: is the response complete?
+    /// Handles the end of the connection, which may complete the response.
     mutating func end() -> Step {
         endsWithConnection = true
         return take(reader.end())
@@ -52,7 +52,7 @@ struct LoadResponse {
         return !endsWithConnection && !reader.isCut && (isOld ? said.contains("keep-alive") : !said.contains("close"))
     }
 
-    /// The text of the body's `message`, else who the body is from is unknown.
+    /// The server's name, from the `message` field of the demo API's body; nil if there is none.
     var who: String? {
         let text = String(decoding: body.prefix(4096), as: UTF8.self)
         guard let key = text.firstRange(of: "\"message\"") else { return nil }

@@ -1,5 +1,5 @@
-// NeighbourTable: makes the kernel forget the Ethernet address of an IP address, so that the next packet to it has to ask
-// who has it (RTM_DELNEIGH, rtnetlink(7)). For a client that is never helped by what it knew before. Needs CAP_NET_ADMIN.
+// NeighbourTable: deletes an entry from the kernel's neighbour cache (RTM_DELNEIGH, rtnetlink(7)), so that the next
+// packet triggers a new ARP or NDP lookup. Needs CAP_NET_ADMIN.
 
 import CLinux
 import Glibc
@@ -11,7 +11,7 @@ final class NeighbourTable {
     private let interface: UInt32
 
     init(interface name: String) throws(LabProblem) {
-        guard let found = Subprocess.interface(name) else { throw LabProblem("no interface \(name)") }
+        guard let found = Subprocess.interface(name) else { throw LabProblem("interface \(name) doesn't exist") }
         interface = UInt32(found.index)
         socket = clinux_netlink_socket(0, 0)  // NETLINK_ROUTE
         if socket < 0 { throw LabProblem(call: "netlink") }
@@ -19,7 +19,7 @@ final class NeighbourTable {
 
     deinit { System.close(socket) }
 
-    /// It doesn't matter whether there was something to forget.
+    /// Deletes the entry for `address`, if there is one.
     func forget(_ address: SocketAddress) {
         let bytes = (0..<16).map { place in
             UInt8(truncatingIfNeeded: (place < 8 ? address.high : address.low) >> (56 - 8 * UInt64(place % 8)))
@@ -30,7 +30,7 @@ final class NeighbourTable {
         let body = [UInt8(address.family), 0, 0, 0] + native(interface) + [0, 0, 0, 0] + attribute
         let head = native(UInt32(16 + body.count)) + native(UInt16(29)) + native(UInt16(1)) + native(UInt32(0))
         _ = LabSystem.send(socket, head + native(UInt32(0)) + body)
-        // Refusals (there was no entry) are not kept.
+        // Discard error replies, which mean that there was no entry.
         var (refusals, scratch): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 512))
         while case .moved = LabSystem.receive(socket, appendTo: &refusals, scratch: &scratch) {}
     }

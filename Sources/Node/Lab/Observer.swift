@@ -1,8 +1,8 @@
-// Observer: the hidden command `triad observe`: asks a link a thousand times a second who has an address, and writes down
-// who answered when. For the lab: an owner is a node that answers for the VIP, whatever it thinks of itself.
+// Observer: the hidden command `triad observe` sends a thousand ARP or NDP probes per second for an address, and logs
+// which host answered when. The lab treats whichever node answers as the VIP's owner, regardless of what it reports.
 //
-// It uses frames alone, never the kernel's own neighbour table, and runs above everything else where that is allowed,
-// since a moment in which it doesn't ask is a moment of which nothing is known. It says so when there was one.
+// The observer uses raw frames, never the kernel's neighbour cache. It runs at real-time priority if permitted, because
+// nothing is known about the time in which it sends no probes. It logs such stalls.
 
 import CLinux
 import Glibc
@@ -11,27 +11,32 @@ package import NodeBase
 
 package enum Observer {
     package static let command = Subcommand(
-        name: "observe", summary: "asks a link who has an address, for the lab",
+        name: "observe",
+        summary: "logs which hosts answer ARP or NDP probes for an address (used by the demo and tests)",
         positionals: [.init(name: "ADDRESS")],
         options: [
-            .value("interface", "NAME", "the link", required: true),
-            .value("log", "FILE", "who answered; AnswerTracker.swift says how to read it", required: true),
-            .value("every", "MICROSECONDS", "between two questions (1000)"),
+            .value("sets the interface to probe on", "NAME", "the link", required: true),
+            .value(
+                "log", "FILE", "writes the replies to FILE, in the format described in AnswerTracker.swift",
+                required: true),
+            .value("every", "MICROSECONDS", "sets the interval between probes (default 1000)"),
         ],
         hidden: true,
         run: { given throws(UsageProblem) in
             let address = given.required("ADDRESS")
             guard let target = SocketAddress(address: address, port: 0) else {
-                throw UsageProblem("\"\(address)\": an IP address is needed")
+                throw UsageProblem("\"\(address)\": expected an IP address")
             }
             let every = try given.integer("every", in: 200...1_000_000) ?? 1000
             return observe(target, on: given.required("interface"), log: given.required("log"), everyUs: every)
         })
 
-    /// ARP or neighbour solicitation, until it is killed.
+    /// Sends ARP requests or neighbour solicitations until the process is killed.
     private static func observe(_ target: SocketAddress, on name: String, log path: String, everyUs: Int) -> Int32 {
         do {
-            guard let interface = Subprocess.interface(name) else { throw LabProblem("no interface \(name)") }
+            guard let interface = Subprocess.interface(name) else {
+                throw LabProblem("interface \(name) doesn't exist")
+            }
             let log = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0o644)
             if log < 0 { throw LabProblem(call: "cannot write \(path)") }
             let bytes = interface.hardware
@@ -67,9 +72,9 @@ package enum Observer {
             self.log = log
         }
 
-        /// How often the log says that it is complete.
+        /// The interval between the log's completeness markers.
         private static let reportEvery: UInt64 = 50_000_000
-        /// A probe that is later than this is a hole in what was seen.
+        /// A probe that is delayed by more than this is logged as a stall.
         private static let stallMin: UInt64 = 3_000_000
 
         mutating func run(every: UInt64) -> Never {
@@ -82,12 +87,12 @@ package enum Observer {
                 let bytes = frames.request(number: probe)
                 sent[probe % ProbeFrames.slots] = (probe, now)
                 _ = clinux_send_frame(socket, interface, bytes, bytes.count)
-                // In one machine the answer is there when the call returns.
+                // On one machine, the reply has arrived by the time the call returns.
                 takeAnswers()
                 probe += 1
                 tracker.elapse(sent: now)
                 if now >= reportAt {
-                    // What is still on its way is of less than the grace ago.
+                    // Replies still in flight belong to probes within the grace period.
                     tracker.complete(at: now - AnswerTracker.graceNs, probes: probe)
                     reportAt = now + Self.reportEvery
                 }
@@ -102,7 +107,7 @@ package enum Observer {
                 switch frames.read(frame[...]) {
                 case .answer(let station, let slot):
                     let which = sent[slot ?? (probe % ProbeFrames.slots)]
-                    // Of IPv6 the last probe that was sent, which may not be the one numbered `probe` yet.
+                    // An IPv6 reply belongs to the last probe sent, which may be `probe - 1`.
                     let last = slot == nil && which.probe != probe ? sent[(probe + 63) % ProbeFrames.slots] : which
                     guard last.probe >= 0 else { continue }
                     tracker.answered(station, probe: last.probe, sent: last.at, at: System.bootNanoseconds())

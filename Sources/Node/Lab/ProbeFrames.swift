@@ -1,8 +1,8 @@
-// ProbeFrames: asks for the Ethernet address of an IP address, as a neighbour would, and reads what comes back. Pure.
+// ProbeFrames: builds the observer's ARP and NDP probes, and parses the replies. No I/O.
 //
-// IPv4: an ARP request (RFC 826), broadcast, from one of 64 addresses that nobody has: which of them an answer is for
-// tells which probe it answers. IPv6: a neighbour solicitation (RFC 4861, 4.3) to the solicited-node group, from a
-// link-local address of the probes' own. Its answer names no probe, so it belongs to the last one that was sent.
+// IPv4: a broadcast ARP request (RFC 826) from one of 64 unused addresses. The reply's destination identifies the
+// probe. IPv6: a neighbour solicitation (RFC 4861, 4.3) to the solicited-node group from a dedicated link-local
+// address. The reply doesn't identify the probe, so it is attributed to the last one sent.
 
 import Proxy
 
@@ -19,10 +19,10 @@ package struct ProbeFrames {
     private let target: [UInt8]
     private let isIPv6: Bool
     private let hardware: [UInt8]
-    /// The first of the probes' addresses: the last byte is free for a number.
+    /// The first source address of the probes. For IPv4, the slot is added to its last byte.
     private let source: [UInt8]
 
-    /// - Parameter hardware: the Ethernet address to answer to.
+    /// - Parameter hardware: the observer's MAC address, to which replies are sent.
     init(target: SocketAddress, hardware: [UInt8]) {
         isIPv6 = target.isIPv6
         self.hardware = hardware
@@ -32,7 +32,7 @@ package struct ProbeFrames {
             source = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0x77, 0, 0, 0, 0, 0, 0, 0x80]
         } else {
             self.target = Array(bytes(target.high).prefix(4))
-            // On the target's own link, or it may not answer.
+            // The source must be in the target's subnet, or the target may not reply.
             source = Array(self.target.prefix(3)) + [128]
         }
     }
@@ -59,7 +59,7 @@ package struct ProbeFrames {
         return [0x33, 0x33, 0xff] + tail + hardware + [0x86, 0xdd] + header + message
     }
 
-    /// What a frame says of the target; nil when it says nothing of it.
+    /// Parses a frame; nil if it isn't a reply or an announcement for the target.
     func read(_ frame: ArraySlice<UInt8>) -> Seen? {
         let frame = Array(frame)
         return isIPv6 ? readNeighbour(frame) : readARP(frame)
@@ -83,7 +83,7 @@ package struct ProbeFrames {
         guard frame.count >= 78, frame[12] == 0x86, frame[13] == 0xdd, frame[20] == 58, frame[54] == 136,
             Array(frame[62..<78]) == target
         else { return nil }
-        // The option with the target's link-layer address, else where the frame came from.
+        // Use the target link-layer address option if present, otherwise the frame's source.
         let hasOption = frame.count >= 86 && frame[78] == 2 && frame[79] == 1
         let station = (hasOption ? frame[80..<86] : frame[6..<12]).stationText
         if Array(frame[38..<54]) == source { return .answer(station: station, slot: nil) }

@@ -1,5 +1,5 @@
-// StreamEngine: the hidden command `triad streams`: clients that stay: slow downloads, one after the other, and WebSockets
-// that send a frame every so often and expect it back. For the lab: what a planned move may not break.
+// StreamEngine: the hidden command `triad streams` runs long-lived clients: consecutive slow downloads, and WebSockets
+// that send periodic frames and expect the echoes. The lab uses them to check that a planned failover breaks nothing.
 //
 // One thread, one reactor; nothing blocks. Each download and each echo ends as a LoadResult in the log.
 //
@@ -20,25 +20,26 @@ struct StreamOptions: Equatable {
     var bytes = 2 << 20
     var seconds = 10.0
     var webSockets = 1
-    /// Between two frames of a WebSocket.
+    /// The interval between a WebSocket's frames.
     var everyMs = 50
-    /// Without a byte, or an echo, for that long a stream has failed.
+    /// A stream fails after this long without a byte or an echo.
     var patienceMs = 3000
     var log = ""
 }
 
 package enum Streams {
     package static let command = Subcommand(
-        name: "streams", summary: "keeps downloads and WebSockets going, for the lab",
+        name: "streams", summary: "runs slow downloads and WebSockets (used by the demo and tests)",
         positionals: [.init(name: "URL")],
         options: [
             .value(
-                "log", "FILE", "a line for each download and each echo, as `triad load --log` writes", required: true),
-            .value("downloads", "N", "of /slow of the demo API at a time (5)"),
-            .value("bytes", "N", "of each download (2 MiB)"),
-            .value("seconds", "N", "that each download takes (10)"),
-            .value("websockets", "N", "on /echo of the demo API (1)"),
-            .value("patience", "MS", "without a byte or an echo; then it has failed (3000)"),
+                "log", "FILE", "writes one line per download and echo, in the format of `triad load --log`",
+                required: true),
+            .value("downloads", "N", "sets the number of concurrent downloads from the demo API's /slow (default 5)"),
+            .value("bytes", "N", "sets the size of each download (default 2 MiB)"),
+            .value("seconds", "N", "sets the duration of each download (default 10)"),
+            .value("websockets", "N", "sets the number of WebSockets to the demo API's /echo (default 1)"),
+            .value("patience", "MS", "fails a stream after MS milliseconds without data (default 3000)"),
         ],
         hidden: true,
         run: { given throws(UsageProblem) in
@@ -53,7 +54,7 @@ package enum Streams {
             return run(options)
         })
 
-    /// Until SIGINT.
+    /// Runs until SIGINT or SIGTERM.
     private static func run(_ options: StreamOptions) -> Int32 {
         do {
             var engine = try StreamEngine(options)
@@ -82,12 +83,12 @@ struct StreamEngine: ~Copyable {
         var channel = Channel.none
         var generation: UInt32 = 0
         var startedAt: UInt64 = 0
-        /// When it starts, or must have heard something.
+        /// When a resting client starts, or when an active one times out.
         var deadline: UInt64
         var input: [UInt8] = []
         /// Bytes of the body so far.
         var received = 0
-        /// Frames on their way: number and when it was sent.
+        /// The number and send time of each frame that awaits its echo.
         var awaited: [(number: Int, at: UInt64)] = []
         var frames = 0
         var nextFrameAt: UInt64 = 0
@@ -121,7 +122,7 @@ struct StreamEngine: ~Copyable {
         self.signals = signals
         let now = System.bootNanoseconds()
         for number in 0..<options.downloads {
-            // Not all at once: at any moment one of them is about to begin and one about to end.
+            // Stagger the downloads, so that a failover hits them at different stages.
             let delay = UInt64(options.seconds * 1e9 * Double(number) / Double(options.downloads))
             clients.append(Client(isWebSocket: false, name: "download-\(number + 1)", deadline: now + delay))
         }
@@ -215,7 +216,7 @@ struct StreamEngine: ~Copyable {
 
     private mutating func send(_ slot: Int, _ bytes: [UInt8]) {
         switch clients[slot].channel.send(bytes, from: 0) {
-        // Small against an empty send buffer. One that is full means that the peer has not read for a long time.
+        // Writes are small, so a full send buffer means that the peer hasn't read for a long time.
         case .moved(let count): if count < bytes.count { end(slot, .answerTimeout) }
         case .wouldBlock: end(slot, .answerTimeout)
         case .ended: end(slot, .closed)
@@ -284,7 +285,7 @@ struct StreamEngine: ~Copyable {
         guard clients[slot].state != .resting else { return }
         var began = clients[slot].startedAt
         if clients[slot].state == .echoing {
-            // Its outage begins with the first frame that didn't come back: now, where all of them had.
+            // The outage begins with the first frame that wasn't echoed, or now if all were.
             began = clients[slot].awaited.first?.at ?? System.bootNanoseconds()
         }
         note(clients[slot], from: began, outcome)

@@ -1,4 +1,4 @@
-// WebSocket: the few parts of RFC 6455 that an echo and its client need. Pure.
+// WebSocket: the parts of RFC 6455 that the echo server and its client need. No I/O.
 //
 // Frames are read one at a time and echoed as they are, fragments included; nothing is interpreted but the opcode.
 
@@ -30,10 +30,10 @@ enum WebSocket {
         case refused
     }
 
-    /// What the server answers to a client's key (RFC 6455, 4.2.2).
+    /// The Sec-WebSocket-Accept value for a client's key (RFC 6455, 4.2.2).
     static func accept(_ key: String) -> String { SHA1.webSocketAccept(Array(key.utf8)) }
 
-    /// Takes a frame from the front of `input`.
+    /// Parses and removes one frame from the front of `input`.
     static func read(_ input: inout [UInt8]) -> Step {
         guard input.count >= 2 else { return .needMore }
         guard input[0] & 0x70 == 0 else { return .refused }
@@ -57,7 +57,7 @@ enum WebSocket {
         return .frame(frame)
     }
 
-    /// - Parameter mask: of a client, four bytes; nil from a server.
+    /// - Parameter mask: four bytes for a client's frame; nil for a server's.
     static func write(_ frame: Frame, mask: [UInt8]? = nil) -> [UInt8] {
         let count = frame.payload.count
         let marked: UInt8 = mask == nil ? 0 : 0x80
