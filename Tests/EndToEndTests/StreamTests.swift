@@ -53,12 +53,12 @@ import Testing
 
     @Test func streamsTakeTheirTime() {
         var stream = APIStream(bytes: 1000, seconds: 10, startedAt: 5_000_000_000)
-        #expect(stream.take(at: 5_000_000_000) == [])
-        #expect(stream.take(at: 7_500_000_000) == (0..<250).map { UInt8($0) })
-        #expect(stream.take(at: 7_500_000_000) == [] && !stream.isOver)
-        #expect(stream.take(at: 99_000_000_000) == (250..<1000).map { UInt8($0 % 251) } && stream.isOver)
+        #expect(stream.dueBytes(at: 5_000_000_000) == [])
+        #expect(stream.dueBytes(at: 7_500_000_000) == (0..<250).map { UInt8($0) })
+        #expect(stream.dueBytes(at: 7_500_000_000) == [] && !stream.isOver)
+        #expect(stream.dueBytes(at: 99_000_000_000) == (250..<1000).map { UInt8($0 % 251) } && stream.isOver)
         var large = APIStream(bytes: 1 << 20, seconds: 0, startedAt: 0)
-        #expect(large.take(at: 1).count == 64 << 10)
+        #expect(large.dueBytes(at: 1).count == 64 << 10)
         let asked = APIRequest(head: Array("GET /slow?bytes=7&seconds=0.5 HTTP/1.1\r\n\r\n".utf8)[...])
         #expect(asked.stream(startingAt: 3) == APIStream(bytes: 7, seconds: 0.5, startedAt: 3))
     }

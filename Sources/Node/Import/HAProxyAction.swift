@@ -9,7 +9,7 @@ struct HAProxyAction {
     var members: [String] = []
     var fields: [ImportDraft.Rule.Field] = []
     /// The action denies access. It fails closed: its requests stay denied even if it can't be converted exactly.
-    var keepsOut = false
+    var denies = false
     /// The action exempts its requests from the later rules of the same list (`allow`, `accept`).
     var spares = false
     /// Describes the part of the action that isn't converted, or why none of it is.
@@ -20,9 +20,9 @@ struct HAProxyAction {
     /// Why the action is not needed.
     var needless: String?
     /// The parts of the request that the action modifies. Later haproxy conditions see the modified values.
-    var changes: Set<HAProxyScene.Part> = []
+    var changes: Set<HAProxyContext.Part> = []
 
-    var isNothing: Bool { members.isEmpty && fields.isEmpty && !keepsOut && !spares }
+    var isNothing: Bool { members.isEmpty && fields.isEmpty && !denies && !spares }
     /// The proxy responds itself, so the request reaches no server.
     var answers: Bool { members.contains { $0.hasPrefix("redirect: ") || $0.hasPrefix("answer: ") } }
     /// The header's value can't be converted. The rule only removes the header, so that clients can't forge it.
@@ -32,12 +32,12 @@ struct HAProxyAction {
 
     private init() {}
 
-    private init(lost loss: String, _ changes: Set<HAProxyScene.Part> = []) {
+    private init(lost loss: String, _ changes: Set<HAProxyContext.Part> = []) {
         (self.loss, self.changes) = (loss, changes)
     }
 
     /// - Parameter words: the words after the keyword, without the condition. Unrecognized words are left in it.
-    init(_ words: inout ImportWords, _ scene: HAProxyScene) {
+    init(_ words: inout ImportWords, _ context: HAProxyContext) {
         switch words.keyword {
         case "http-response" where words.next == "deny", "http-after-response" where words.next == "deny":
             self.init(refusing: &words, status: 502)
@@ -45,8 +45,8 @@ struct HAProxyAction {
         case "http-response" where words.next == "allow", "http-after-response" where words.next == "allow":
             self.init()
             spares = words.take() != nil
-        case "http-response", "http-after-response": self.init(change: &words, "Response", scene)
-        case "redirect": self.init(redirection: &words, scene)
+        case "http-response", "http-after-response": self.init(change: &words, "Response", context)
+        case "redirect": self.init(redirection: &words, context)
         case "block": self.init(refusing: &words, status: 403)
         case "tcp-request":
             _ = words.take()
@@ -55,13 +55,13 @@ struct HAProxyAction {
             _ = words.take()
             self.init(connection: &words)
             if !spares { loss = "Triad doesn't inspect what servers send" }
-        default: self.init(request: &words, scene)
+        default: self.init(request: &words, context)
         }
     }
 
     // MARK: http-request
 
-    private init(request words: inout ImportWords, _ scene: HAProxyScene) {
+    private init(request words: inout ImportWords, _ context: HAProxyContext) {
         let verb = words.next ?? ""
         switch verb {
         case "allow":
@@ -88,8 +88,8 @@ struct HAProxyAction {
             _ = words.takeAll()
         case "redirect":
             _ = words.take()
-            self.init(redirection: &words, scene)
-        case "replace-path", "set-path": self.init(path: &words, scene)
+            self.init(redirection: &words, context)
+        case "replace-path", "set-path": self.init(path: &words, context)
         case "set-nice", "wait-for-handshake":
             self.init()
             needless = "Triad has no request priorities, and always waits for the TLS handshake"
@@ -106,7 +106,7 @@ struct HAProxyAction {
             self.init(lost: Self.rewriting, [name == "host" ? .host : .field(name)])
         case _ where verb.hasPrefix("track-sc") || verb.hasPrefix("sc-"):
             self.init(lost: "configure per-client rate limits in frontends[].perSource")
-        default: self.init(change: &words, "Request", scene)
+        default: self.init(change: &words, "Request", context)
         }
     }
 
@@ -116,7 +116,7 @@ struct HAProxyAction {
     private init(refusing words: inout ImportWords, status: Int) {
         self.init()
         _ = words.take()
-        keepsOut = true
+        denies = true
         let status = words.take("deny_status") || words.take("status") ? words.takeNumber(200...599) ?? 0 : status
         members = ["answer: \(RuleAnswer.statuses.contains(status) ? status : 403)"]
         if !RuleAnswer.statuses.contains(status) { loss = "a rule can't respond with status \(status)" }
@@ -126,14 +126,14 @@ struct HAProxyAction {
     private init(returning words: inout ImportWords) {
         self.init(refusing: &words, status: 200)
         // A 2xx response is a public page, not a denial.
-        keepsOut = !members.contains { $0.hasPrefix("answer: 2") }
+        denies = !members.contains { $0.hasPrefix("answer: 2") }
         if !words.rest.isEmpty { loss = "a rule sets only the status; configure the body in frontends[].errorPages" }
     }
 
     // MARK: headers
 
     /// `set-header NAME FORMAT`, `add-header`, `del-header NAME`.
-    private init(change words: inout ImportWords, _ message: String, _ scene: HAProxyScene) {
+    private init(change words: inout ImportWords, _ message: String, _ context: HAProxyContext) {
         let verb = words.next ?? ""
         guard ["set-header", "add-header", "del-header"].contains(verb), let name = words.rest.dropFirst().first else {
             self.init(lost: Self.rewriting)
@@ -155,7 +155,7 @@ struct HAProxyAction {
             if words.rest.isEmpty { fields = [removal] } else { loss = "a rule can remove headers only by exact name" }
             return
         }
-        var format = HAProxyFormat(scene)
+        var format = HAProxyFormat(context)
         guard let value = words.next.flatMap({ format.text($0, inResponse: message == "Response") }) else {
             loss =
                 "the value can't be converted: the placeholders are {client}, {host}, {path}, {query} and {requestId}"
@@ -175,7 +175,7 @@ struct HAProxyAction {
     // MARK: redirections and paths
 
     /// `location URL`, `prefix URL` or `scheme https`, with `code` and `drop-query`.
-    private init(redirection words: inout ImportWords, _ scene: HAProxyScene) {
+    private init(redirection words: inout ImportWords, _ context: HAProxyContext) {
         self.init()
         advice = "replace answer with redirect: \"…\""
         var (kind, place, status, dropsQuery) = ("", "", 302, false)
@@ -189,16 +189,16 @@ struct HAProxyAction {
             default: words.leave(option)
             }
         }
-        var format = HAProxyFormat(scene)
+        var format = HAProxyFormat(context)
         guard Redirection.statuses.contains(status), words.left.isEmpty,
             let target = format.text(place).flatMap({ Self.target(kind, $0, dropsQuery: dropsQuery) }),
-            !scene.hasChanged(.path) || kind == "location", kind != "scheme" || !scene.hasChanged(.host)
+            !context.hasChanged(.path) || kind == "location", kind != "scheme" || !context.hasChanged(.host)
         else {
             members = [Self.refused]
             loss = "this redirect can't be expressed as a rule"
             return
         }
-        if kind == "scheme", ![80, 443].contains(scene.port) { remark = "{host} doesn't include the port" }
+        if kind == "scheme", ![80, 443].contains(context.port) { remark = "{host} doesn't include the port" }
         remark = remark ?? format.remark
         members = ["redirect: \(ImportText.quoted(target))", "status: \(status)"]
     }
@@ -223,7 +223,7 @@ struct HAProxyAction {
     }
 
     /// Converts `replace-path ^/api/(.*) /\1` and `set-path %[path,regsub(^/api/,/)]`, which replace or strip a prefix.
-    private init(path words: inout ImportWords, _ scene: HAProxyScene) {
+    private init(path words: inout ImportWords, _ context: HAProxyContext) {
         self.init(lost: Self.rewriting, [.path])
         let arguments = Array(words.rest.dropFirst())
         var (from, to) = ("", "")
@@ -242,7 +242,7 @@ struct HAProxyAction {
             path.hasPrefix("/") && path.hasSuffix("/") && Configuration.Route.isPath(path)
                 && RequestPath.normalized(path) == path && !path.contains { "\\.[]()*+?|^$".contains($0) }
         }
-        guard isUsual(from), isUsual(to), from != "/", !scene.hasChanged(.path) else { return }
+        guard isUsual(from), isUsual(to), from != "/", !context.hasChanged(.path) else { return }
         _ = words.takeAll()
         loss = nil
         let old = ImportText.quoted(String(from.dropLast()))

@@ -84,8 +84,8 @@ extension HAProxyReader {
         backend.stickCookie = cookie(proxy)
         backend.discovery = proxy.discovery
         var names = ImportNames()
-        var places: Set<SocketAddress> = []
-        for server in proxy.servers { add(server, to: &backend, first: first, &names, &places) }
+        var addresses: Set<SocketAddress> = []
+        for server in proxy.servers { add(server, to: &backend, first: first, &names, &addresses) }
         if let template = proxy.template {
             backend.maxConnections = template.options.maxConnections
             differences(template, backend, first: first)
@@ -137,8 +137,8 @@ extension HAProxyReader {
         check.interval = min(max(first.interval ?? 2000, 50), 3_600_000)
         check.rise = first.rise ?? 2
         check.fall = first.fall ?? 3
-        let places = Set(checked.map { [$0.options.checkAddress ?? "", "\($0.options.checkPort ?? 0)"] })
-        if places.count > 1 {
+        let addresses = Set(checked.map { [$0.options.checkAddress ?? "", "\($0.options.checkPort ?? 0)"] })
+        if addresses.count > 1 {
             let remedy =
                 "all servers of a backend share one check.port; falling back to a TCP check of each server's own port"
             for server in checked where server.options.checkPort != nil || server.options.checkAddress != nil {
@@ -177,7 +177,7 @@ extension HAProxyReader {
 
     private mutating func add(
         _ server: HAProxyProxy.Server, to backend: inout ImportDraft.Backend, first: HAProxyServerOptions,
-        _ names: inout ImportNames, _ places: inout Set<SocketAddress>
+        _ names: inout ImportNames, _ addresses: inout Set<SocketAddress>
     ) {
         let (line, options) = (server.line, server.options)
         let shown = "server \(server.name) \(line.words[2])"
@@ -188,9 +188,9 @@ extension HAProxyReader {
                     "a server needs a TCP address; Unix sockets, port ranges and port offsets aren't supported"))
             return
         }
-        var (added, outcome) = placed(server, address)
+        var (added, outcome) = withAddress(server, address)
         added.id = names.add(server.name)
-        if let address = added.address, !places.insert(address).inserted {
+        if let address = added.address, !addresses.insert(address).inserted {
             notes.add(
                 line.number, shown,
                 .notConverted("another server of this backend has the same address; raise that server's weight instead")
@@ -213,7 +213,7 @@ extension HAProxyReader {
     }
 
     /// Converts the server's address. A missing port or a loopback address gets a DECIDE comment.
-    private func placed(
+    private func withAddress(
         _ server: HAProxyProxy.Server, _ address: HAProxyAddress
     ) -> (ImportDraft.Server, ImportNote.Outcome) {
         var added = ImportDraft.Server(id: server.name, port: address.port)

@@ -17,7 +17,7 @@ struct HAProxyBind: Sendable {
     /// From `proto`; nil: the protocol is detected from the client's first bytes.
     var isHTTP2: Bool?
     /// Why the frontend must deny all clients: it would otherwise admit clients that haproxy denies.
-    var closure: String?
+    var denialReason: String?
     var line: ImportLine
     /// The line as it appears in notes.
     var text: String { line.text }
@@ -68,7 +68,7 @@ struct HAProxyBind: Sendable {
                 model.isHTTP2 = false
                 tls.protocols = ["http/1.1"]
             case "interface", "namespace":
-                model.closure = "haproxy listened only on \(words.take() ?? "")"
+                model.denialReason = "haproxy listened only on \(words.take() ?? "")"
                 notes.add(number, "bind … \(option)", .notConverted(places))
             default:
                 if tls.read(option, &words, &notes) { continue }

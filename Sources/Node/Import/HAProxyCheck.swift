@@ -95,13 +95,13 @@ struct HAProxyCheck: Sendable {
     /// Adds the notes for the check lines. Call it at the end of the section.
     func finish(_ notes: inout ImportNotes) {
         let aside = ImportNote.Outcome.notNeeded("haproxy ignores this without `option tcp-check`")
-        for (place, words) in connects.enumerated() {
+        for (index, words) in connects.enumerated() {
             let only = "a check can open only one connection, to one port"
             notes.settle(
                 words,
                 !isTalk
                     ? aside
-                    : connects.count > 1 || place > 0
+                    : connects.count > 1 || index > 0
                         ? .notConverted(only) : .converted("backends[].check of type \"tcp\""))
         }
         for line in talk {
@@ -176,7 +176,7 @@ struct HAProxyCheck: Sendable {
     }
 
     /// Discards the check settings inherited from `defaults`, at the section's first check line.
-    private mutating func takeOver(keepsRequest: Bool = false) {
+    private mutating func dropInherited(keepsRequest: Bool = false) {
         if isOwn { return }
         isOwn = true
         (statuses, text, connectPort, isOverTLS, isConnected) = (nil, nil, nil, false, false)
@@ -186,7 +186,7 @@ struct HAProxyCheck: Sendable {
 
     /// `option httpchk METHOD PATH VERSION`. Headers may follow the version: `HTTP/1.1\r\nHost:\ www`.
     private mutating func option(_ line: ImportWords) {
-        takeOver()
+        dropInherited()
         kind = .http
         var words = line
         _ = words.take()
@@ -214,7 +214,7 @@ struct HAProxyCheck: Sendable {
         switch name {
         case "send" where words.next != nil: send(words)
         case "expect" where words.next != nil:
-            takeOver(keepsRequest: true)
+            dropInherited(keepsRequest: true)
             while let option = words.next, Self.expectOptions.contains(option) {
                 _ = words.take()
                 let value = words.take() ?? ""
@@ -224,13 +224,13 @@ struct HAProxyCheck: Sendable {
             if case .notConverted = outcome { lost.append(line.line) }
             lines.append((words, outcome))
         case "connect" where !isConnected:
-            takeOver(keepsRequest: true)
+            dropInherited(keepsRequest: true)
             isConnected = true
             connect(&words)
             if !words.isEmpty { obstacle = "a check can send only one request, to the server's own address" }
             lines.append((words, .converted("backends[].check.tls, port")))
         case "connect", "set-var", "unset-var":
-            takeOver()
+            dropInherited()
             obstacle = "a check can send only one request, to one port"
             lines.append((words, .converted("")))
         default: return .unknown
@@ -241,7 +241,7 @@ struct HAProxyCheck: Sendable {
     /// `http-check send meth GET uri /up ver HTTP/1.1 hdr Host www body …`. Notes omit header values, which may be
     /// secret.
     private mutating func send(_ line: ImportWords) {
-        takeOver()
+        dropInherited()
         var words = line
         words.shown = "http-check send"
         var keys: [String] = []

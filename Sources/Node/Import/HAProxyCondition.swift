@@ -36,7 +36,7 @@ struct HAProxyCondition {
         ] as [String: [String]]).mapValues { [$0[...]] }
 
     /// - Parameter words: `if …` or `unless …`; empty matches every request.
-    init(_ words: ArraySlice<String>, _ acls: ACLs, _ scene: HAProxyScene) {
+    init(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyContext) {
         isUnless = words.first == "unless"
         if words.isEmpty {
             rows = [[]]
@@ -44,17 +44,17 @@ struct HAProxyCondition {
         }
         let terms = words.dropFirst()
         var (start, isInside) = (terms.startIndex, false)
-        for (place, word) in zip(terms.indices, terms) {
+        for (index, word) in zip(terms.indices, terms) {
             // Inside braces, `||` is a pattern and not an operator.
             isInside = word.last == "{" || isInside && word != "}"
             guard !isInside, word == "or" || word == "||" else { continue }
-            rows.append(row(terms[start..<place], acls, scene))
-            start = place + 1
+            rows.append(row(terms[start..<index], acls, context))
+            start = index + 1
         }
-        rows.append(row(terms[start...], acls, scene))
+        rows.append(row(terms[start...], acls, context))
     }
 
-    private mutating func row(_ words: ArraySlice<String>, _ acls: ACLs, _ scene: HAProxyScene) -> [Term] {
+    private mutating func row(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyContext) -> [Term] {
         var (terms, rest, isNegated) = ([Term](), words, false)
         func add(_ tests: [HAProxyTest]) {
             terms.append(Term(tests: tests, isNegated: isNegated))
@@ -66,17 +66,17 @@ struct HAProxyCondition {
                 word.removeFirst()
             }
             // A negated term is an exception to the denial, and exceptions match paths exactly as written.
-            var scene = scene
-            scene.isRefusal = scene.isRefusal && isNegated == isUnless
+            var context = context
+            context.isRefusal = context.isRefusal && isNegated == isUnless
             if word == "{" {
                 let test = rest.prefix { $0 != "}" }
                 let isClosed = test.endIndex < rest.endIndex
-                add([isClosed ? HAProxyTest(test, scene) : HAProxyTest(unknown: "unclosed {")])
+                add([isClosed ? HAProxyTest(test, context) : HAProxyTest(unknown: "unclosed {")])
                 rest = rest.dropFirst(test.count +| 1)
             } else if !word.isEmpty {
                 names.insert(word)
                 let lines = acls[word] ?? Self.standard[word]
-                add(lines?.map { HAProxyTest($0, scene) } ?? [HAProxyTest(unknown: "acl \(word) is not defined")])
+                add(lines?.map { HAProxyTest($0, context) } ?? [HAProxyTest(unknown: "acl \(word) is not defined")])
             }
         }
         return terms.isEmpty ? [Term(tests: [HAProxyTest(unknown: "the condition is empty")], isNegated: false)] : terms

@@ -4,11 +4,11 @@
 import Proxy
 
 struct HAProxyFormat {
-    let scene: HAProxyScene
+    let context: HAProxyContext
     /// How the converted template differs from the original.
     private(set) var remark: String?
 
-    init(_ scene: HAProxyScene) { self.scene = scene }
+    init(_ context: HAProxyContext) { self.context = context }
 
     /// Returns the template, or nil if `format` can't be converted.
     /// - Parameter inResponse: the template is the value of a response header.
@@ -43,15 +43,15 @@ struct HAProxyFormat {
             rest = rest.dropFirst(name.count)
         }
         switch name {
-        case "src", "ci": return scene.hasChanged(.source) ? nil : "{client}"
-        case "unique-id", "ID": return scene.makesIDs ? "{requestId}" : ""
-        case "dst_port", "fp": return scene.acceptsProxy ? nil : "\(scene.port)"
-        case "ssl_fc": return scene.isTLS ? "1" : "0"
-        case "path": return scene.hasChanged(.path) ? nil : "{path}"
-        case "query": return scene.hasChanged(.query) ? nil : "{query}"
+        case "src", "ci": return context.hasChanged(.source) ? nil : "{client}"
+        case "unique-id", "ID": return context.makesIDs ? "{requestId}" : ""
+        case "dst_port", "fp": return context.acceptsProxy ? nil : "\(context.port)"
+        case "ssl_fc": return context.isTLS ? "1" : "0"
+        case "path": return context.hasChanged(.path) ? nil : "{path}"
+        case "query": return context.hasChanged(.query) ? nil : "{query}"
         case "hdr(host)", "req.hdr(host)":
-            if ![80, 443].contains(scene.port) { remark = "{host} doesn't include the port" }
-            return scene.hasChanged(.host) ? nil : "{host}"
+            if ![80, 443].contains(context.port) { remark = "{host} doesn't include the port" }
+            return context.hasChanged(.host) ? nil : "{host}"
         case _ where name.hasPrefix("str(") && name.hasSuffix(")"):
             let text = String(name.dropFirst(4).dropLast())
             // A closing parenthesis in the middle means that converters follow.

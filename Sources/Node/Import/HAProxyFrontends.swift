@@ -17,7 +17,7 @@ struct HAProxyPorts {
         taken[port]?[""] ?? taken[port]?[address ?? ""]
     }
 
-    mutating func take(_ port: UInt16, _ address: String?, _ frontend: String) {
+    mutating func claim(_ port: UInt16, _ address: String?, _ frontend: String) {
         taken[port, default: [:]][address ?? ""] = frontend
     }
 }
@@ -54,28 +54,30 @@ extension HAProxyReader {
     private mutating func add(
         _ bind: HAProxyBind, _ proxy: HAProxyProxy, _ backends: [String: HAProxyProxy], serverCounts: [String: Int]
     ) {
-        let entrance = entrance(bind, of: proxy)
-        if let tls = entrance.tls, tls.certificates.isEmpty {
+        let security = security(bind, of: proxy)
+        if let tls = security.tls, tls.certificates.isEmpty {
             return notes.add(bind.line.number, bind.text, .notConverted(HAProxyKnown.tls))
         }
-        var scene = HAProxyScene(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
+        var context = HAProxyContext(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
         let address = bind.address == HAProxyBind.everyIPv4 ? nil : bind.address
-        scene.address = address.flatMap { SocketAddress(address: $0, port: 0) }
-        scene.serverCounts = serverCounts
-        (scene.acceptsProxy, scene.makesIDs) = (bind.acceptsProxy, proxy.makesIDs)
-        var rules = HAProxyRules(scene, backends: backendNames, file: notes.file)
+        context.address = address.flatMap { SocketAddress(address: $0, port: 0) }
+        context.serverCounts = serverCounts
+        (context.acceptsProxy, context.makesIDs) = (bind.acceptsProxy, proxy.makesIDs)
+        var rules = HAProxyRules(context, backends: backendNames, file: notes.file)
         if let line = proxy.monitor { monitor(line, &rules) }
-        for host in entrance.guarded {
+        for host in security.guarded {
             var rule = ImportDraft.Rule(members: [HAProxyAction.refused])
             rule.match.conditions.hosts = [host]
             rule.question = "line \(bind.line.number) requires a client certificate for this host only"
             rules.add(rule)
         }
-        rules.take(proxy.rules)
+        rules.convert(proxy.rules)
         for choice in proxy.choices { rules.choose(choice) }
         let named = proxy.defaultBackend.map { $0.words.last ?? "" }
-        if rules.rest == nil, let rest = named.flatMap({ backendNames[$0] }) { rules.takeRest(rest.rules) }
-        if let closure = entrance.closure ?? Self.closure(bind, proxy) { rules.close(bind.line, closure) }
+        if rules.rest == nil, let rest = named.flatMap({ backendNames[$0] }) { rules.convertDefault(rest.rules) }
+        if let denialReason = security.denialReason ?? Self.denialReason(bind, proxy) {
+            rules.close(bind.line, denialReason)
+        }
         notes.add(rules.notes)
         var frontend = ImportDraft.Frontend(
             name: ports.names.add(proxy.name), address: bind.address, port: Int(bind.port), isHTTP: !proxy.isTCP,
@@ -83,8 +85,8 @@ extension HAProxyReader {
         frontend.rules = rules.rules
         frontend.questions = rules.questions
         frontend.maxConnections = proxy.maxConnections
-        frontend.tls = entrance.tls
-        frontend.http2 = proxy.isTCP ? nil : http2(bind, proxy, entrance.protocols)
+        frontend.tls = security.tls
+        frontend.http2 = proxy.isTCP ? nil : http2(bind, proxy, security.protocols)
         if bind.acceptsProxy { frontend.acceptProxy = ["0.0.0.0/0", "::/0"] }
         let reached =
             [proxy] + (proxy.choices.map { $0.line.words[1] } + (named.map { [$0] } ?? [])).compactMap { backends[$0] }
@@ -110,12 +112,12 @@ extension HAProxyReader {
             notes.add(line.number, line.text, .converted("frontends[].rules or routes, wherever the acl is used"))
         }
         draft.frontends.append(frontend)
-        ports.take(bind.port, address, frontend.name)
+        ports.claim(bind.port, address, frontend.name)
     }
 
     /// Returns a reason to deny all clients if this wildcard bind would admit clients that haproxy denies at a specific
     /// address.
-    private static func closure(_ bind: HAProxyBind, _ proxy: HAProxyProxy) -> String? {
+    private static func denialReason(_ bind: HAProxyBind, _ proxy: HAProxyProxy) -> String? {
         let isEverywhere = bind.address == nil || bind.address == HAProxyBind.everyIPv4
         let isAsked = proxy.binds.contains { other in
             other.port == bind.port && other.tls?.verifies == "required" && other.tls?.demand != bind.tls?.demand

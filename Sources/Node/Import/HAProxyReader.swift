@@ -18,7 +18,7 @@ struct HAProxyReader {
     private var proxies: [HAProxyProxy] = []
     /// `crt-base` and `ca-base`.
     var certificateFolder: String?
-    var authorityFolder: String?
+    var caFolder: String?
     /// `ssl-default-bind-options`
     var bindVersions = HAProxyTLSVersions()
     private var serverDefaults = HAProxyServerOptions()
@@ -104,7 +104,7 @@ struct HAProxyReader {
             certificateFolder = words.take()
             return .converted("the directory prefix in frontends[].tls.certificates")
         case "ca-base":
-            authorityFolder = words.take()
+            caFolder = words.take()
             return .converted("the directory prefix in clientCA and caFile")
         case "setenv", "presetenv", "unsetenv":
             _ = words.takeAll()
@@ -129,7 +129,7 @@ struct HAProxyReader {
             }
         }
         if words.keyword.contains("server") {
-            if versions.isOldRefused == true { words.leave("TLSv1.3") }
+            if versions.isTLS13Only == true { words.leave("TLSv1.3") }
             return .notNeeded("Triad connects to servers with TLS 1.2 or 1.3")
         }
         bindVersions = versions
@@ -253,7 +253,7 @@ struct HAProxyReader {
     private mutating func status(_ proxy: HAProxyProxy) {
         // The status port has no rules or client certificates, so a protected statistics page gets a password instead.
         let asksClients = proxy.binds.contains { bind in
-            bind.closure != nil || bind.tls.map { !$0.demand.isEmpty || !$0.lists.isEmpty } == true
+            bind.denialReason != nil || bind.tls.map { !$0.demand.isEmpty || !$0.lists.isEmpty } == true
         }
         let isGuarded = proxy.isStatsOnly && (!proxy.rules.isEmpty || asksClients)
         draft.status.user = draft.status.user ?? proxy.statsUser ?? (isGuarded ? "admin" : nil)

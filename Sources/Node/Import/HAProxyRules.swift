@@ -22,7 +22,7 @@ struct HAProxyRules {
     private(set) var rest: String?
     private(set) var questions: [String] = []
     private(set) var notes: ImportNotes
-    private(set) var scene: HAProxyScene
+    private(set) var context: HAProxyContext
     /// The first line that tests the client's address or puts it in a header.
     private(set) var sourceLine: ImportLine?
     /// The ACL names that the conditions use.
@@ -34,69 +34,69 @@ struct HAProxyRules {
     /// The note that deny rules match more paths than in haproxy has been added. It appears only once.
     private var isWidened = false
 
-    init(_ scene: HAProxyScene, backends: [String: HAProxyBackendName], file: String) {
-        (self.scene, self.backends) = (scene, backends)
+    init(_ context: HAProxyContext, backends: [String: HAProxyBackendName], file: String) {
+        (self.context, self.backends) = (context, backends)
         notes = ImportNotes(file: file)
     }
 
     // MARK: the rules of one section
 
     /// - Parameter lines: `tcp-request`, `http-request`, `redirect` and similar rules.
-    mutating func take(_ lines: [HAProxyProxy.Rule]) { take(lines, of: Share()) }
+    mutating func convert(_ lines: [HAProxyProxy.Rule]) { convert(lines, of: Share()) }
 
     /// Converts the rules of the default backend.
-    mutating func takeRest(_ lines: [HAProxyProxy.Rule]) {
-        take(lines, of: Share(others: others))
+    mutating func convertDefault(_ lines: [HAProxyProxy.Rule]) {
+        convert(lines, of: Share(others: others))
     }
 
-    private mutating func take(_ lines: [HAProxyProxy.Rule], of share: Share) {
+    private mutating func convert(_ lines: [HAProxyProxy.Rule], of share: Share) {
         // haproxy evaluates all rules of one kind before the next kind.
         for kind in HAProxyProxy.Rule.Kind.allCases {
             var spared: [Configuration.Conditions] = []
             let own = lines.filter { $0.kind == kind }
             let last = own.lastIndex { !$0.accepts } ?? -1
-            for (place, rule) in own.enumerated() {
-                if place > last {
+            for (index, rule) in own.enumerated() {
+                if index > last {
                     notes.add(rule.line.number, rule.line.text, .notNeeded("no later rule needs this exception"))
                 } else {
-                    take(rule, of: share, sparing: &spared)
+                    convert(rule, of: share, sparing: &spared)
                 }
             }
         }
     }
 
-    private mutating func take(
+    private mutating func convert(
         _ rule: HAProxyProxy.Rule, of share: Share, sparing spared: inout [Configuration.Conditions]
     ) {
         var words = ImportWords(rule.line)
-        if scene.isTCP, rule.kind.needsHTTP, rule.isTCP {
+        if context.isTCP, rule.kind.needsHTTP, rule.isTCP {
             return notes.add(rule.line.number, words.shown, .notNeeded("haproxy ignores this in mode tcp"))
         }
         let asked = words.takeCondition()
-        scene.isResponse = rule.kind.isOfResponses
-        var action = HAProxyAction(&words, scene)
-        if scene.isTCP, rule.kind.needsHTTP, !action.keepsOut {
+        context.isResponse = rule.kind.isOfResponses
+        var action = HAProxyAction(&words, context)
+        if context.isTCP, rule.kind.needsHTTP, !action.denies {
             let why = "the frontend also has backends in mode tcp, so it doesn't parse HTTP"
             return notes.settle(words, .notConverted(why))
         }
-        var early = scene
+        var early = context
         early.isRefusal = action.members == [HAProxyAction.refused]
         // At this stage haproxy hasn't read the PROXY header, so `src` is the upstream proxy's address.
-        if rule.kind == .connection, scene.acceptsProxy {
+        if rule.kind == .connection, context.acceptsProxy {
             early.changed.insert(.source)
             (early.acceptsProxy, action.advice) = (false, "list the upstream proxies in acceptProxy")
         }
         let condition = HAProxyCondition(asked, rule.acls, early)
-        if condition.sparesClients, action.answers, !action.keepsOut {
+        if condition.sparesClients, action.answers, !action.denies {
             // The rule may be a redirect to a login page, so fail closed.
-            (action.members, action.keepsOut) = ([HAProxyAction.refused], true)
+            (action.members, action.denies) = ([HAProxyAction.refused], true)
         }
         acls.formUnion(condition.names)
-        defer { scene.changed.formUnion(action.changes) }
+        defer { context.changed.formUnion(action.changes) }
         if let why = action.needless { return notes.settle(words, .notNeeded(why)) }
         if condition.match(.above)?.isNone == true {
             let lost = condition.differences.first
-            if lost != nil, action.keepsOut { questions.append(Self.question(rule.line)) }
+            if lost != nil, action.denies { questions.append(Self.question(rule.line)) }
             return notes.settle(
                 words, lost.map { .notConverted($0) } ?? .notNeeded("the condition never matches on this port"))
         }
@@ -111,12 +111,12 @@ struct HAProxyRules {
                 isExact ? .converted("frontends[].rules, as exceptions in the later rules") : .notConverted(remedy))
         }
         if action.isNothing { return notes.settle(words, .notConverted(Self.list(differences))) }
-        let bound: HAProxyMatch.Bound = action.keepsOut || action.losesValue ? .above : .near
+        let bound: HAProxyMatch.Bound = action.denies || action.losesValue ? .above : .near
         let sparing = HAProxyMatch(unless: spared)
         var match = condition.match(bound).flatMap { $0.and(share.match, bound) }.flatMap {
             spared.isEmpty ? $0 : $0.and(sparing, bound)
         }
-        if !action.keepsOut, !action.fields.isEmpty {
+        if !action.denies, !action.fields.isEmpty {
             // Every matching rule changes headers, even after the deciding rule, so exclude earlier backends' requests.
             let others: [Configuration.Conditions]? = share.others ?? (action.losesValue ? [] : nil)
             match = others.flatMap { match?.and(HAProxyMatch(unless: $0), bound) }
@@ -141,7 +141,7 @@ struct HAProxyRules {
     ) {
         let isExact = differences.isEmpty && condition.match(.near) != nil
         let remarks = condition.remarks + (action.remark.map { [$0] } ?? [])
-        if action.keepsOut, !isExact {
+        if action.denies, !isExact {
             let why = differences.isEmpty ? "rules can't express this condition" : Self.list(differences)
             return notes.settle(
                 words,
@@ -198,7 +198,7 @@ struct HAProxyRules {
     }
 
     private static func question(_ line: ImportLine, _ action: HAProxyAction) -> String? {
-        guard action.keepsOut || action.loss != nil && action.fields.isEmpty else { return nil }
+        guard action.denies || action.loss != nil && action.fields.isEmpty else { return nil }
         return "line \(line.number) can't be converted exactly: \(action.advice.map { "\($0): " } ?? "")\(line.text)"
     }
 
@@ -212,10 +212,10 @@ struct HAProxyRules {
         if let last {
             return notes.settle(words, .notNeeded("no request reaches this rule: line \(last) matches all of them"))
         }
-        scene.isResponse = false
-        let condition = HAProxyCondition(asked, rule.acls, scene)
+        context.isResponse = false
+        let condition = HAProxyCondition(asked, rule.acls, context)
         acls.formUnion(condition.names)
-        if let map = HAProxyMap(name, open: scene.open) { return choose(words, map, condition) }
+        if let map = HAProxyMap(name, open: context.open) { return choose(words, map, condition) }
         guard let backend = backends[name] else {
             let remedy =
                 name.contains("%[")
@@ -257,9 +257,9 @@ struct HAProxyRules {
     /// Adds the backend's own rules, followed by the rules that select the backend.
     private mutating func choose(_ backend: HAProxyBackendName, _ match: HAProxyMatch, _ line: ImportLine) {
         if match.asksForSource { sourceLine = sourceLine ?? line }
-        let changed = scene.changed
-        take(backend.rules, of: Share(match: match, others: others))
-        scene.changed = changed
+        let changed = context.changed
+        convert(backend.rules, of: Share(match: match, others: others))
+        context.changed = changed
         if match.isAll {
             (rest, last) = (backend.name, line.number)
             return
@@ -277,7 +277,7 @@ struct HAProxyRules {
             return notes.settle(words, .notConverted(Self.list(condition.differences)))
         }
         for entry in map.entries {
-            let test = HAProxyTest(entry.words[...], scene)
+            let test = HAProxyTest(entry.words[...], context)
             guard let backend = backends[entry.backend], let near = test.near,
                 let match = HAProxyMatch(near).and(asked, .near)
             else {

@@ -98,7 +98,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
     /// Parses all options, and adds a note for each that maps to no configuration key.
     mutating func read(_ words: inout ImportWords, shown: String, _ notes: inout ImportNotes) {
         while let option = words.take() {
-            if tls.read(option, &words, shown, &notes) || takeBack(option) || take(option, &words) { continue }
+            if tls.read(option, &words, shown, &notes) || turnOff(option) || take(option, &words) { continue }
             let number = words.line.number
             // `init-addr` with an IP address: a fallback while the name doesn't resolve.
             let isFallback = option == "init-addr" && words.next?.contains { ".:".contains($0) } == true
@@ -119,7 +119,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
     }
 
     /// Applies an option that turns off an option of `default-server`. Returns false for any other.
-    private mutating func takeBack(_ option: String) -> Bool {
+    private mutating func turnOff(_ option: String) -> Bool {
         switch option {
         case "no-check": isChecked = false
         case "enabled": isDisabled = false

@@ -7,7 +7,7 @@ import NodeConfiguration
 /// The allowed TLS versions. Triad supports either 1.2 and 1.3, or 1.3 only.
 struct HAProxyTLSVersions: Sendable, Equatable {
     /// Only TLS 1.3 is allowed; nil if unspecified.
-    var isOldRefused: Bool?
+    var isTLS13Only: Bool?
 
     /// Parses an option about versions, ciphers or tickets; returns nil for any other.
     mutating func read(_ option: String, _ words: inout ImportWords) -> ImportNote.Outcome? {
@@ -15,11 +15,11 @@ struct HAProxyTLSVersions: Sendable, Equatable {
         switch option {
         case "ssl-min-ver":
             let version = words.take() ?? ""
-            isOldRefused = version == "TLSv1.3"
+            isTLS13Only = version == "TLSv1.3"
             return ["TLSv1.2", "TLSv1.3"].contains(version)
                 ? .converted("tls.minVersion") : .notConverted("Triad supports only TLS 1.2 and later")
         case "force-tlsv13", "no-tlsv12":
-            isOldRefused = true
+            isTLS13Only = true
             return .converted("tls.minVersion")
         case "no-sslv3", "no-tlsv10", "no-tlsv11": return .notNeeded("Triad supports only TLS 1.2 and later")
         case "ssl-max-ver":
@@ -149,7 +149,7 @@ struct HAProxyServerTLS: Sendable, Equatable {
         default:
             var versions = HAProxyTLSVersions()
             guard let outcome = versions.read(option, &words) else { return false }
-            if case .converted = outcome, versions.isOldRefused == false {
+            if case .converted = outcome, versions.isTLS13Only == false {
                 tell(nil, .notNeeded("Triad supports only TLS 1.2 and later"))
             } else if case .converted = outcome {
                 tell(nil, .notConverted("connections to servers always allow TLS 1.2"))
@@ -165,20 +165,20 @@ struct HAProxyServerTLS: Sendable, Equatable {
 
 extension HAProxyReader {
     /// The TLS settings and access restrictions of a `bind`.
-    struct Entrance {
+    struct BindSecurity {
         var tls: ImportDraft.TLS?
         /// The protocols offered through `alpn`.
         var protocols: [String] = []
         /// Hosts that require a client certificate when the rest of the listener doesn't. Their requests are denied.
         var guarded: [String] = []
         /// Why all clients are denied.
-        var closure: String?
+        var denialReason: String?
     }
 
     /// Converts the TLS settings of a `bind`, reading the files that it refers to.
-    mutating func entrance(_ bind: HAProxyBind, of proxy: HAProxyProxy) -> Entrance {
-        guard let said = bind.tls else { return Entrance(closure: bind.closure) }
-        var entrance = Entrance(closure: bind.closure ?? said.opening)
+    mutating func security(_ bind: HAProxyBind, of proxy: HAProxyProxy) -> BindSecurity {
+        guard let said = bind.tls else { return BindSecurity(denialReason: bind.denialReason) }
+        var security = BindSecurity(denialReason: bind.denialReason ?? said.opening)
         var files = said.certificates
         var entries: [(tls: HAProxyBindTLS, names: [String])] = []
         for list in said.lists {
@@ -187,11 +187,11 @@ extension HAProxyReader {
                 notes.add(
                     bind.line.number, "bind … crt-list \(list)",
                     .notConverted("the crt-list can't be read; list its files in certificates"))
-                entrance.closure = "the unreadable crt-list may require client certificates"
+                security.denialReason = "the unreadable crt-list may require client certificates"
             }
             entries += found
         }
-        entrance.closure = entrance.closure ?? entries.lazy.compactMap(\.tls.opening).first
+        security.denialReason = security.denialReason ?? entries.lazy.compactMap(\.tls.opening).first
         files += entries.flatMap(\.tls.certificates)
         // If all entries have the same client certificate requirement, it applies to the whole frontend.
         let isUniform =
@@ -202,9 +202,9 @@ extension HAProxyReader {
             let hosts = names.map { $0.lowercased() }
             let isKnown = !hosts.isEmpty && hosts.allSatisfy(Configuration.Route.isHost)
             if isKnown {
-                entrance.guarded += hosts
+                security.guarded += hosts
             } else {
-                entrance.closure = "the crt-list requires client certificates for some hosts"
+                security.denialReason = "the crt-list requires client certificates for some hosts"
             }
             let remedy =
                 "client certificates are set per frontend, not per host; these clients are denied until you resolve the DECIDE comment"
@@ -213,13 +213,15 @@ extension HAProxyReader {
         }
         listDifferences(entries, common, bind)
         var tls = ImportDraft.TLS(certificates: files.map { certificate($0) })
-        tls.isOldRefused = common.versions.isOldRefused ?? bindVersions.isOldRefused ?? false
+        tls.isTLS13Only = common.versions.isTLS13Only ?? bindVersions.isTLS13Only ?? false
         if !common.demand.isEmpty {
-            tls.clientCA = common.clientCA.map { Self.path($0, in: authorityFolder) }
+            tls.clientCA = common.clientCA.map { Self.path($0, in: caFolder) }
             tls.isClientCertificateOptional = common.verifies == "optional"
-            if tls.clientCA == nil { entrance.closure = "client certificates are required, but no CA file is given" }
+            if tls.clientCA == nil {
+                security.denialReason = "client certificates are required, but no CA file is given"
+            }
         }
-        entrance.protocols = common.protocols
+        security.protocols = common.protocols
         tls.protocols = proxy.isTCP ? common.protocols : []
         tls.refusesUnnamed = said.isStrict
         if !said.isStrict {
@@ -227,8 +229,8 @@ extension HAProxyReader {
             tls.defaultCertificate =
                 tls.certificates.first { $0.file.hasSuffix(".pem") || $0.file.hasSuffix(".crt") }?.file
         }
-        entrance.tls = tls
-        return entrance
+        security.tls = tls
+        return security
     }
 
     /// Notes per-site settings of a `crt-list` that Triad sets per frontend.
@@ -285,7 +287,7 @@ extension HAProxyReader {
         let said = options.tls
         guard said.isOn || said.isForChecks == true else { return nil }
         var tls = ImportDraft.ServerTLS(isVerified: said.isVerified, name: said.name)
-        tls.caFile = said.isVerified ? said.caFile.map { Self.path($0, in: authorityFolder) } : nil
+        tls.caFile = said.isVerified ? said.caFile.map { Self.path($0, in: caFolder) } : nil
         tls.certificate = said.certificate.map { Self.path($0, in: certificateFolder) }
         return tls
     }

@@ -97,8 +97,8 @@ extension HAProxyTest {
             if name == "base" {
                 if !texts.ignoresCase { test.slip = anyCase }
                 guard Configuration.Route.isHost(host), pattern.fit != .end, pattern.fit != .within else { return nil }
-                for place in one.above.indices { one.above[place].hosts = [host] }
-                for place in one.below.indices { one.below[place].hosts = [host] }
+                for index in one.above.indices { one.above[index].hosts = [host] }
+                for index in one.below.indices { one.below[index].hosts = [host] }
                 one.near = one.near.map { $0.map { conditions in with(conditions) { $0.hosts = [host] } } }
             }
             test.add(one)
@@ -169,17 +169,17 @@ extension HAProxyTest {
     /// `/a`.
     private static func merged(_ all: [Conditions]) -> [Conditions] {
         if all.contains(where: \.isEmpty) { return [Conditions()] }
-        var (result, places): ([Conditions], [String: Int]) = ([], [:])
+        var (result, indices): ([Conditions], [String: Int]) = ([], [:])
         for one in all {
             let kind = "\(!one.paths.isEmpty)\(!one.wholePaths.isEmpty)\(one.hosts)"
-            guard let place = places[kind] else {
-                places[kind] = result.count
+            guard let index = indices[kind] else {
+                indices[kind] = result.count
                 result.append(one)
                 continue
             }
-            result[place].paths += one.paths
-            result[place].wholePaths += one.wholePaths
-            result[place].pathEnds += one.pathEnds
+            result[index].paths += one.paths
+            result[index].wholePaths += one.wholePaths
+            result[index].pathEnds += one.pathEnds
         }
         guard let whole = result.firstIndex(where: { !$0.wholePaths.isEmpty }),
             let start = result.firstIndex(where: { !$0.paths.isEmpty && $0.hosts == result[whole].hosts })

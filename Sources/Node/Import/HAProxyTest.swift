@@ -45,7 +45,7 @@ struct HAProxyTest {
     // MARK: reading
 
     /// - Parameter words: the words inside `{ … }`, or after the name of an `acl`.
-    init(_ words: ArraySlice<String>, _ scene: HAProxyScene) {
+    init(_ words: ArraySlice<String>, _ context: HAProxyContext) {
         guard let criterion = words.first else {
             self.init(unknown: "the condition is empty")
             return
@@ -61,7 +61,7 @@ struct HAProxyTest {
             case "-m": method = rest.popFirst() ?? ""
             case "-f":
                 let file = rest.popFirst() ?? ""
-                guard let text = scene.open(file) else {
+                guard let text = context.open(file) else {
                     self.init(unknown: "\(file) can't be read")
                     return
                 }
@@ -93,12 +93,12 @@ struct HAProxyTest {
             (values, ignoresCase) = (fitting, true)
         }
         let texts = HAProxyTexts(method: method, values, ignoresCase: ignoresCase)
-        self.init(fetch, texts, scene, shown: criterion)
+        self.init(fetch, texts, context, shown: criterion)
         asksForAbsence = fetch.name.hasSuffix("_cnt") && texts.compare(0) == true
     }
 
-    private init(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ scene: HAProxyScene, shown: String) {
-        if let known = Self.state(fetch, texts, scene) {
+    private init(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyContext, shown: String) {
+        if let known = Self.state(fetch, texts, context) {
             self = known
             return
         }
@@ -115,34 +115,34 @@ struct HAProxyTest {
             guard isPlain, let hosts = Self.host(fetch, texts) else { self = unknown; return }
             let isHost = hosts.near?.allSatisfy { $0.headers.isEmpty } == true
             self = isHost ? hosts : unknown
-            if isHost, !scene.isTCP {
+            if isHost, !context.isTCP {
                 (above, below, difference) = (
                     [Conditions()], [], "HTTP rules match the Host header, not the TLS SNI"
                 )
             }
-        case _ where scene.isTCP: self = HAProxyTest(unknown: "mode tcp can't test \(shown)")
-        case "src" where isPlain && !scene.hasChanged(.source):
+        case _ where context.isTCP: self = HAProxyTest(unknown: "mode tcp can't test \(shown)")
+        case "src" where isPlain && !context.hasChanged(.source):
             let networks = texts.values.map(Self.network)
             let known = networks.compactMap { $0 }
             self = known.count == networks.count && !known.isEmpty ? Self(asking { $0.from = known }) : unknown
-        case _ where scene.isResponse: self = HAProxyTest(unknown: "response rules can't test \(shown)")
-        case "method" where isPlain && !scene.hasChanged(.method): self = Self.method(texts) ?? unknown
+        case _ where context.isResponse: self = HAProxyTest(unknown: "response rules can't test \(shown)")
+        case "method" where isPlain && !context.hasChanged(.method): self = Self.method(texts) ?? unknown
         case "hdr" where fetch.argument == "host", "fhdr" where fetch.argument == "host":
-            self = scene.hasChanged(.host) ? Self(unknown: Self.changed) : Self.host(fetch, texts) ?? unknown
+            self = context.hasChanged(.host) ? Self(unknown: Self.changed) : Self.host(fetch, texts) ?? unknown
         case "hdr", "fhdr", "cook":
             let name = fetch.name == "cook" ? "cookie" : fetch.argument
-            if scene.hasChanged(.field(name)) { self = Self(unknown: Self.changed); return }
+            if context.hasChanged(.field(name)) { self = Self(unknown: Self.changed); return }
             guard isPlain, token(name[...]) != nil else { self = unknown; return }
             self =
                 fetch.name == "cook"
                 ? Self.cookie(fetch.argument, texts) : Self.field(name, texts, fetch.name) ?? unknown
         case "path", "url", "base":
-            if scene.hasChanged(.path) { self = Self(unknown: Self.changed, isAboutClient: false); return }
+            if context.hasChanged(.path) { self = Self(unknown: Self.changed, isAboutClient: false); return }
             let isDecoded = fetch.converters.allSatisfy { $0 == "url_dec" }
-            self = (isDecoded ? Self.path(fetch.name, texts, takesAnyCase: scene.isRefusal) : nil) ?? unknown
+            self = (isDecoded ? Self.path(fetch.name, texts, takesAnyCase: context.isRefusal) : nil) ?? unknown
             isAboutClient = false
         case "urlp", "url_param":
-            if scene.hasChanged(.query) { self = Self(unknown: Self.changed); return }
+            if context.hasChanged(.query) { self = Self(unknown: Self.changed); return }
             self = isPlain ? Self.parameter(fetch.arguments.first ?? "", texts) ?? unknown : unknown
         default: self = unknown
         }
@@ -152,12 +152,12 @@ struct HAProxyTest {
         "an earlier rule modifies the tested value, but Triad's conditions see the request as the client sent it"
 
     /// Evaluates a test that doesn't depend on the request; nil for any other.
-    private static func state(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ scene: HAProxyScene) -> HAProxyTest? {
+    private static func state(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyContext) -> HAProxyTest? {
         func compared(to number: Int, _ difference: String? = nil) -> HAProxyTest? {
             texts.compare(number).map { HAProxyTest($0, difference: difference) }
         }
         let name = fetch.name
-        if scene.acceptsProxy, ["dst", "dst_port", "fc_dst_port"].contains(name) {
+        if context.acceptsProxy, ["dst", "dst_port", "fc_dst_port"].contains(name) {
             return HAProxyTest(unknown: "rules can't test the destination in a PROXY header", isAboutClient: false)
         }
         switch name {
@@ -165,15 +165,15 @@ struct HAProxyTest {
         case "always_false": return HAProxyTest(false)
         case "ssl_hello_type":
             return compared(to: 1, "connections are assumed to be TLS; others go to the frontend's default backend")
-        case "proto_http": return scene.isTCP ? nil : HAProxyTest(true)
-        case "ssl_fc": return fetch.converters.isEmpty ? compared(to: scene.isTLS ? 1 : 0) : nil
-        case "dst_port", "fc_dst_port": return fetch.converters.isEmpty ? compared(to: Int(scene.port)) : nil
+        case "proto_http": return context.isTCP ? nil : HAProxyTest(true)
+        case "ssl_fc": return fetch.converters.isEmpty ? compared(to: context.isTLS ? 1 : 0) : nil
+        case "dst_port", "fc_dst_port": return fetch.converters.isEmpty ? compared(to: Int(context.port)) : nil
         case "dst":
-            guard let address = scene.address, fetch.converters.isEmpty else { return nil }
+            guard let address = context.address, fetch.converters.isEmpty else { return nil }
             let networks = texts.values.compactMap(network)
             return networks.count == texts.values.count ? HAProxyTest(networks.contains { $0.contains(address) }) : nil
         case "nbsrv":
-            let count = fetch.arguments.first.flatMap { scene.serverCounts[$0] } ?? 1
+            let count = fetch.arguments.first.flatMap { context.serverCounts[$0] } ?? 1
             return compared(to: count, "rules can't test server health; servers are assumed to be up")
         case "srv_is_up": return compared(to: 1, "rules can't test server health; servers are assumed to be up")
         default:

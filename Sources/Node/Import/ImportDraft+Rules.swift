@@ -89,15 +89,15 @@ extension ImportDraft.Frontend {
     }
 
     /// Replaces an invalid rule with a deny rule. If it already is one, it is widened to deny all requests.
-    /// - Parameter place: the index among the active rules; nil if the rules are too large in total, which replaces the
-    ///   longest.
+    /// - Parameter position: the index among the active rules; nil if the rules are too large in total, which replaces
+    ///   the longest.
     /// - Returns: the replaced rule; nil if nothing can be replaced.
-    mutating func refuse(rule place: Int?, _ why: String) -> ImportDraft.Rule? {
+    mutating func refuse(rule position: Int?, _ why: String) -> ImportDraft.Rule? {
         let active = rules.indices.filter { !rules[$0].isWaiting }
         let longest = active.max { ImportText.text(rules[$0]).utf8.count < ImportText.text(rules[$1]).utf8.count }
-        guard let index = place.map({ active.dropFirst($0).first }) ?? longest else { return nil }
+        guard let index = position.map({ active.dropFirst($0).first }) ?? longest else { return nil }
         let old = rules[index]
-        if place == nil || old.members == [HAProxyAction.refused] {
+        if position == nil || old.members == [HAProxyAction.refused] {
             if old.match.isCommon { return nil }
             rules[index].match = HAProxyMatch.Alternative()
         }
@@ -168,9 +168,9 @@ extension Configuration.Conditions {
 
 /// Detects shadowed routes, which would never match and which `ConfigurationReader` rejects.
 private struct ImportRoutes {
-    private struct Place: Hashable { let host: String?, path: String? }
+    private struct Key: Hashable { let host: String?, path: String? }
 
-    private var places: Set<Place> = []
+    private var keys: Set<Key> = []
 
     /// Returns false if an earlier route already covers this one.
     mutating func add(_ host: String?, _ path: String?) -> Bool {
@@ -186,7 +186,7 @@ private struct ImportRoutes {
             paths.append(path.map { String($0[..<slash]) })
             paths.append(path.map { String($0[...slash]) })
         }
-        let isCovered = hosts.contains { host in paths.contains { places.contains(Place(host: host, path: $0)) } }
-        return !isCovered && places.insert(Place(host: host, path: path)).inserted
+        let isCovered = hosts.contains { host in paths.contains { keys.contains(Key(host: host, path: $0)) } }
+        return !isCovered && keys.insert(Key(host: host, path: path)).inserted
     }
 }

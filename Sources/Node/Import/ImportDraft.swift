@@ -96,7 +96,7 @@ struct ImportDraft: Sendable, Equatable {
         var defaultCertificate: String?
         var refusesUnnamed = false
         /// TLS 1.3 only.
-        var isOldRefused = false
+        var isTLS13Only = false
         var clientCA: String?
         var isClientCertificateOptional = false
         /// ALPN protocols, for TCP frontends.

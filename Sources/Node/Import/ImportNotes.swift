@@ -70,9 +70,9 @@ struct ImportNotes: Sendable, Equatable {
 
     /// The notes in line order. A "not needed" note is dropped if another section does need the directive.
     var sorted: [ImportNote] {
-        struct Place: Hashable { let line: Int, directive: String }
-        let needed = Set(all.filter { !$0.isNeedless }.map { Place(line: $0.line, directive: $0.directive) })
-        let kept = all.filter { !$0.isNeedless || !needed.contains(Place(line: $0.line, directive: $0.directive)) }
+        struct Key: Hashable { let line: Int, directive: String }
+        let needed = Set(all.filter { !$0.isNeedless }.map { Key(line: $0.line, directive: $0.directive) })
+        let kept = all.filter { !$0.isNeedless || !needed.contains(Key(line: $0.line, directive: $0.directive)) }
         return kept.indices.sorted { (kept[$0].line, $0) < (kept[$1].line, $1) }.map { kept[$0] }
     }
 }

@@ -131,8 +131,8 @@ struct ImportText {
             if !frontend.rules.isEmpty {
                 lines.append("      rules: [")
                 let waiting = frontend.rules.firstIndex { $0.isWaiting }
-                for (place, rule) in frontend.rules.enumerated() {
-                    if place == waiting {
+                for (index, rule) in frontend.rules.enumerated() {
+                    if index == waiting {
                         lines.append(
                             "        // Disabled: an earlier rule matches all requests. Uncomment these rules after you fix that one:"
                         )
@@ -192,7 +192,7 @@ struct ImportText {
         return [
             "certificates: [\(files)]", tls.defaultCertificate.map { "defaultCertificate: \(quoted($0))" },
             tls.refusesUnnamed ? "strictSNI: true" : nil,
-            tls.isOldRefused ? "minVersion: \"1.3\"" : nil, tls.clientCA.map { "clientCA: \(quoted($0))" },
+            tls.isTLS13Only ? "minVersion: \"1.3\"" : nil, tls.clientCA.map { "clientCA: \(quoted($0))" },
             tls.clientCA != nil && tls.isClientCertificateOptional ? "clientCertificate: \"optional\"" : nil,
             tls.protocols.isEmpty ? nil : "alpn: \(list(tls.protocols))",
         ].compactMap { $0 }.joined(separator: ", ")

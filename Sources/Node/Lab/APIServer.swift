@@ -146,7 +146,8 @@ struct APIServer: ~Copyable {
                 isOpen = !connection.output.isEmpty
             }
         }
-        if connection.output.count < Limit.output, let piece = connection.stream?.take(at: System.bootNanoseconds()) {
+        if connection.output.count < Limit.output, let piece = connection.stream?.dueBytes(at: System.bootNanoseconds())
+        {
             connection.output += piece
         }
         if isOpen { isOpen = flush(&connection) }
@@ -243,15 +244,15 @@ struct APIStream: Equatable {
 
     /// The bytes at these offsets. They are copied in bulk, because a loop over bytes would keep a core busy in this
     /// unoptimized module.
-    static func pattern(at places: Range<Int>) -> [UInt8] {
-        let start = places.lowerBound % period.count
+    static func pattern(at offsets: Range<Int>) -> [UInt8] {
+        let start = offsets.lowerBound % period.count
         var bytes = period
-        while bytes.count < start + places.count { bytes += bytes }
-        return Array(bytes[start..<start + places.count])
+        while bytes.count < start + offsets.count { bytes += bytes }
+        return Array(bytes[start..<start + offsets.count])
     }
 
     /// Returns the bytes that are due, at most 64 KiB.
-    mutating func take(at now: UInt64) -> [UInt8] {
+    mutating func dueBytes(at now: UInt64) -> [UInt8] {
         let elapsed = Double(now > startedAt ? now - startedAt : 0) / 1e9
         let due = elapsed >= seconds ? bytes : Int(Double(bytes) * elapsed / seconds)
         let piece = Self.pattern(at: sent..<min(max(due, sent), sent + (64 << 10)))

@@ -12,7 +12,7 @@ final class DemoSteps {
     private var promises: [(text: String, broken: [BrokenPromise])] = []
     var isBroken: Bool { promises.contains { !$0.broken.isEmpty } }
     /// Total scheduling stalls of this machine during steps that broke a promise.
-    private var stoodStillMs = 0.0
+    private var stalledMs = 0.0
     /// The minimum duration of the whole demo.
     private let seconds: Double
     private var secondsPerStep: Double { seconds / Double(story.count + 1) }
@@ -217,9 +217,9 @@ final class DemoSteps {
                 + (count == 0
                     ? coloured("every promise held", 32)
                     : coloured("\(count) of \(promises.count) promises did not hold", 31)) + "\n")
-        if count > 0, stoodStillMs > 100 {
+        if count > 0, stalledMs > 100 {
             LabSystem.say(
-                "this machine stalled for \(DemoWindow.ms(stoodStillMs)) during those steps; try again when it is less busy\n"
+                "this machine stalled for \(DemoWindow.ms(stalledMs)) during those steps; try again when it is less busy\n"
             )
         }
         if !isRoot {
@@ -245,10 +245,10 @@ final class DemoSteps {
             from: from, to: to, ownership: try lab.ownership(), fresh: fresh?.results() ?? [],
             kept: kept?.results() ?? [])
         let movedAt = window.takenAt.map { $0 + 50_000_000 } ?? to
-        let stoodStill = HiccupMeter.shared.stoodStillMs(from: from, to: movedAt)
+        let stallMs = HiccupMeter.shared.stalledMs(from: from, to: movedAt)
         if let owner = window.ownerAfter, owner != window.ownerBefore { moves.append(number) }
         failures.append((number, (window.fresh + window.kept).count { !$0.outcome.isSuccess }))
-        let broken = window.broken(step.allowance.stretched(stoodStillMs: stoodStill))
+        let broken = window.broken(step.allowance.stretched(stalledMs: stallMs))
         say(step.title)
         line("VIP", window.moves)
         let overlapMs = window.overlaps.reduce(0) { $0 + $1.milliseconds }
@@ -261,10 +261,10 @@ final class DemoSteps {
         line("state", state)
         if let usually = step.usually {
             let machine =
-                stoodStill >= 1 ? "; this machine stalled for \(DemoWindow.ms(stoodStill)) during the step" : ""
+                stallMs >= 1 ? "; this machine stalled for \(DemoWindow.ms(stallMs)) during the step" : ""
             line("typical", usually + machine)
         }
-        if !broken.isEmpty { stoodStillMs += stoodStill }
+        if !broken.isEmpty { stalledMs += stallMs }
         for sentence in broken { line("", coloured("BROKEN: \(sentence)", 31)) }
         LabSystem.say("\n")
         promises.append(("\(step.title): \(step.allowance.promise)", broken))

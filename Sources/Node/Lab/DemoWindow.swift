@@ -77,10 +77,10 @@ struct DemoWindow {
 
         /// The same allowance with longer time limits, for a slow or busy machine.
         /// - Parameters:
-        ///   - stoodStillMs: how long the CPUs stalled, according to `HiccupMeter`.
+        ///   - stalledMs: how long the CPUs stalled, according to `HiccupMeter`.
         ///   - slack: an additional factor for all time limits.
-        func stretched(stoodStillMs: Double, slack: Double = 1) -> Allowance {
-            let longer = { (limit: Double) in (limit * 1.5 + 20 + stoodStillMs * 2) * slack }
+        func stretched(stalledMs: Double, slack: Double = 1) -> Allowance {
+            let longer = { (limit: Double) in (limit * 1.5 + 20 + stalledMs * 2) * slack }
             var stretched = self
             stretched.outageMs = outageMs.map(longer)
             stretched.withoutOwnerMs = withoutOwnerMs.map(longer)

@@ -33,7 +33,7 @@ final class HiccupMeter: Sendable {
     }
 
     /// The sum of all CPUs' stalls between two times, in milliseconds.
-    func stoodStillMs(from: UInt64, to: UInt64) -> Double {
+    func stalledMs(from: UInt64, to: UInt64) -> Double {
         stalls.withLock { stalls in
             stalls.reduce(0) { sum, stall in
                 let (start, end) = (max(stall.from, from), min(stall.to, to))

@@ -376,16 +376,16 @@ final class LabScenarios {
 
     func judge(_ outcome: inout LabOutcome, _ promise: DemoWindow.Allowance) {
         let window = outcome.window
-        let stoodStillMs = HiccupMeter.shared.stoodStillMs(from: window.from, to: window.to)
-        if stoodStillMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stoodStillMs))") }
+        let stalledMs = HiccupMeter.shared.stalledMs(from: window.from, to: window.to)
+        if stalledMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stalledMs))") }
         let allowed = promise.stretched(
-            stoodStillMs: min(stoodStillMs, Self.stoodStillMaxMs), slack: options.slack)
+            stalledMs: min(stalledMs, Self.stalledMaxMs), slack: options.slack)
         outcome.broken += window.broken(allowed)
         if window.cold.isEmpty { outcome.broken.append("a client sent nothing") }
     }
 
     /// Caps the credit for stalls, because in a long scenario most are unrelated to the measured event.
-    private static let stoodStillMaxMs = 200.0
+    private static let stalledMaxMs = 200.0
 
     /// Describes the spans in which the owner missed probes without losing the VIP.
     private func lapses(_ window: DemoWindow) -> String {

@@ -27,16 +27,16 @@ struct LoadResponse {
         if !hasBegun { isOld = input.starts(with: "HTTP/1.0".utf8) }
         hasBegun = hasBegun || !input.isEmpty
         defer { input.removeAll(keepingCapacity: true) }
-        return take(reader.read(input))
+        return step(reader.read(input))
     }
 
     /// Handles the end of the connection, which may complete the response.
     mutating func end() -> Step {
         endsWithConnection = true
-        return take(reader.end())
+        return step(reader.end())
     }
 
-    private mutating func take(_ outcome: ResponseReader.Outcome) -> Step {
+    private mutating func step(_ outcome: ResponseReader.Outcome) -> Step {
         switch outcome {
         case .needMore: return .needMore
         case .refused: return .refused

@@ -21,8 +21,8 @@ final class NeighbourTable {
 
     /// Deletes the entry for `address`, if there is one.
     func forget(_ address: SocketAddress) {
-        let bytes = (0..<16).map { place in
-            UInt8(truncatingIfNeeded: (place < 8 ? address.high : address.low) >> (56 - 8 * UInt64(place % 8)))
+        let bytes = (0..<16).map { index in
+            UInt8(truncatingIfNeeded: (index < 8 ? address.high : address.low) >> (56 - 8 * UInt64(index % 8)))
         }
         let target = Array(bytes.prefix(address.isIPv6 ? 16 : 4))
         // nlmsghdr: length, type 29, NLM_F_REQUEST. ndmsg: family, interface. One attribute: NDA_DST.

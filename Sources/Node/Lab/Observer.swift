@@ -81,14 +81,14 @@ package enum Observer {
             var due = System.bootNanoseconds()
             var reportAt = due
             while true {
-                takeAnswers()
+                readReplies()
                 let now = System.bootNanoseconds()
                 if now > due + Self.stallMin { tracker.stalled(from: due, to: now) }
                 let bytes = frames.request(number: probe)
                 sent[probe % ProbeFrames.slots] = (probe, now)
                 _ = clinux_send_frame(socket, interface, bytes, bytes.count)
                 // On one machine, the reply has arrived by the time the call returns.
-                takeAnswers()
+                readReplies()
                 probe += 1
                 tracker.elapse(sent: now)
                 if now >= reportAt {
@@ -102,7 +102,7 @@ package enum Observer {
             }
         }
 
-        private mutating func takeAnswers() {
+        private mutating func readReplies() {
             while case .moved = receive() {
                 switch frames.read(frame[...]) {
                 case .answer(let station, let slot):

@@ -23,7 +23,7 @@ struct StreamOptions: Equatable {
     /// The interval between a WebSocket's frames.
     var everyMs = 50
     /// A stream fails after this long without a byte or an echo.
-    var patienceMs = 3000
+    var timeoutMs = 3000
     var log = ""
 }
 
@@ -50,7 +50,7 @@ package enum Streams {
             options.bytes = try given.integer("bytes", in: 1...(1 << 30)) ?? options.bytes
             options.seconds = try given.number("seconds", in: 0...3600) ?? options.seconds
             options.webSockets = try given.integer("websockets", in: 0...1000) ?? options.webSockets
-            options.patienceMs = try given.integer("patience", in: 1...3_600_000) ?? options.patienceMs
+            options.timeoutMs = try given.integer("patience", in: 1...3_600_000) ?? options.timeoutMs
             return run(options)
         })
 
@@ -159,12 +159,12 @@ struct StreamEngine: ~Copyable {
         }
     }
 
-    private var patience: UInt64 { UInt64(options.patienceMs) * 1_000_000 }
+    private var timeoutNs: UInt64 { UInt64(options.timeoutMs) * 1_000_000 }
 
     private mutating func connect(_ slot: Int, _ now: UInt64) {
         clients[slot].generation &+= 1
         clients[slot].startedAt = now
-        clients[slot].deadline = now + patience
+        clients[slot].deadline = now + timeoutNs
         clients[slot].state = .connecting
         clients[slot].input = []
         clients[slot].received = 0
@@ -228,14 +228,14 @@ struct StreamEngine: ~Copyable {
         clients[slot].nextFrameAt = now + UInt64(options.everyMs) * 1_000_000
         clients[slot].frames += 1
         let number = clients[slot].frames
-        if clients[slot].awaited.isEmpty { clients[slot].deadline = now + patience }
+        if clients[slot].awaited.isEmpty { clients[slot].deadline = now + timeoutNs }
         clients[slot].awaited.append((number, now))
         let frame = WebSocket.Frame(payload: Array("frame \(number)".utf8))
         send(slot, WebSocket.write(frame, mask: [0x5a, 0xa5, UInt8(number & 0xff), 0x33]))
     }
 
     private mutating func received(_ slot: Int) {
-        clients[slot].deadline = System.bootNanoseconds() + patience
+        clients[slot].deadline = System.bootNanoseconds() + timeoutNs
         if clients[slot].state == .head {
             guard let length = APIRequest.headLength(clients[slot].input) else { return }
             let head = String(decoding: clients[slot].input[..<length], as: UTF8.self)
@@ -251,12 +251,12 @@ struct StreamEngine: ~Copyable {
             guard code == 200 else { return end(slot, .status(code)) }
             clients[slot].state = .body
         }
-        if clients[slot].isWebSocket { takeEchoes(slot) } else { takeBody(slot) }
+        if clients[slot].isWebSocket { readEchoes(slot) } else { readBody(slot) }
     }
 
-    private mutating func takeBody(_ slot: Int) {
-        let (place, count) = (clients[slot].received, clients[slot].input.count)
-        let expected = APIStream.pattern(at: place..<place + count)
+    private mutating func readBody(_ slot: Int) {
+        let (offset, count) = (clients[slot].received, clients[slot].input.count)
+        let expected = APIStream.pattern(at: offset..<offset + count)
         guard memcmp(clients[slot].input, expected, count) == 0 else { return end(slot, .malformed) }
         clients[slot].received += count
         clients[slot].input.removeAll(keepingCapacity: true)
@@ -264,7 +264,7 @@ struct StreamEngine: ~Copyable {
         if clients[slot].received == options.bytes { end(slot, .answered) }
     }
 
-    private mutating func takeEchoes(_ slot: Int) {
+    private mutating func readEchoes(_ slot: Int) {
         while true {
             switch WebSocket.read(&clients[slot].input) {
             case .needMore: return
