@@ -169,8 +169,8 @@ public final class DataPlane: Sendable {
         for frontend in frontends {
             for page in frontend.errorPages where page.body.count > pageBytesMax {
                 throw ProxyProblem(
-                    "frontend \(frontend.name): the error page for \(page.status) has \(page.body.count) bytes; buffers as "
-                        + "they were at start have room for \(pageBytesMax): restart to use larger ones (limits.buffer)"
+                    "frontend \(frontend.name): the error page for \(page.status) has \(page.body.count) bytes, but the "
+                        + "buffers allocated at startup have room for \(pageBytesMax): restart to use larger ones (limits.buffer)"
                 )
             }
         }

@@ -135,7 +135,7 @@ enum Listener {
         let place = "frontend \(frontend.name) (\(frontend.address))"
         switch error.code {
         case EADDRINUSE:
-            return "\(place): port \(frontend.address.port) is in use; stop what listens there (ss -ltnp) "
+            return "\(place): port \(frontend.address.port) is in use; stop the process that listens on it (ss -ltnp) "
                 + "or give the frontend another port"
         case EACCES, EPERM:
             return "\(place): no permission for port \(frontend.address.port); run as root, grant CAP_NET_BIND_SERVICE "

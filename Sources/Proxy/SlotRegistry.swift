@@ -135,7 +135,7 @@ struct SlotRegistry {
             let slot = if let former = known[backend.name] { former } else { try freeBackend(backend, &free, usage) }
             known[backends[slot].name] = nil
             known[backend.name] = slot
-            if backends[slot].goneSince == nil { throw ProxyProblem("there are two backends \(backend.name)") }
+            if backends[slot].goneSince == nil { throw ProxyProblem("two backends are named \(backend.name)") }
             backends[slot] = Backend(name: backend.name, settings: backend)
             slots.append(slot)
         }
@@ -161,8 +161,8 @@ struct SlotRegistry {
         while let last = free?.last, backends[last].goneSince == nil { free?.removeLast() }
         guard let slot = free?.popLast() else {
             throw ProxyProblem(
-                "backend \(settings.name): \(ProxyLimits.backendsMax) backends are in use, with those that requests are "
-                    + "still ending on; use fewer, or try again later")
+                "backend \(settings.name): \(ProxyLimits.backendsMax) backends are in use, including removed ones "
+                    + "that still have requests; use fewer, or try again later")
         }
         return slot
     }
@@ -179,7 +179,7 @@ struct SlotRegistry {
             let key = FrontendKey(address: frontend.address, mode: frontend.mode)
             let places = known.slots[key.address, default: []]
             if key.address.port != 0, places.contains(where: { frontends[$0].goneSince == nil }) {
-                throw ProxyProblem("frontend \(frontend.name): another frontend has \(frontend.address) already")
+                throw ProxyProblem("frontend \(frontend.name): another frontend already uses \(frontend.address)")
             }
             let former = places.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
             let slot = if let former { former } else { try freeFrontend(frontend, usage) }
@@ -207,8 +207,8 @@ struct SlotRegistry {
         }
         guard let free else {
             throw ProxyProblem(
-                "frontend \(settings.name): \(ProxyLimits.frontendsMax) frontends are in use, with those whose connections "
-                    + "are still ending; use fewer, or try again later")
+                "frontend \(settings.name): \(ProxyLimits.frontendsMax) frontends are in use, including removed ones "
+                    + "that still have connections; use fewer, or try again later")
         }
         return free
     }

@@ -279,7 +279,7 @@ import Testing
         }
         let metrics = rig.wait { $0.written + $0.dropped == 20_000 }
         #expect(metrics.dropped > 1_000)
-        #expect(metrics.problem?.contains("access.log pauses before the disk is full") == true)
+        #expect(metrics.problem?.contains("access.log is paused because the disk") == true)
         var disk = statvfs()
         #expect(statvfs(rig.directory, &disk) == 0 && disk.f_bavail * disk.f_frsize > 100_000)
         #expect(unlink(rig.path) == 0)

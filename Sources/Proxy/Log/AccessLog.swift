@@ -231,7 +231,7 @@ final class AccessLog: Sendable {
         guard work.output.hasRoom() else {
             work.lost += work.format.bytes.count { $0 == Bytes.lf }
             work.problem = work.settings.map {
-                "\(Self.name($0.target)) pauses before the disk is full that \($0.sparedFolder ?? "") needs: make room there"
+                "\(Self.name($0.target)) is paused because the disk that it shares with \($0.sparedFolder ?? "") is almost full: free some space"
             }
             return
         }
@@ -245,7 +245,7 @@ final class AccessLog: Sendable {
         if let code = outcome.code, let target = work.settings?.target {
             work.problem =
                 code == 0
-                ? "\(Self.name(target)) isn't read" : "\(Self.name(target)) can't be written: \(System.explain(code))"
+                ? "\(Self.name(target)) isn't being read" : "\(Self.name(target)) can't be written: \(System.explain(code))"
         } else {
             work.problem = nil
         }

@@ -98,8 +98,8 @@ extension NoticeCause {
         case .shortage(EADDRNOTAVAIL):
             "no local port is free for another connection: widen net.ipv4.ip_local_port_range, or keep connections open "
                 + "(reuse, timeouts.idleServer)"
-        case .shortage(EMFILE): "this process may open no more files: raise LimitNOFILE (ulimit -n)"
-        case .shortage(ENFILE): "the machine can open no more files: raise fs.file-max"
+        case .shortage(EMFILE): "the process is out of file descriptors: raise LimitNOFILE (ulimit -n)"
+        case .shortage(ENFILE): "the machine is out of file descriptors: raise fs.file-max"
         case .shortage(let code): System.explain(code)
         }
     }
