@@ -1,8 +1,9 @@
-// Counters: one worker's metrics, written by that worker and read by the control thread without a lock. Metrics.swift lists
-// them.
+// Counters: one worker's metrics, written by that worker and read by the control thread without a lock. Metrics.swift
+// lists them.
 //
-// Each is an atomic word that one thread writes (a relaxed load, an addition and a relaxed store: plain
-// instructions) and any thread reads, so a reading may be a moment old and its parts may differ by a request.
+// Each metric is an atomic word with a single writer (a relaxed load, an addition and a relaxed store, all plain
+// instructions). Any thread may read it. A snapshot can be slightly out of date, and its values can differ by a
+// request.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -13,10 +14,10 @@ final class Counters: @unchecked Sendable {
     /// In words.
     private static let cacheLine = 8
     private static let serversAt = aligned(WorkerMetric.allCases.count)
-    /// Of a server's words.
+    /// The offset of the latency histogram in a server's words.
     fileprivate static let latencyAt = ServerMetric.allCases.count
-    /// A server's metrics, the sum of its answers' times, and the buckets of those. Whole cache lines: a request counts in
-    /// two of them, and with many servers they come from memory.
+    /// The words per server: its metrics, its latency sum and its latency buckets. Aligned to cache lines, because a
+    /// request writes to two of them, and with many servers both are cache misses.
     fileprivate static let perServer = aligned(latencyAt + 1 + LatencyMetrics.bucketCount)
     private static let frontendsAt = serversAt + perServer * ProxyLimits.serversMax
     private static let backendsAt = frontendsAt + FrontendMetric.allCases.count * ProxyLimits.frontendsMax
@@ -26,7 +27,7 @@ final class Counters: @unchecked Sendable {
     private let words: UnsafeMutablePointer<Atomic<Int>>
 
     init() {
-        // Zeroed by the kernel page by page as they are used: most servers' places never are.
+        // The kernel zeroes pages on first use, and most server slots are never used.
         guard let block = calloc(Self.count + Self.cacheLine, MemoryLayout<Atomic<Int>>.stride) else {
             preconditionFailure("no memory for counters")
         }
@@ -41,14 +42,14 @@ final class Counters: @unchecked Sendable {
 
     private static func aligned(_ words: Int) -> Int { (words + cacheLine - 1) / cacheLine * cacheLine }
 
-    /// What the writing thread uses; valid while the block lives.
+    /// The writing thread's handle. Valid for as long as this object lives.
     var writer: CounterWriter { CounterWriter(words: words) }
 
     fileprivate static func index(_ figure: ServerMetric, _ slot: Int) -> Int {
         serversAt + slot * perServer + figure.rawValue
     }
 
-    /// The sum of a server's times, and its buckets behind it.
+    /// The index of a server's latency sum, which its buckets follow.
     fileprivate static func latency(ofServer slot: Int) -> Int { serversAt + slot * perServer + latencyAt }
 
     fileprivate static func index(_ figure: FrontendMetric, _ slot: Int) -> Int {
@@ -59,7 +60,8 @@ final class Counters: @unchecked Sendable {
         backendsAt + slot * BackendMetric.allCases.count + figure.rawValue
     }
 
-    // WHY: acquiring and releasing, so that what the worker counted before it took new settings is seen with them.
+    // WHY acquire and release: a reader that sees a new `generation` must also see everything that the worker counted
+    // before.
     func read(_ figure: WorkerMetric) -> Int { words[figure.rawValue].load(ordering: .acquiring) }
 
     func read(_ figure: ServerMetric, slot: Int) -> Int {
@@ -97,7 +99,7 @@ final class Counters: @unchecked Sendable {
         for figure in ServerMetric.allCases { counted[figure] += read(figure, slot: slot) }
     }
 
-    /// Adds a server's times to `metrics`.
+    /// Adds a server's latency histogram to `metrics`.
     func add(to metrics: inout LatencyMetrics, slot: Int) {
         precondition(slot < ProxyLimits.serversMax)
         let place = Self.latency(ofServer: slot)
@@ -108,7 +110,7 @@ final class Counters: @unchecked Sendable {
     }
 }
 
-/// The writing end: no reference, so that counting touches no reference count. One thread only.
+/// The writing side of `Counters`. Holds a plain pointer, so counting causes no reference counting. One thread only.
 struct CounterWriter {
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
 
@@ -138,7 +140,7 @@ struct CounterWriter {
         words[Counters.index(figure, frontend)].store(value, ordering: .relaxed)
     }
 
-    /// Counts an answer of a server, by its status and by how long it took.
+    /// Counts a server's response by status class and latency.
     @inline(__always) func answered(slot: Int, status: Int, us: UInt64) {
         let place = Counters.latency(ofServer: slot)
         add(place, Int(us))

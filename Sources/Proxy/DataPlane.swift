@@ -1,20 +1,20 @@
-// DataPlane: the balancer's front door for the control thread: start, publish the servers, drain, read metrics, stop.
+// DataPlane: the control thread's interface to the proxy: start, publish servers, drain, read metrics, stop.
 //
-// It owns the worker threads and what they share with the control thread: a mailbox and a block of counters each, and
-// one box of suspicions. Workers share nothing with each other. No method waits for a worker except `stop`.
+// DataPlane owns the worker threads and the state that they share with the control thread: a mailbox and a counter
+// block per worker, and one box for reports of failing servers. Only `stop` and `trafficSample` wait for workers.
 
 import Glibc
 import Synchronization
 
 /// The data plane of one node. Any thread may call any method.
 public final class DataPlane: Sendable {
-    /// Client connections of a worker at most, whatever is applied later.
+    /// The most client connections that a worker can hold. Fixed at startup.
     public let connectionPlaces: Int
 
-    /// Worker threads, whatever is applied later.
+    /// The number of worker threads. Fixed at startup.
     public var workers: Int { mailboxes.count }
 
-    /// Of an error page, for as long as this lives: buffers don't change.
+    /// The largest error page. Fixed at startup, like the buffer size.
     private let pageBytesMax: Int
     private let mailboxes: [Mailbox]
     private let counters: [Counters]
@@ -31,7 +31,7 @@ public final class DataPlane: Sendable {
         var servers = ServerRegistry()
         var slots = SlotRegistry()
         var listenerWatch = ListenerWatch()
-        /// The last one that was published.
+        /// The most recently published table.
         var table: ServerTable?
         var isRunning = false
 
@@ -47,7 +47,7 @@ public final class DataPlane: Sendable {
     }
 
     /// Binds every frontend's address; nothing is accepted before `start`.
-    /// - Throws: what is wrong (port in use, no permission, no such address family) and the remedy.
+    /// - Throws: the problem (port in use, no permission, unsupported address family) and its remedy.
     public init(_ settings: ProxySettings) throws(ProxyProblem) {
         let workers = min(max(settings.workers, 1), ProxyLimits.workersMax)
         connectionPlaces = settings.limits.connectionPlaces
@@ -85,17 +85,18 @@ public final class DataPlane: Sendable {
         try apply(settings)
     }
 
-    /// The port each frontend listens on, in the settings' order; tells which one was taken for port 0.
+    /// The port of each frontend, in the order of the settings. For port 0, this is the port that the kernel assigned.
     public var ports: [UInt16] { shared.withLock { $0.slots.ports } }
 
-    /// Makes workers run by `settings` from their next loop turn on, without closing a connection that is in use.
-    /// Addresses that stay keep their sockets and whoever waits there. A frontend that is new, or has a new address, is bound
-    /// before anything else changes. One that is gone takes no new connections; those it has end with their next response,
-    /// or when they are idle. What changed of a backend holds from the next request on; one that is gone serves what
-    /// is on its way. `workers` and `limits.bufferBytes` stay what they were, `limits.connectionsMax` stays below
-    /// `ProxyLimits.connectionPlaces` of the start's limits.
-    /// - Parameter table: published with the settings, so that a backend that is new has its servers at once.
-    /// - Throws: which frontend can't be had, and the remedy. Then nothing has changed.
+    /// Makes the workers use `settings` from their next turn on, without closing any connection that is in use.
+    ///
+    /// Unchanged addresses keep their sockets and accept queues. New addresses are bound before anything else changes.
+    /// A removed frontend accepts no new connections, and closes existing ones after their next response or when they
+    /// are idle. Changes to a backend apply from the next request on, and a removed backend finishes its requests.
+    /// `workers` and `limits.bufferBytes` keep their startup values, and `limits.connectionsMax` is capped at
+    /// `connectionPlaces`.
+    /// - Parameter table: published together with the settings, so that a new backend has its servers immediately.
+    /// - Throws: which frontend cannot be set up, and the remedy. In that case nothing has changed.
     public func apply(_ settings: ProxySettings, _ table: ServerTable? = nil) throws(ProxyProblem) {
         precondition(
             settings.frontends.allSatisfy {
@@ -132,7 +133,7 @@ public final class DataPlane: Sendable {
         }
     }
 
-    /// Why `apply` would refuse these now; nil: it would take them. Nothing changes, and no client notices.
+    /// The error that `apply` would throw for these settings now, or nil. Changes nothing and does not affect clients.
     public func objection(to settings: ProxySettings) -> ProxyProblem? {
         let usage = usage
         do throws(ProxyProblem) {
@@ -152,7 +153,7 @@ public final class DataPlane: Sendable {
     }
 
     /// Starts the workers. Until a table is published, requests get 503.
-    /// - Throws: when no thread can be started; then none runs.
+    /// - Throws: if a thread cannot be started. In that case all workers are stopped.
     public func start() throws(ProxyProblem) {
         shared.withLock { $0.isRunning = true }
         for thread in threads {
@@ -176,9 +177,10 @@ public final class DataPlane: Sendable {
         }
     }
 
-    /// Makes workers forward by `table` from their next loop turn on. Tables that aren't newer than the last are ignored.
+    /// Makes the workers use `table` from their next turn on. A table that is not newer than the current one is
+    /// ignored.
     public func publish(_ table: ServerTable) {
-        // Under the lock, so that what workers get last is what is newest.
+        // Post under the lock, so that the newest table reaches the workers last.
         shared.withLock { shared in
             let last = shared.table
             if let last, table.version <= last.version { return }
@@ -207,7 +209,7 @@ public final class DataPlane: Sendable {
         for mailbox in mailboxes { mailbox.post { $0.draining = draining } }
     }
 
-    /// Requests for these are answered by the workers themselves, on every frontend that sees requests.
+    /// Sets the ACME challenges that the workers answer on every HTTP frontend.
     public func answer(_ challenges: [HTTPChallenge]) {
         for mailbox in mailboxes { mailbox.post { $0.challenges = challenges } }
     }
@@ -217,20 +219,20 @@ public final class DataPlane: Sendable {
         for mailbox in mailboxes { mailbox.post { $0.closeIdle = true } }
     }
 
-    /// Resets every client connection to one of these addresses (ports don't matter), whatever it is at: this node is about
-    /// to lose them, and who isn't told now would wait until its own patience is over.
+    /// Resets every client connection to one of these local addresses, in any state and on any port. The node is about
+    /// to lose the addresses, and without a reset the clients would wait until they time out.
     public func abandon(_ addresses: [SocketAddress]) {
         for mailbox in mailboxes { mailbox.post { $0.abandoned = addresses } }
     }
 
-    /// False when a worker hasn't read what it was told since the call before: it hangs, and its listeners with it.
-    /// To be asked again after longer than a loop turn takes, such as a second.
+    /// Returns false if a worker has not read its mailbox since the previous call, which means that it hangs.
+    /// Call this at intervals longer than a turn of the loop, such as once a second.
     public func isResponsive() -> Bool {
         mailboxes.count { !$0.ping() } == 0
     }
 
-    /// Frontends that don't accept clients although their workers run. To be asked about once a second: clients that a worker
-    /// hasn't looked for since the call before count as ignored.
+    /// The frontends that do not accept clients although their workers run. Call this about once a second: waiting
+    /// clients count as ignored if the worker has not tried to accept since the previous call.
     public func deafFrontends() -> [DeafFrontend] {
         shared.withLock { shared in
             guard shared.isRunning else { return [] }
@@ -243,23 +245,23 @@ public final class DataPlane: Sendable {
         }
     }
 
-    /// How often a listener had been shut down by somebody and was opened again.
+    /// How often a listener was reopened after another process shut it down.
     public var reopenings: Int {
         let slots = shared.withLock { $0.slots.listeners.map(\.slot) }
         return counters.reduce(0) { sum, block in sum + slots.reduce(0) { $0 + block.read(.reopenings, frontend: $1) } }
     }
 
-    /// Client connections that are open now: one of the `totals` without the work for the rest.
+    /// The number of open client connections. Cheaper than reading all `totals`.
     public var connections: Int { counters.reduce(0) { $0 + $1.read(.connections) } }
 
-    /// The workers' own counters: what costs little however many servers there are.
+    /// The sums of the workers' own counters. The cost does not depend on the number of servers.
     public var totals: Tally<WorkerMetric> {
         var totals = Tally<WorkerMetric>()
         for block in counters { block.add(to: &totals) }
         return totals
     }
 
-    /// All counters, as they stand.
+    /// A snapshot of all counters.
     public var metrics: Metrics {
         var metrics = Metrics()
         metrics.totals = totals
@@ -297,7 +299,8 @@ public final class DataPlane: Sendable {
         return metrics
     }
 
-    /// The sample of recent requests and connections. Waits up to 200 ms for the workers, so the control thread must not call it.
+    /// The sample of recent requests and connections. Waits up to 200 ms for the workers, so the control thread must
+    /// not call it.
     public func trafficSample() -> [SampleEntry] {
         let expected = sample.reports.load(ordering: .acquiring) + mailboxes.count
         for mailbox in mailboxes { mailbox.post { $0.wantsSample = true } }
@@ -318,19 +321,19 @@ public final class DataPlane: Sendable {
     /// Readable when `takeSuspicions` has something: register it for reading with the control thread's reactor.
     public var suspicionDescriptor: Int32 { suspicions.descriptor }
 
-    /// Servers whose connection failed while forwarding since the last call, each once; with those that were just set aside
-    /// for errors in a row.
+    /// The servers whose connections failed since the last call, each listed once. `isOutlier` marks those that have
+    /// just reached the threshold of consecutive errors.
     public func takeSuspicions() -> [(id: String, isOutlier: Bool)] {
         let taken = suspicions.take()
         return shared.withLock { shared in taken.map { (shared.servers.ids[$0.slot], $0.isOutlier) } }
     }
 
-    /// Client connections of a worker that this process's limit on open files leaves room for, with a connection to a server for
-    /// each. `ProxyLimits.connectionsMax` counts when it is less.
+    /// The number of client connections per worker that the limit on open files allows (see `DescriptorBudget`).
+    /// `ProxyLimits.connectionsMax` applies if it is lower.
     public var connectionsServable: Int { budget.clients }
 
-    /// Why messages were refused and servers couldn't be reached since the last call, with an example of each cause; at most
-    /// one a second and worker for each. `suspicionDescriptor` is readable when there is something.
+    /// Examples of refused messages and failed server connections since the last call, at most one per cause, worker
+    /// and second. `suspicionDescriptor` is readable while notices are waiting.
     public func takeNotices() -> [ProxyNotice] {
         let taken = notices.take()
         guard !taken.isEmpty else { return [] }
@@ -345,13 +348,13 @@ public final class DataPlane: Sendable {
         }
     }
 
-    /// The access log's file was renamed: opens it again by its name.
+    /// Reopens the access log file by name, after log rotation.
     public func reopenLog() { log.reopen() }
 
     /// Why lines of the access log are being lost now; nil when none are.
     public var logProblem: String? { log.metrics.problem }
 
-    /// Closes every connection and listener and waits for the workers to end. Nothing works afterwards.
+    /// Closes every connection and listener, and waits for the workers to exit. The data plane cannot be restarted.
     public func stop() {
         let wasRunning = shared.withLock { shared in
             defer { shared.isRunning = false }

@@ -1,18 +1,18 @@
-// DescriptorBudget: divides a process's open files between its workers and everything else, so that a client that is let in can
-// be served. Pure.
+// DescriptorBudget: divides the process's file descriptors between the workers and the rest of the node, so that every
+// accepted client can be served. Pure.
 //
-// Without it clients take descriptors until none is left, and then none of them gets a connection to a server, the status port
-// is silent and the storage can't write. What is kept for the rest of the node (status, gossip, storage, fence) is an eighth of all,
-// between 64 and 512. Listeners come out of the workers' share.
+// Without a budget, clients would use up all descriptors. Then no server connection could be opened, the status port
+// would not respond, and storage could not write. An eighth of the descriptors, between 64 and 512, is reserved for the
+// rest of the node (status, gossip, storage, VIP management). Listeners count against the workers' share.
 //
-// A client takes one, and another while its server works for it. A sixteenth of the workers' share is for servers alone; when that isn't
-// enough, clients without a request give up theirs (Worker+Descriptors).
+// A client needs one descriptor, and a second while a server handles its request. A sixteenth of the workers' share is
+// reserved for server connections. If that is not enough, idle clients are closed (Worker+Descriptors).
 
 struct DescriptorBudget: Sendable, Equatable {
-    /// Connections of one worker, and those of clients among them.
+    /// The limits per worker on all connections and on client connections.
     let connections: Int
     let clients: Int
-    /// Pipes of one worker, of two descriptors each.
+    /// The limit on pipes per worker. Each pipe uses two descriptors.
     let pipes: Int
 
     /// - Parameter descriptors: the process's limit.

@@ -1,16 +1,16 @@
-// Latency: how long servers take to answer, counted in fixed buckets, so that any percentile can be told afterwards and
-// counting is two additions. Written by workers through Counters, read by the control thread.
+// Latency: a histogram of server response times. Its fixed buckets allow estimating any percentile, and recording costs
+// two additions. Workers write it through `Counters`, and the control thread reads it.
 
-/// Answers by the time from the choice of the server to its response's head, connecting included.
+/// A histogram of the time from choosing a server to receiving its response head, including the connect.
 public struct LatencyMetrics: Sendable, Equatable {
-    /// The buckets' upper bounds in microseconds, inclusive; a last bucket has what took longer.
+    /// The buckets' inclusive upper bounds, in microseconds. One more bucket holds all longer times.
     public static let boundsUs: [UInt64] = [
         100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
         5_000_000, 10_000_000,
     ]
     public static let bucketCount = 17
 
-    /// Answers in each bucket, not added up.
+    /// The number of responses in each bucket; not cumulative.
     public var counts = [UInt64](repeating: 0, count: bucketCount)
     public var sumUs: UInt64 = 0
 
@@ -18,7 +18,7 @@ public struct LatencyMetrics: Sendable, Equatable {
 
     public var count: UInt64 { counts.reduce(0, +|) }
 
-    /// The bucket that a time belongs to. Without a table, since it runs for each answer.
+    /// The bucket for a latency. Computed without a table, because this runs for every response.
     @inline(__always) static func bucket(us: UInt64) -> Int {
         var unit: UInt64 = 100
         var index = 0
@@ -32,12 +32,12 @@ public struct LatencyMetrics: Sendable, Equatable {
         return us <= unit ? 15 : 16
     }
 
-    /// The time within which that part of the answers came, in seconds; nil when there were none. Within a bucket they are
-    /// taken to be evenly spread; the last one has no end and counts as its beginning.
+    /// The latency in seconds within which the fraction `part` of the responses arrived; nil if there were none.
+    /// Interpolates linearly within a bucket. For the unbounded last bucket, returns its lower bound.
     public func percentile(_ part: Double) -> Double? {
         let all = Double(count)
         guard all > 0, part > 0 else { return nil }
-        // What was counted before a bucket, what part of all that is, and the time with which the bucket begins.
+        // The count and the fraction of responses before the current bucket, and the bucket's lower bound.
         var (below, share, startUs) = (UInt64(0), 0.0, UInt64(0))
         for (count, endUs) in zip(counts, Self.boundsUs) {
             below = below +| count

@@ -1,18 +1,18 @@
-// Listener: opens the listening sockets of a frontend, one per worker, and says what is wrong when it can't.
+// Listener: opens a frontend's listening sockets, one per worker, and explains failures.
 // Runs on the control thread, at start and when new settings are applied.
 
 import CLinux
 import Glibc
 
-/// Why the data plane can't start or can't take over new settings, with the remedy.
+/// The reason why the data plane cannot start or cannot apply new settings, with the remedy.
 public struct ProxyProblem: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
 
     init(_ description: String) { self.description = description }
 }
 
-/// A listening socket of one worker. Closed when nobody has it any more: the worker that accepts, settings on their way to
-/// it, and the registry whose settings want it.
+/// One worker's listening socket. It closes when the last reference is dropped. References are held by the worker, by
+/// settings in the worker's mailbox, and by `SlotRegistry`.
 final class ListenerSocket: Sendable {
     let descriptor: Int32
     let port: UInt16
@@ -24,14 +24,15 @@ final class ListenerSocket: Sendable {
 
     deinit { System.close(descriptor) }
 
-    /// Goes on for this frontend, which may be in another mode than the one before.
+    /// Prepares the socket for this frontend, whose mode may differ from that of the previous one.
     func serve(_ frontend: FrontendSettings) {
-        // What worked on this socket when it was opened works now; all it decides is how early a client is accepted.
+        // These options succeeded when the socket was opened, and a failure would only affect how early clients are
+        // accepted.
         try? Listener.prepare(descriptor, frontend.mode)
         refuseNew(false)
     }
 
-    /// Listens again: who may end connections may end a listening socket, too (`ss -K`). Its port is still its own.
+    /// Listens again after another process has shut the socket down (`ss -K`). The socket keeps its port.
     func listenAgain() -> Bool {
         do throws(SystemError) {
             try System.disconnect(descriptor)
@@ -42,10 +43,10 @@ final class ListenerSocket: Sendable {
         }
     }
 
-    /// Whether the kernel leaves new connections alone (as if their first packet were lost) and only completes those that
-    /// have begun: closing a socket resets whoever is in its queue or on the way there.
+    /// Makes the kernel drop new SYNs but complete the handshakes that have begun. Used before closing the socket,
+    /// because a close resets all connections that are queued or half open.
     func refuseNew(_ refuses: Bool) {
-        // Should it fail, the worst is what would happen without it: a reset when the socket closes.
+        // If this fails, the worst outcome is a reset when the socket closes.
         try? refuses ? System.dropOpenings(descriptor) : System.admitOpenings(descriptor)
     }
 }
@@ -53,9 +54,9 @@ final class ListenerSocket: Sendable {
 enum Listener {
     /// Opens `count` sockets that share the frontend's address; the kernel spreads connections over them.
     /// - Parameters:
-    ///   - port: the frontend's, or what was chosen for 0.
-    ///   - besideOurs: another socket of this process has the port, so it can't be told whether others have it, too.
-    ///   - listens: false: it is only to be seen whether the address can be had.
+    ///   - port: the frontend's port, or the port already assigned for port 0.
+    ///   - besideOurs: another socket of this process uses the port, so use by other processes cannot be detected.
+    ///   - listens: false to only test whether the address can be bound.
     static func open(
         _ frontend: FrontendSettings, count: Int, port: UInt16, besideOurs: Bool, listens: Bool = true
     ) throws(ProxyProblem) -> [ListenerSocket] {
@@ -79,7 +80,7 @@ enum Listener {
         return sockets
     }
 
-    /// Every address of both families, on a machine that has only IPv4, is every IPv4 address.
+    /// Replaces `::` with `0.0.0.0` on a machine without IPv6.
     private static func usable(_ address: SocketAddress) -> SocketAddress {
         guard address.isIPv6, address.isAny else { return address }
         guard let trial = try? System.socket(AF_INET6, SOCK_STREAM.rawValue) else {
@@ -89,8 +90,8 @@ enum Listener {
         return address
     }
 
-    /// SO_REUSEPORT would let us share the port with another process of ours (a second node by mistake) in silence:
-    /// a plain bind tells.
+    /// Tests the address with a plain bind. SO_REUSEPORT would silently share the port with another process of the same
+    /// user, such as a second node started by mistake.
     private static func refuseIfTaken(_ address: SocketAddress) throws(SystemError) {
         guard address.port != 0 else { return }
         System.close(try bound(address, shared: false))
@@ -99,10 +100,11 @@ enum Listener {
     private static func bound(_ address: SocketAddress, shared: Bool) throws(SystemError) -> Int32 {
         let descriptor = try System.socket(address.family, SOCK_STREAM.rawValue)
         do {
-            // With it, the kernel may give the same free port to two sockets that don't listen yet.
+            // Not for port 0: with SO_REUSEADDR the kernel may assign the same port to two sockets that don't listen
+            // yet.
             if address.port != 0 { try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1) }
             if shared { try System.setOption(descriptor, SOL_SOCKET, SO_REUSEPORT, 1) }
-            // The virtual address isn't on this machine until it is elected.
+            // FREEBIND, because a VIP is not on this machine until the node is elected.
             if address.isIPv6 {
                 try System.setOption(descriptor, Int32(IPPROTO_IPV6), IPV6_FREEBIND, 1)
                 try System.setOption(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, address.isAny ? 0 : 1)
@@ -122,11 +124,11 @@ enum Listener {
         try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
         switch mode {
         case .http:
-            // The client speaks first, so a connection is accepted with its request. The kernel hands over silent
-            // ones after about this many seconds, so they come under our own timeouts.
+            // The client speaks first, so accept a connection together with its request. The kernel hands over silent
+            // connections after about this many seconds, and then the worker's timeouts apply.
             try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, 1)
         case .tcp:
-            // The server may speak first. (The socket may have been one for HTTP.)
+            // The server may speak first. Reset the option, since the socket may have served an HTTP frontend.
             try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, 0)
         }
     }

@@ -1,16 +1,17 @@
-// ListenerWatch: finds frontends that don't accept clients although their workers run: whose listener was shut down and
-// can't be opened again, or whose clients wait and no worker looks. Owned by `DataPlane`, under its lock.
+// ListenerWatch: detects frontends that do not accept clients although their workers run. Either a listener was shut
+// down and cannot be reopened, or clients are waiting and the worker never accepts. Owned by `DataPlane`, under its
+// lock.
 //
-// It asks the kernel for each listener's queue. A connection of our own would prove more, and would stand in access logs,
-// count against limits and reach the servers of TCP frontends. What a worker leaves alone on purpose (out of
-// descriptors or of places) isn't judged.
+// The watch reads the length of each accept queue from the kernel. A test connection would prove more, but it would
+// appear in access logs, count against limits and reach the servers of TCP frontends. Listeners that a worker has
+// paused deliberately (out of descriptors, or at a connection limit) are not reported.
 
 /// A frontend that doesn't accept clients.
 public struct DeafFrontend: Equatable, Sendable {
     public enum Cause: Sendable {
-        /// A socket of it doesn't listen any more.
+        /// One of the frontend's sockets no longer listens.
         case closed
-        /// Clients wait at a socket, and its worker doesn't look at it.
+        /// Clients are waiting at a socket, and its worker does not try to accept them.
         case ignored
     }
 
@@ -19,19 +20,19 @@ public struct DeafFrontend: Equatable, Sendable {
 }
 
 struct ListenerWatch {
-    /// A listener's worker, as its counters tell.
+    /// A worker's activity on one listener, according to its counters.
     struct Attention {
-        /// It wants to know of clients.
+        /// The worker has the listener registered with its reactor.
         let listens: Bool
-        /// How often it looked for some.
+        /// How often the worker has tried to accept clients.
         let looks: Int
     }
 
-    /// Where clients waited: how often the worker had looked by then.
+    /// For each socket that had waiting clients at the last check: the worker's `Attention.looks` at that time.
     private var looks: [ObjectIdentifier: Int] = [:]
 
-    /// Looks at all listeners, of which each frontend has one per worker.
-    /// - Parameter attention: of a worker for a frontend's slot.
+    /// Checks all listeners. Each frontend has one per worker.
+    /// - Parameter attention: returns a worker's activity for a frontend slot.
     mutating func look(
         at frontends: [(name: String, slot: Int, sockets: [ListenerSocket])],
         attention: (_ worker: Int, _ slot: Int) -> Attention

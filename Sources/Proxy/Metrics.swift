@@ -1,8 +1,8 @@
-// Metrics: everything that the data plane counts, by name, and a reading of it.
+// Metrics: the names of all data plane metrics, and snapshots of their values.
 //
-// A case below is all that a figure needs in this module: workers count by it (CounterWriter), and a reading has it, summed
-// over the workers. What a figure is called for users, MetricTables.swift of the module Node says. Metrics "now" go up and
-// down; all others only grow while the data plane lives.
+// Within this module, a new metric needs only a case below. Workers count it through `CounterWriter`, and snapshots
+// hold its sum over all workers. The names that users see are in MetricTables.swift of the Node module. Metrics
+// described with "now" are gauges. All others are counters that only increase while the data plane runs.
 
 /// A worker's own metrics.
 public enum WorkerMetric: Int, CaseIterable, Sendable {
@@ -16,15 +16,15 @@ public enum WorkerMetric: Int, CaseIterable, Sendable {
     case accepted
     /// Requests whose head was complete and well-formed.
     case requests
-    /// Unused, so that class n of the responses stands at `responses0 + n`.
+    /// Unused. It puts status class n at `responses0 + n`.
     case responses0
-    /// Responses sent by status class, those made here included.
+    /// Responses sent, by status class, including local responses.
     case responses1, responses2, responses3, responses4, responses5
-    /// Requests tried on a further server.
+    /// Requests retried on another server.
     case retries
     /// Retries not made because the budget was used up.
     case retriesDenied
-    /// Requests answered 502, 503 or 504 here, and responses cut short by a server.
+    /// Local 502, 503 and 504 responses, and responses that a server truncated.
     case errors
     /// Requests refused as malformed or beyond a limit.
     case refused
@@ -32,14 +32,15 @@ public enum WorkerMetric: Int, CaseIterable, Sendable {
     case aborted
     /// Bytes from clients and to clients.
     case bytesIn, bytesOut
-    /// Clients that were too slow and got 408 or were cut off: with a request's head, within `requestMs`; with its body, silent
-    /// for `clientMs` or below the minimum rate; in taking a response, likewise.
+    /// Clients that got 408 or were disconnected for being slow. `slowHeads`: the head took longer than `requestMs`.
+    /// `slowBodies` and `slowReaders`: the client was inactive for `clientMs`, or below the minimum rate, while sending
+    /// a body or reading a response.
     case slowHeads, slowBodies, slowReaders
-    /// Connections closed at once because their source had as many as it may have, or opened them too fast.
+    /// Connections closed immediately because their source exceeded its connection limit or its connection rate limit.
     case sourceConnections, sourceConnectionRate
-    /// Requests answered 429 because of their source's rate.
+    /// Requests that got 429 because their source exceeded its rate limit.
     case sourceRequestRate
-    /// Whether accepting pauses now; summed: workers that accept no connection.
+    /// 1 while the worker has paused accepting. The sum is the number of paused workers.
     case acceptPaused
     /// Pauses of `ProxyLimits.acceptPauseMs` because the system had no descriptor or memory left.
     case acceptPausesSystem
@@ -47,38 +48,42 @@ public enum WorkerMetric: Int, CaseIterable, Sendable {
     case acceptPausesFull
     /// Clients that speak HTTP/2 now.
     case http2Connections
-    /// Connections or streams of theirs that were ended, by what there was too much of: bytes in a header, frames that carry no
-    /// message, cancelled requests, requests at a time; and those that broke another rule.
+    /// HTTP/2 connections or streams ended for exceeding a limit: on header size, control frames, cancelled requests or
+    /// concurrent streams. `http2Faults` counts all other protocol errors.
     case http2Heads, http2Controls, http2Resets, http2Streams, http2Faults
-    /// Which settings the worker runs by. No sum of it means anything.
+    /// The generation of the settings that the worker uses. The sum over workers is meaningless.
     case generation
 }
 
 /// A frontend's metrics, kept per frontend slot.
 public enum FrontendMetric: Int, CaseIterable, Sendable {
-    /// Clients now.
+    /// Client connections open now.
     case connections
-    /// All that were accepted.
+    /// Client connections accepted.
     case accepted
-    /// Whether the worker doesn't accept now because the frontend has all the clients it may have; summed: such workers.
+    /// 1 while the worker has paused accepting because the frontend is at its connection limit. The sum is the number
+    /// of paused workers.
     case paused
-    /// How often one stopped for that.
+    /// How often a worker paused at the frontend's connection limit.
     case pauses
-    /// Whether the worker wants to know of new clients; how often it looked for some, and how often it had to open its
-    /// listener again.
+    /// Whether the worker polls the listener, how often it tried to accept, and how often it had to reopen the
+    /// listener.
     case listens, looks, reopenings
-    /// TLS handshakes by version, new sessions and those that went on; and those that failed.
+    /// Full and resumed TLS handshakes by version, and failed handshakes.
     case newTLS12, resumedTLS12, newTLS13, resumedTLS13, failedTLS
-    /// The failed ones by why: no certificate for the name; no common version, cipher or protocol; the client refused the certificate;
-    /// it had to show one of its own; it left; it spoke no TLS; anything else.
+    /// Failed handshakes by cause: no certificate for the name; no common version, cipher or protocol; the client
+    /// rejected the certificate; a client certificate was required; the client disconnected; the client did not speak
+    /// TLS; other.
     case failedTLSName, failedTLSCommon, failedTLSRefused, failedTLSOwn, failedTLSLeft, failedTLSForeign, failedTLSOther
-    /// Responses sent by status class, those made here included.
+    /// Responses sent, by status class, including local responses.
     case responses1, responses2, responses3, responses4, responses5
-    /// Connections of TCP that no server took.
+    /// TCP connections for which no server was available.
     case unserved
-    /// Those of `responses4` and `responses5` that Triad made because of a rule, a password or a limit per source.
+    /// The part of `responses4` and `responses5` that Triad generated because of a rule, a password or a limit per
+    /// source.
     case ruleResponses4, ruleResponses5
-    /// Requests that wait for the head of their response now, and those that ended without one, as when the client gave up.
+    /// Requests that wait for the head of their response now, and those that ended without one, as when the client gave
+    /// up.
     case waiting, abandoned
 }
 
@@ -88,29 +93,29 @@ public enum BackendMetric: Int, CaseIterable, Sendable {
     case inFlight
     /// Requests (TCP: connections) that wait now because every server is full.
     case queued
-    /// That ever waited.
+    /// Requests that have been queued.
     case everQueued
-    /// That waited for `queueMs` in vain.
+    /// Requests that timed out in the queue after `queueMs`.
     case queueTimeouts
-    /// That found the queue full.
+    /// Requests refused because the queue was full.
     case queueFull
 }
 
-/// A server's metrics, kept per server slot: of the connections this node made.
+/// A server's metrics, kept per server slot. They cover only this node's connections.
 public enum ServerMetric: Int, CaseIterable, Sendable {
     /// Requests being worked on now.
     case sessions
     /// Connections open now, idle ones included.
     case connections
-    /// Requests sent to it.
+    /// Requests sent to the server.
     case requests
-    /// Requests that left it for another server, or for a fresh connection.
+    /// Requests retried after an attempt on this server, on another server or on a new connection.
     case retries
     /// Failed connection attempts, broken or malformed responses, timeouts.
     case errors
-    /// Times a worker set it aside for errors in a row.
+    /// How often the server reached the outlier threshold of consecutive errors.
     case outlier
-    /// Its answers by status class, interim ones not included.
+    /// The server's responses by status class, excluding interim responses.
     case responses1, responses2, responses3, responses4, responses5
 }
 
@@ -126,13 +131,13 @@ public struct Tally<Metric: RawRepresentable<Int> & CaseIterable & Sendable>: Se
     }
 }
 
-/// A reading of all counters, as they stood a moment ago. Workers never wait for a reader.
+/// A recent snapshot of all counters. Workers never wait for a reader.
 public struct Metrics: Sendable, Equatable {
     public var totals = Tally<WorkerMetric>()
     public var accessLog = AccessLogMetrics()
     /// By server id, for every server of a published table.
     public var servers: [String: ServerMetrics] = [:]
-    /// By name, for those of the settings.
+    /// By name, for the backends and frontends in the current settings.
     public var backends: [String: BackendMetrics] = [:]
     public var frontends: [String: Tally<FrontendMetric>] = [:]
 
@@ -141,7 +146,7 @@ public struct Metrics: Sendable, Equatable {
     public subscript(figure: WorkerMetric) -> Int { totals[figure] }
 }
 
-/// A backend's counters, and what is known of its queue besides.
+/// A backend's counters and the age of its queue.
 public struct BackendMetrics: Sendable, Equatable {
     public var counted = Tally<BackendMetric>()
     /// How long the first request of the queue has waited, in milliseconds.
@@ -152,12 +157,12 @@ public struct BackendMetrics: Sendable, Equatable {
     public subscript(figure: BackendMetric) -> Int { counted[figure] }
 }
 
-/// A server's counters, and what is known of its answers besides.
+/// A server's counters, consecutive errors and latency.
 public struct ServerMetrics: Sendable, Equatable {
     public var counted = Tally<ServerMetric>()
-    /// Errors it made one after the other up to now, all workers together; counted where `outlier` is configured.
+    /// The current number of consecutive errors, across all workers. Counted only if `outlier` is configured.
     public var errorsInRow = 0
-    /// How long its answers took.
+    /// The histogram of response times.
     public var latency = LatencyMetrics()
 
     public init() {}

@@ -1,29 +1,29 @@
-// Notices: workers → control thread: why a message was refused or a server couldn't be reached, with an example of it.
+// Notices: reports from workers to the control thread on why a message was refused or a server was unreachable.
 //
-// A refusal tells its client little, and counters tell an operator only how many there were. So each worker posts the first
-// message of a second that breaks a certain rule, with what it asked for and where it went. Nothing is posted on behalf of
-// the others: a flood of malformed requests costs as many notices as there are rules.
+// A refusal tells the client little, and counters tell the operator only how many there were. So for each cause, a
+// worker posts the first case of each second as an example, with the request and its destination. The other cases are
+// not posted, so a flood of malformed requests produces at most one notice per cause, worker and second.
 
 import Synchronization
 
 /// One message that wasn't forwarded, or one connection to a server that couldn't be made.
 public struct ProxyNotice: Sendable, Equatable {
     public enum Kind: Sendable, Equatable, Hashable {
-        /// A client's request broke a rule and was answered here.
+        /// A client's request violated a protocol rule and got a local response.
         case requestRefused
-        /// A server's response broke a rule and was replaced by 502, or cut.
+        /// A server's response violated a protocol rule, and was replaced with 502 or truncated.
         case responseRefused
-        /// This machine has too little of something to connect to a server.
+        /// This machine lacks a resource, such as ports or descriptors, that it needs to connect to a server.
         case shortage
-        /// A client's TLS handshake failed, or one with a server.
+        /// A TLS handshake with a client or with a server failed.
         case clientHandshake, serverHandshake
     }
 
     public var kind: Kind
-    /// What is wrong, for people: the rule with its RFC section, or what ran out and the remedy.
+    /// A message for the operator: the violated rule with its RFC section, or the exhausted resource and the remedy.
     public var reason: String
-    /// Method and target without its query, cut after `requestBytesMax`; other bytes than visible ASCII as `\xNN`. Empty
-    /// when there is none. Of a client's handshake the host that it asked for.
+    /// The method and the target without its query, truncated to `requestBytesMax`. Bytes other than printable ASCII
+    /// appear as `\xNN`. Empty if there is no request. For a client's handshake, the requested server name (SNI).
     public var request: String
     public var client: SocketAddress
     public var frontend: String
@@ -47,14 +47,14 @@ public struct ProxyNotice: Sendable, Equatable {
     }
 }
 
-/// Which causes were told of in this second.
+/// The causes that a worker has already reported in the current second.
 struct NoticedCauses: BitwiseCopyable {
     private var requests: UInt64 = 0
     private var responses: UInt64 = 0
     private var others: UInt8 = 0
     private var sessions: UInt32 = 0
 
-    /// True the first time.
+    /// Marks a cause as reported. Returns true if it had not been reported yet.
     mutating func take(_ cause: NoticeCause) -> Bool {
         switch cause {
         case .request(let refusal): return Self.take(refusal, &requests)
@@ -88,11 +88,11 @@ enum NoticeCause: Sendable, Equatable {
     case shortage(Int32)
     case handshake(TLSFailure)
     case clientHandshake(TLSFailure)
-    /// Of a client's HTTP/2.
+    /// An error in a client's HTTP/2 session.
     case session(HTTP2Fault)
 }
 
-/// A notice as a worker knows it: names are slots.
+/// A notice as a worker posts it, with slots instead of names.
 struct RawNotice: Sendable, Equatable {
     let cause: NoticeCause
     let request: [UInt8]
@@ -104,14 +104,14 @@ struct RawNotice: Sendable, Equatable {
 }
 
 final class NoticeBox: Sendable {
-    /// More than that wait for the control thread only when it hangs.
+    /// Further notices are dropped. This many accumulate only if the control thread hangs.
     static let waitingMax = 64
 
     private let waiting = Mutex<[RawNotice]>([])
-    /// Signalled when the first one comes.
+    /// Signalled when a notice is posted to an empty box.
     private let wake: Int32
 
-    /// - Parameter wake: an eventfd that the control thread looks at; it outlives this box.
+    /// - Parameter wake: an eventfd that the control thread polls. It must outlive this box.
     init(wake: Int32) { self.wake = wake }
 
     func post(_ notice: RawNotice) {

@@ -1,10 +1,10 @@
-// ProxySettings: what the data plane is told: frontends, backends, timeouts and limits.
-// Plain values, which the configuration fills in: what its file calls something stands here as a raw value.
-// `DataPlane.apply` replaces them while it runs.
+// ProxySettings: the data plane's frontends, backends, timeouts and limits.
+// These are plain values that the configuration fills in. The raw values of enums are the words of the configuration
+// file. `DataPlane.apply` replaces the settings at run time.
 
-/// Everything `DataPlane` runs by.
+/// All settings of a `DataPlane`.
 public struct ProxySettings: Sendable, Equatable {
-    /// Worker threads, 1 ... `ProxyLimits.workersMax`. As they were at start, whatever is applied later.
+    /// The number of worker threads, 1 ... `ProxyLimits.workersMax`. Fixed at startup.
     public var workers: Int
     public var frontends: [FrontendSettings]
     public var backends: [BackendSettings]
@@ -34,7 +34,7 @@ public struct FrontendSettings: Sendable, Equatable {
     public enum Mode: String, Sendable, CaseIterable, BitwiseCopyable {
         /// HTTP/1.1, request by request.
         case http
-        /// Bytes as they come, both ways, each connection to one server.
+        /// Bytes are forwarded in both directions without parsing. Each connection goes to one server.
         case tcp
     }
 
@@ -44,18 +44,18 @@ public struct FrontendSettings: Sendable, Equatable {
     public var address: SocketAddress
     /// An index into `ProxySettings.backends`.
     public var backend: Int
-    /// Which requests go to another one; the first that fits counts. In TCP mode connections, by the host that the client's TLS
-    /// asks for.
+    /// Routes that send requests to other backends; the first match wins. In TCP mode, routes match the connection's
+    /// TLS server name (SNI).
     public var routes: [RouteRule] = []
-    /// What is done with which requests.
+    /// Rules that answer, redirect, authenticate or modify matching requests.
     public var requestRules: [RequestRule] = []
-    /// Who may say who the client is: proxies in front of this one.
+    /// The proxies in front of this node that are trusted to report the client's address.
     public var trustedProxies: [Network] = []
-    /// In place of our own texts, by status.
+    /// Custom pages that replace the built-in ones, by status.
     public var errorPages: [ErrorPage] = []
-    /// Clients in these networks begin each connection with a PROXY header, which names the client they speak for.
+    /// Peers in these networks must begin each connection with a PROXY header that names the real client.
     public var acceptProxy: [Network]
-    /// What one client may do; nil: as it likes.
+    /// Connection and rate limits per source address; nil: unlimited.
     public var sources: SourceLimits?
     /// Clients speak TLS here; nil: clear text.
     public var tls: TLSServerSettings?
@@ -79,40 +79,41 @@ public struct FrontendSettings: Sendable, Equatable {
     }
 }
 
-/// What a frontend's connections and requests go by: plain values, which a worker has as they are.
+/// The frontend settings that are plain values, which a worker copies unchanged.
 public struct FrontendRules: Sendable, Equatable, BitwiseCopyable {
     public var mode = FrontendSettings.Mode.http
-    /// How servers are told who the client is.
+    /// The header fields that tell servers the client's address.
     public var forwarded = ForwardedStyle.x
-    /// Which fields about the client the trusted proxies write themselves; nil: as `ProxyFields.init(of:)` finds out.
+    /// The forwarding headers that the trusted proxies write themselves; nil: detected by `ProxyFields.init(of:)`.
     public var proxyFields: ProxyFields?
     /// Response fields that clients don't get.
     public var hides = HiddenFields.all
-    /// Connections, all workers together; beyond it accepting pauses, and clients wait in the kernel's queue. nil: any.
+    /// The connection limit across all workers; nil: unlimited. At the limit, accepting pauses and clients wait in the
+    /// kernel's accept queue.
     public var connectionsMax: Int?
-    /// In place of `ProxySettings.timeouts`, for what clients do: `requestMs`, `clientMs`, `keepAliveMs`.
+    /// Overrides the client timeouts of `ProxySettings.timeouts`: `requestMs`, `clientMs`, `keepAliveMs`.
     public var timeouts: ProxyTimeouts?
-    /// Clients reach the proxy in front over TLS, although nothing that it sends says so.
+    /// Clients use TLS to the proxy in front of this node, although that proxy does not report it.
     public var isClientSecure = false
-    /// Browsers are told to use HTTPS only, for so many seconds (RFC 6797); 0: they aren't told.
+    /// The max-age of the HSTS header (RFC 6797), in seconds; 0: no header.
     public var hstsSeconds = 0
     /// Requests without an id get one (`RequestID`).
     public var namesRequests = true
-    /// A client that begins with HTTP/2's preface is answered in it, without TLS.
+    /// Accept cleartext HTTP/2 from clients that begin with its connection preface.
     public var speaksClearHTTP2 = false
 
     public init() {}
 }
 
-/// A group of servers that are alike.
+/// A group of interchangeable servers.
 @dynamicMemberLookup
 public struct BackendSettings: Sendable, Equatable {
     public var name: String
-    /// What `Balance.hash` goes by.
+    /// The part of a request that `Balance.hash` uses as its key.
     public var hashOn = HashOn.source
-    /// Keeps clients with the server that they had; nil: nothing does.
+    /// The cookie for sticky sessions; nil: no sticky sessions.
     public var stickCookie: StickCookie?
-    /// Its servers speak TLS; nil: clear text.
+    /// TLS to the servers; nil: cleartext.
     public var tls: TLSClientSettings?
     public var rules = BackendRules()
 
@@ -128,63 +129,65 @@ public struct BackendSettings: Sendable, Equatable {
     }
 }
 
-/// What a backend's requests go by: plain values, which a worker has as they are.
+/// The backend settings that are plain values, which a worker copies unchanged.
 public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var balance = Balance.roundRobin
-    /// Every connection to its servers begins with this header. It names one client, so no connection is kept for others.
+    /// Every server connection begins with this PROXY header. The header names one client, so connections are not
+    /// pooled.
     public var sendProxy: ProxyVersion?
     /// Requests of one worker that may wait while every server is full. Beyond it: 503; a TCP connection ends.
     public var queueMax = 1_024
-    /// A server that came up has a tenth of its weight, and the whole of it after this time; 0: at once.
+    /// A server that comes up starts at a tenth of its weight, and reaches its full weight after this time; 0: no slow
+    /// start.
     public var slowStartMs = 0
-    /// When a server is set aside for its errors; nil: only for connections that fail, as always.
+    /// Outlier detection; nil: a server is avoided only after failed connections.
     public var outlier: OutlierSettings?
     public var retries = RetrySettings()
-    /// A body of up to so many bytes, by its length, is kept so that an idempotent request can be sent again, in one of the
-    /// worker's large buffers while one is free. 0: what fits one buffer with the head.
+    /// The largest Content-Length for which an idempotent request's body is kept for retries, in one of the worker's
+    /// large buffers if one is free. 0: only a body that fits into one buffer with the head.
     public var replayBytesMax = 0
-    /// In place of `ProxySettings.timeouts`, for what servers do: `queueMs`, `connectMs`, `serverMs`, `tunnelMs`, `halfClosedMs`,
-    /// `idleServerMs`.
+    /// Overrides the server timeouts of `ProxySettings.timeouts`: `queueMs`, `connectMs`, `serverMs`, `tunnelMs`,
+    /// `halfClosedMs`, `idleServerMs`.
     public var timeouts: ProxyTimeouts?
     public var reuse = ConnectionReuse.safe
-    /// Its servers speak HTTP/2, in clear text, too: requests share a few connections.
+    /// Use HTTP/2 to the servers, with or without TLS. Requests share a few connections.
     public var speaksHTTP2 = false
-    /// Sessions of a server that is found down (`ServerEntry.isDown`) are ended at once instead of left to end.
+    /// End a server's sessions as soon as it is marked down (`ServerEntry.isDown`), instead of letting them finish.
     public var resetsWhenDown = false
-    /// A request whose client has left is taken back from its server: the connection is closed.
+    /// Abort a request by closing its server connection when the client disconnects.
     public var abortsOnClose = false
     /// Only the first usable backup serves, not all of them together.
     public var usesOneBackup = false
-    /// `Balance.hash` passes a request on when its server has more than this share of the mean load, in percent above 100.
-    /// 0: never, so that a key stays with its server whatever comes.
+    /// `Balance.hash` skips a server whose load exceeds this percentage of the mean load (above 100).
+    /// 0: no bound, so a key always goes to the same server.
     public var hashBoundPercent = 125
 
     public init() {}
 }
 
-/// Whom a connection to a server may serve after its first request.
+/// The clients that may reuse a server connection after its first request.
 public enum ConnectionReuse: String, Sendable, CaseIterable, BitwiseCopyable {
-    /// Any client, unless the server signed in the connection itself (NTLM, Negotiate): then it stays with its client.
+    /// Any client, unless the connection itself is authenticated (NTLM, Negotiate). Then it stays with its client.
     case safe
     /// Only the client it was made for, as long as that client's connection lasts.
     case never
 }
 
-/// How many attempts on further servers a backend's requests may make.
+/// The limits on a backend's retries.
 public struct RetrySettings: Sendable, Equatable, BitwiseCopyable {
-    /// For one request; nil: `ProxyLimits.retriesMax`.
+    /// The most retries per request; nil: `ProxyLimits.retriesMax`.
     public var max: Int?
-    /// All together, in percent of the backend's requests. Each worker counts for itself.
+    /// The retry budget, as a percentage of the backend's requests. Each worker has its own budget.
     public var budgetPercent = 20
-    /// So many a second in any case, and ten times as many to begin with.
+    /// Retries per second that are always allowed. The budget starts with ten times this number.
     public var perSecondMin = 3
 
     public init() {}
 }
 
-/// When a server is set aside on this node although its checks pass.
+/// Outlier detection: when this node avoids a server although its health checks pass.
 public struct OutlierSettings: Sendable, Equatable, BitwiseCopyable {
-    /// Errors in a row: connections that fail, break or time out, malformed responses.
+    /// The threshold of consecutive errors: failed or broken connections, timeouts and malformed responses.
     public var errors: Int
     /// Responses of 500 and above are errors, too.
     public var countsStatus: Bool
@@ -201,7 +204,7 @@ public enum Balance: String, Sendable, CaseIterable, BitwiseCopyable {
     case roundRobin = "roundrobin"
     /// The fewest requests in flight in proportion to weight.
     case leastConnections = "leastconn"
-    /// Two are drawn by weight; the one with fewer requests in flight in proportion to weight.
+    /// Draws two servers by weight, and picks the one with fewer requests in flight in proportion to its weight.
     case random
     /// The same server for the same key, on every node.
     case hash
@@ -209,7 +212,8 @@ public enum Balance: String, Sendable, CaseIterable, BitwiseCopyable {
     case first
 }
 
-/// What of a request is the key of `Balance.hash`. Without a key (no such field, no such cookie) it is round robin's turn.
+/// The part of a request that `Balance.hash` uses as its key. A request without that header or cookie is balanced round
+/// robin.
 public enum HashOn: Sendable, Equatable, CustomStringConvertible {
     /// The client's address.
     case source
@@ -231,23 +235,24 @@ public enum HashOn: Sendable, Equatable, CustomStringConvertible {
     }
 }
 
-/// Spans of silence after which the data plane gives up, in milliseconds, at least 1.
+/// The data plane's timeouts, in milliseconds. Each is at least 1.
 public struct ProxyTimeouts: Sendable, Equatable, BitwiseCopyable {
-    /// A place at a server while all are full. Then 503; a TCP connection ends.
+    /// Waiting in the queue while all servers are full. On expiry: 503, or a TCP connection is closed.
     public var queueMs = 5_000
-    /// A server's answer to a connection attempt. Then another server is tried, or the client gets 504.
+    /// Connecting to a server. On expiry: a retry on another server, or 504.
     public var connectMs = 1_000
-    /// A whole request head, from its first byte (or from the connection's start). Then 408, or silence if no byte came.
+    /// Receiving a whole request head, from its first byte or from the start of the connection. On expiry: 408, or a
+    /// silent close if no byte arrived.
     public var requestMs = 10_000
-    /// A client that sends no more of a body, or takes no more of a response.
+    /// Client inactivity while it should send a body or read a response.
     public var clientMs = 30_000
-    /// A server that sends nothing, or takes nothing. Then 504.
+    /// Server inactivity while it should read a request or send a response. On expiry: 504.
     public var serverMs = 30_000
-    /// A client connection without a request.
+    /// An idle client connection between requests.
     public var keepAliveMs = 60_000
-    /// A TCP or upgraded (WebSocket) connection on which nothing moves.
+    /// Inactivity on a TCP or upgraded (WebSocket) connection.
     public var tunnelMs = 3_600_000
-    /// The same when one side has ended its stream.
+    /// Replaces `tunnelMs` after one side has sent EOF.
     public var halfClosedMs = 60_000
     /// An unused connection to a server.
     public var idleServerMs = 20_000
@@ -255,118 +260,121 @@ public struct ProxyTimeouts: Sendable, Equatable, BitwiseCopyable {
     public init() {}
 }
 
-/// The size of everything that can grow in the data plane, in one place.
+/// The limits on everything that can grow in the data plane.
 public struct ProxyLimits: Sendable, Equatable {
     /// Bytes of a request or response head. At most `bufferBytes`. Beyond it: 414 or 431; 502 for a response.
     public var headBytesMax = 16 << 10
     /// Fields of a head. Beyond it: 431; 502 for a response.
     public var fieldsMax = 100
-    /// Client connections of one worker. Beyond it accepting pauses. What it was at start, or `connectionPlacesMin` if that
-    /// is more, is the most that can be applied later.
+    /// Client connections per worker. At the limit, accepting pauses. A reload can raise it only to its startup value
+    /// or to `connectionPlacesMin`, whichever is larger.
     public var connectionsMax = 20_000
-    /// Attempts on further servers after the first.
+    /// Retries on other servers after the first attempt.
     public var retriesMax = 2
-    /// A pooled buffer; a connection has at most three of them, and none while it is idle. As it was at start, whatever is
-    /// applied later.
+    /// The size of a pooled buffer. A connection has at most three buffers, and none while idle. Fixed at startup.
     public var bufferBytes = 16 << 10
-    /// Bytes a second, averaged over `minimumRateSpanMs`, that a client has to move while it is waited for within a request or
-    /// response. Below it: 408, or the connection is cut. 0: any.
+    /// The lowest transfer rate of a client that a request or response is waiting for, in bytes per second averaged
+    /// over `minimumRateSpanMs`. A slower client gets 408 or is disconnected. 0: no minimum.
     public var minimumRate = 250
     public var minimumRateSpanMs = 20_000
     /// A request's body. Beyond it: 413.
     public var requestBodyBytesMax = UInt64.max
     /// Idle connections kept for one server by one worker.
     public var idlePerServerMax = 1_024
-    /// Connections of one worker, those to servers and idle ones included: its share of the process's descriptors.
+    /// All connections per worker, including server connections and idle ones: the worker's share of the descriptors.
     var descriptorsMax = Int.max
     /// Pipes of one worker, at most `pipesMax`.
     var workerPipesMax = ProxyLimits.pipesMax
-    /// While somebody waits for a place, how often to look for one, in milliseconds, should a wake have been lost.
+    /// The interval at which non-empty queues are polled in case a wake-up was lost, in milliseconds.
     var queueTickMs = 20
 
     public init() {}
 
-    /// The client connections of a worker that was started with these limits, at most.
+    /// The most client connections that a worker started with these limits can ever hold.
     public var connectionPlaces: Int { min(max(connectionsMax, Self.connectionPlacesMin), 1 << 22) }
 
-    /// Interim responses (1xx) to one request. Beyond it: 502. Servers say 102 every few seconds while they work.
+    /// Interim responses (1xx) per request. Beyond it: 502. Some servers send 102 every few seconds while they work.
     static let interimsMax = 1_000
-    /// Room for the CRs of a response's head whose lines end with LF alone. One that needs more and has no room becomes 502.
+    /// Bytes reserved for adding CRs to a response head whose lines end with a bare LF. A head that needs more and does
+    /// not fit becomes 502.
     static let missingEndsMax = 128
-    /// What a frontend's error page may have less than a buffer, for the head of its answer.
+    /// Bytes of a buffer that are reserved for the response head of an error page.
     public static let errorPageRoom = 1_024
     /// More than the cores of any machine this runs on.
     public static let workersMax = 256
-    /// Servers known at one time, all backends together; their metrics stay in stable places.
+    /// Servers across all backends at one time. Each has a fixed slot for its metrics.
     public static let serversMax = 4_096
-    /// Frontends and backends, with those that were removed and whose connections or requests haven't ended.
+    /// Frontends and backends, including removed ones that still have connections or requests.
     public static let frontendsMax = 1_024
     public static let backendsMax = 1_024
-    /// Of one frontend: each is looked at for a request that fits none.
+    /// Routes per frontend. A request that matches none is compared with all of them.
     public static let routesMax = 256
-    /// Client connections of one worker that there are places for at least: an unused one costs no memory.
+    /// The smallest capacity of a worker's connection table. Unused slots cost no memory.
     public static let connectionPlacesMin = 65_536
-    /// A frontend that was removed listens for so long, in milliseconds: the kernel hands over a silent client after a
-    /// second (TCP_DEFER_ACCEPT), and nobody whose connection was accepted is cut.
+    /// How long a removed frontend keeps listening, in milliseconds. The kernel hands over a silent client only after a
+    /// second (TCP_DEFER_ACCEPT), and no established connection may be reset.
     static let leaveMs: UInt64 = 1_500
-    /// Attempts of one request, whatever `retriesMax` says: an exchange remembers which servers it tried.
+    /// The hard limit on attempts per request, regardless of `retriesMax`, because an exchange stores the servers that
+    /// it tried.
     static let attemptsMax = 8
-    /// Large buffers of one worker, for bodies that outgrow `bufferBytes`; when all are taken, small ones serve.
+    /// Large buffers per worker, for bodies that exceed `bufferBytes`. Small buffers are used when none is free.
     static let largeBuffersMax = 32
     static let largeBufferBytes = 256 << 10
-    /// Pipes of one worker, each with room for `pipeBytes`, for long streams of tunnels; without one they are copied.
+    /// Pipes per worker, of `pipeBytes` each, for splicing long streams. A stream is copied when no pipe is free.
     static let pipesMax = 128
     static let pipeBytes = 256 << 10
-    /// A pipe with less room isn't worth its calls.
+    /// A smaller pipe is not worth its system calls.
     static let pipeBytesMin = 64 << 10
-    /// After no pipe could be made, none is tried for so long, in milliseconds.
+    /// The backoff after a failure to create a pipe, in milliseconds.
     static let pipePauseMs: UInt64 = 1_000
-    /// A stream that comes in pieces smaller than this, so often in a row, is copied again.
+    /// A stream returns to copying after `smallPiecesMax` consecutive reads of less than `splicedBytesMin`.
     static let splicedBytesMin = 16 << 10
     static let smallPiecesMax = 4
-    /// Slots that are looked at to find a client without a request whose descriptor is needed, and how many such clients are
-    /// compared: the one that is idle for longest is closed.
+    /// When an idle client's descriptor is needed: the most slots to scan, and the most idle clients to compare. The
+    /// one that has been idle longest is closed.
     static let idleLooksMax = 4_096
     static let idleSamplesMax = 8
-    /// Content of a response is piped while so much of it is to come.
+    /// Response content is spliced while at least this many bytes of it remain.
     static let pipedBodyBytesMin: UInt64 = 64 << 10
-    /// Pieces that one direction of a tunnel moves before others get their turn.
+    /// Reads that one direction of a tunnel makes before it yields to other connections.
     static let flowRoundsMax = 16
-    /// Of one response before others get their turn.
+    /// Bytes of one response that are sent before it yields to other connections.
     static let bytesPerTurn = 256 << 10
-    /// Connections accepted in one go before others get their turn.
+    /// Connections that are accepted in one batch before the worker handles other events.
     static let acceptsPerTurnMax = 64
-    /// How long a client may take to say which host it wants, where connections are routed by that, in milliseconds. One that
-    /// waits for the server to speak first is served after it.
+    /// How long a client may take to send its ClientHello on a frontend that routes by SNI, in milliseconds. A client
+    /// that waits for the server to speak first goes to the default backend after this time.
     static let helloMs = 3_000
-    /// How long handshakes with clients go on in a turn of a worker's loop, in nanoseconds. What has begun is ended: one with an RSA key
-    /// takes a millisecond and a half.
+    /// The time budget for client handshakes per turn of a worker's loop, in nanoseconds. A step that has begun is
+    /// always completed, which takes 1.5 ms with an RSA key.
     static let handshakeNsPerTurn: UInt64 = 300_000
-    /// How long answers over HTTP/2 gather at most while the worker is busy, and how long it rests for that when it isn't, in microseconds.
+    /// The longest time that a busy worker batches HTTP/2 output, and the time that an idle worker sleeps to wait for
+    /// more, in microseconds.
     static let gatherUs: UInt64 = 200
     static let restUs: UInt32 = 50
     /// How long accepting pauses when descriptors ran out, in milliseconds.
     static let acceptPauseMs: UInt64 = 100
     /// How long a new client may stay unregistered with the reactor: most short connections end before.
     static let unwatchedMs: UInt64 = 100
-    /// So many of them; more are registered at once. Enough for 80,000 new clients a second.
+    /// The most unregistered clients; further ones are registered at once. Enough for 80,000 new clients a second.
     static let unwatchedMax = 16_384
-    /// A client that got its last answer is read on until it ends, or is silent for so long, in milliseconds (RFC 9112, 9.6).
+    /// A lingering close ends when the client closes or has been silent for this long, in milliseconds (RFC 9112, 9.6).
     static let lingerMs: UInt64 = 1_000
-    /// The same for one that is in the middle of a body: it may look for an answer only when everything is sent. It has
-    /// `ProxyTimeouts.clientMs` for that, and so many bytes.
+    /// Replaces `lingerMs` for a client in the middle of a body, which may read the response only after sending
+    /// everything. The whole lingering close is limited to `ProxyTimeouts.clientMs` and `lingerBytesMax`.
     static let lingerBodyMs: UInt64 = 5_000
     static let lingerBytesMax: UInt64 = 4 << 30
-    /// Of a session's end and what TLS adds: more that a client hasn't taken is of an answer.
+    /// The most bytes that GOAWAY and its TLS overhead take. More unacknowledged bytes mean that a response is still
+    /// being delivered.
     static let lastWordBytes: UInt64 = 256
-    /// After how much silence it is looked whether both ends of a tunnel are still there, in milliseconds, and how soon again
-    /// while one of them has something to acknowledge.
+    /// The inactivity after which both peers of a tunnel are checked, and the interval of further checks while one has
+    /// unacknowledged data. In milliseconds.
     static let tunnelCheckMs: UInt64 = 5_000
     static let tunnelRecheckMs: UInt64 = 5_000
-    /// Who acknowledged nothing for so long, although asked again and again, is gone.
+    /// A peer counts as dead if it has acknowledged nothing for this long, despite retransmissions or probes.
     static let unansweredMs: UInt32 = 15_000
-    /// What a worker keeps of the access log until the log's thread takes it: about 15,000 lines.
+    /// The size of a worker's ring buffer for access log records: about 15,000 lines.
     static let logRingBytes = 2 << 20
-    /// Connections a frontend's listener may have waiting.
+    /// The length of a listener's accept queue.
     static let backlog: Int32 = 4_096
 }

@@ -1,5 +1,5 @@
-// ServerRegistry: gives every server id a slot that stays its own, so that metrics survive changes of the table
-// and workers name servers by a number. Owned by `DataPlane`, under its lock.
+// ServerRegistry: assigns a stable slot to every server id, so that metrics survive table changes and workers can refer
+// to servers by number. Owned by `DataPlane`, under its lock.
 
 struct ServerRegistry: Sendable {
     private var slots: [String: Int] = [:]
@@ -10,10 +10,10 @@ struct ServerRegistry: Sendable {
     private var lastNamed: [UInt64] = []
 
     /// Translates a table; servers beyond the limit are left out (the backend table has the same limit).
-    /// - Parameter backends: those of the settings. Each gets an entry, also when the table doesn't name it (yet); what the
-    ///   table says of others is left out.
+    /// - Parameter backends: the backends of the current settings. Each gets an entry, even if the table does not list
+    ///   it yet. Other backends in the table are ignored.
     mutating func entries(of table: ServerTable, backends: [(name: String, slot: Int)]) -> [BackendSlots] {
-        // All names first: a slot that this very table still uses must not be given away.
+        // Mark all known servers first, so that no slot that this table still uses is reassigned.
         for entry in table.backends.lazy.flatMap(\.servers) {
             if let slot = slots[entry.id] { lastNamed[slot] = table.version }
         }
@@ -27,8 +27,8 @@ struct ServerRegistry: Sendable {
         }
     }
 
-    /// What is new in a table that names the same servers as the last one in the same order; nil when it doesn't, or when
-    /// telling all is as good.
+    /// The entries that differ between two tables. Returns nil if the tables do not list the same servers in the same
+    /// order, or if so many differ that sending the whole table is no more expensive.
     func changes(
         from last: ServerTable, to table: ServerTable, backends: [(name: String, slot: Int)]
     ) -> [ServerChange]? {
@@ -57,8 +57,8 @@ struct ServerRegistry: Sendable {
             isDown: entry.isDown, names: entry.names)
     }
 
-    /// - Parameter gone: slots that the table doesn't name, the one that has been gone for longest last; nil before anybody has
-    ///   looked for them.
+    /// - Parameter gone: the slots that the table does not use, with the longest unused last. Computed on first need;
+    ///   nil until then.
     private mutating func slot(of id: String, version: UInt64, _ gone: inout [Int]?) -> Int? {
         if let slot = slots[id] { return slot }
         if ids.count < ProxyLimits.serversMax {
@@ -68,7 +68,7 @@ struct ServerRegistry: Sendable {
             lastNamed.append(version)
             return ids.count - 1
         }
-        // Full: take over the slot of the server that has been gone for longest. Its counts go on under the new name.
+        // All slots are used: reuse that of the server that was removed first. Its counters continue under the new id.
         if gone == nil {
             gone = lastNamed.indices.filter { lastNamed[$0] < version }
                 .sorted { (lastNamed[$0], $0) > (lastNamed[$1], $1) }

@@ -1,9 +1,9 @@
-// ServerTable: which servers may get requests now: an immutable snapshot, handed to every worker.
-// Made on the control thread whenever the backend table, a verdict or the node's own view changes.
+// ServerTable: an immutable snapshot of the servers and their availability, which is sent to every worker.
+// The control thread builds it whenever the server list, the agreed health or this node's own health view changes.
 
 /// The servers of every backend.
 public struct ServerTable: Sendable, Equatable {
-    /// Counts up; workers take a table only when it is newer than theirs.
+    /// Increases with each table. A table is used only if it is newer than the current one.
     public var version: UInt64
     public var backends: [BackendServers]
 
@@ -13,8 +13,9 @@ public struct ServerTable: Sendable, Equatable {
     }
 }
 
-/// The servers of one backend, in the same order on every node. Named, since tables and settings change at different times: a table may speak of backends
-/// that the settings no longer have (then that part counts for nothing), and a number could mean two of them.
+/// The servers of one backend, in the same order on every node. The backend is identified by name, because tables and
+/// settings change at different times and an index could be ambiguous. Backends that the settings no longer have are
+/// ignored.
 public struct BackendServers: Sendable, Equatable {
     public var name: String
     public var servers: [ServerEntry]
@@ -32,16 +33,16 @@ public struct ServerEntry: Sendable, Equatable {
     public var address: SocketAddress
     /// 0 ... 256; 0 gets no new requests.
     public var weight: Int
-    /// Verdict up, admin state ready, and this node's own view not down. When false, no new requests go to it,
-    /// idle connections to it are closed, and requests in flight are left to end.
+    /// The agreed health is up, the admin state is ready, and this node does not see the server as down. If false, the
+    /// server gets no new requests, its idle connections are closed, and requests in flight may finish.
     public var usable: Bool
     /// Gets requests only while no other server of its backend is usable.
     public var isBackup: Bool
-    /// When it came up, milliseconds since 1970, as the nodes agreed; 0: not known. For slow start.
+    /// The agreed time at which the server came up, in milliseconds since 1970; 0 if unknown. Used for slow start.
     public var upSinceMs: Int64
-    /// Requests in flight (TCP: connections) from this node; 0: any number. Beyond it requests wait.
+    /// The limit on this node's requests in flight (TCP: connections); 0: unlimited. Further requests are queued.
     public var connectionsMax: Int
-    /// The agreed verdict is down, and is believed: sessions may be ended (`BackendSettings.resetsWhenDown`).
+    /// The agreed health is down and this node trusts it, so sessions may be ended (`BackendSettings.resetsWhenDown`).
     public var isDown: Bool
     public var names: ServerNames
 

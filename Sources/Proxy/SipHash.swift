@@ -1,4 +1,4 @@
-// SipHash: SipHash-2-4 (Aumasson & Bernstein, 2012), a hash that nobody can foretell without its key. Pure.
+// SipHash: SipHash-2-4 (Aumasson & Bernstein, 2012), a keyed hash that is unpredictable without the key. Pure.
 
 struct SipHash: Sendable, Equatable, BitwiseCopyable {
     private let key0: UInt64
@@ -9,14 +9,14 @@ struct SipHash: Sendable, Equatable, BitwiseCopyable {
         self.key1 = key1
     }
 
-    /// Of a little-endian word.
+    /// Hashes one little-endian word.
     func hash(_ word: UInt64) -> UInt64 {
         var state = State(key0, key1)
         state.take(word)
         return state.finish(length: 8)
     }
 
-    /// Of three little-endian words.
+    /// Hashes three little-endian words.
     func hash(_ first: UInt64, _ second: UInt64, _ third: UInt64) -> UInt64 {
         var state = State(key0, key1)
         state.take(first)

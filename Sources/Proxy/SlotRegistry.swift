@@ -1,13 +1,13 @@
-// SlotRegistry: gives every frontend and backend a slot that stays its own while the settings change, and keeps the
-// listening sockets. Owned by `DataPlane`, under its lock. Control thread only; workers get what it says as `WorkerSettings`.
+// SlotRegistry: assigns each frontend and backend a slot that is stable across changes of the settings, and holds the
+// listening sockets. Owned by `DataPlane`, under its lock. Control thread only; workers receive `WorkerSettings`.
 //
-// A frontend is known by its address and mode (its name is a label), a backend by its name. Who is in the settings again
-// finds its former slot. A slot goes to somebody else only when none is left that was never used, and no worker can have
-// a connection or request that names it: so a number never means two things.
+// A frontend is identified by its address and mode (its name is only a label), and a backend by its name. One that is
+// removed and added again gets its former slot. A slot is reassigned only when no unused slot is left and no worker can
+// have a connection or request that refers to it. So a slot number is never ambiguous.
 
 /// Slots of frontends, of backends, and the sockets of the frontends.
 struct SlotRegistry {
-    /// What makes a frontend another one.
+    /// The identity of a frontend.
     struct FrontendKey: Equatable {
         let address: SocketAddress
         let mode: FrontendSettings.Mode
@@ -17,14 +17,14 @@ struct SlotRegistry {
         var key: FrontendKey
         var settings: FrontendSettings
         var backend: Int
-        /// Those of its routes, and those of its rules: -1 for one that names none.
+        /// The backend slot of each route and of each rule; -1 for a rule without a backend.
         var routes: [Int] = []
         var ruled: [Int] = []
         /// One per worker while the frontend is in the settings.
         var sockets: [ListenerSocket] = []
-        /// The same ones, which a worker may go on using for a moment afterwards.
+        /// Weak references to the same sockets, which workers may keep using briefly after the frontend is removed.
         var known: [WeakSocket] = []
-        /// The first generation without it; nil while it is in the settings.
+        /// The first generation without this frontend; nil while it is in the settings.
         var goneSince: Int?
     }
 
@@ -38,7 +38,7 @@ struct SlotRegistry {
         weak var socket: ListenerSocket?
     }
 
-    /// Raised by each settings taken over.
+    /// Incremented each time settings are applied.
     private(set) var generation = 0
     private var frontends: [Frontend] = []
     private var backends: [Backend] = []
@@ -47,7 +47,7 @@ struct SlotRegistry {
     private var timeouts = ProxyTimeouts()
     private var limits = ProxyLimits()
     private var accessLog: AccessLogSettings?
-    /// Nobody is to connect to sockets that it opens.
+    /// This is a dry run: new sockets are bound but do not listen.
     private var isRehearsal = false
 
     /// The port of each frontend of the settings, in their order.
@@ -66,7 +66,7 @@ struct SlotRegistry {
     /// The frontends of the settings, in their order.
     var frontendSlots: [(settings: FrontendSettings, slot: Int)] { order.map { (frontends[$0].settings, $0) } }
 
-    /// What worker `index` is to know.
+    /// The settings snapshot for worker `index`.
     func settings(forWorker index: Int) -> WorkerSettings {
         WorkerSettings(
             generation: generation,
@@ -81,17 +81,17 @@ struct SlotRegistry {
             timeouts: timeouts, limits: limits, accessLog: accessLog)
     }
 
-    /// Of frontends and backends by slot, those that are gone too.
+    /// The names of frontends and backends by slot, including removed ones.
     var names: (frontends: [String], backends: [String]) {
         (frontends.map(\.settings.name), backends.map(\.name))
     }
 
-    /// Takes over `settings`: opens the sockets that are missing, lets go of those that are no longer wanted. Whoever
-    /// connects to an address that stays never notices.
+    /// Applies `settings`: opens missing sockets and releases those no longer needed. Clients of unchanged addresses
+    /// are not affected.
     /// - Parameters:
     ///   - workers: sockets per frontend.
-    ///   - usage: what the workers still use, to give slots away safely.
-    /// - Throws: which frontend or backend can't be had, and the remedy; then nothing has changed.
+    ///   - usage: the slots that workers still use, which must not be reassigned.
+    /// - Throws: which frontend or backend cannot be set up, and the remedy. In that case nothing has changed.
     mutating func adopt(_ settings: ProxySettings, workers: Int, usage: SlotUsage) throws(ProxyProblem) {
         var next = self
         next.generation += 1
@@ -112,7 +112,7 @@ struct SlotRegistry {
         self = next
     }
 
-    /// The same without taking anything over, and with sockets that nobody can connect to.
+    /// A dry run of `adopt`: changes nothing, and binds new sockets without listening.
     func rehearse(_ settings: ProxySettings, usage: SlotUsage) throws(ProxyProblem) {
         var next = self
         next.isRehearsal = true
@@ -142,7 +142,7 @@ struct SlotRegistry {
         return slots
     }
 
-    /// - Parameter free: former slots that can be given away, the last one first; nil before anybody has looked for them.
+    /// - Parameter free: the slots that can be reassigned, in descending order. Computed on first need; nil until then.
     private mutating func freeBackend(
         _ settings: BackendSettings, _ free: inout [Int]?, _ usage: SlotUsage
     ) throws(ProxyProblem) -> Int {
@@ -151,7 +151,7 @@ struct SlotRegistry {
             return backends.count - 1
         }
         if free == nil {
-            // Connections of a frontend that is gone may still be led to any backend it knew.
+            // The connections of a removed frontend may still be routed to any backend that it referred to.
             let isLinked = frontends.indices.contains { frontends[$0].goneSince != nil && !isFree($0, usage) }
             free = backends.indices.reversed().filter { slot in
                 guard let since = backends[slot].goneSince, since < generation, !isLinked else { return false }
@@ -184,7 +184,7 @@ struct SlotRegistry {
             let former = places.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
             let slot = if let former { former } else { try freeFrontend(frontend, usage) }
             if former == nil { known.move(slot, from: frontends[slot].key.address, to: key.address) }
-            // On failure the new ones close by themselves: nobody else holds them.
+            // On failure, the new sockets close automatically, because nothing else refers to them.
             let sockets = try sockets(for: frontend, at: slot, workers: workers, &known)
             frontends[slot] = Frontend(
                 key: key, settings: frontend, backend: slots[frontend.backend],
@@ -216,15 +216,15 @@ struct SlotRegistry {
     /// Whether no worker has a connection of this frontend or can get another one.
     private func isFree(_ slot: Int, _ usage: SlotUsage) -> Bool {
         guard let since = frontends[slot].goneSince else { return false }
-        // WHY in this order: as long as a worker has the socket it may count one more.
+        // WHY in this order: while a worker holds the socket, it can still accept another connection.
         return usage.generation >= since && frontends[slot].known.allSatisfy { $0.socket == nil }
             && usage.frontends(slot) == 0
     }
 
     // MARK: sockets
 
-    /// The address's sockets, of which some or all may be open: of this frontend, of one in another mode, or of one that
-    /// was just removed.
+    /// Returns one socket per worker for the address. Reuses open sockets of this frontend, of a frontend in another
+    /// mode, or of one that was just removed, and opens the rest.
     private func sockets(
         for frontend: FrontendSettings, at slot: Int, workers: Int, _ known: inout KnownSockets
     ) throws(ProxyProblem) -> [ListenerSocket] {
@@ -247,14 +247,14 @@ struct SlotRegistry {
         return sockets.compactMap(\.self)
     }
 
-    /// Lets go of every socket: nobody accepts any more.
+    /// Releases all sockets, after the workers have stopped.
     mutating func closeSockets() {
         for slot in frontends.indices { frontends[slot].sockets = [] }
     }
 
-    /// Where frontends and their sockets are while new settings are taken over: a site may have a thousand of them.
+    /// An index of frontends and ports, used while settings are applied, because there can be a thousand frontends.
     private struct KnownSockets {
-        /// By the address of their frontends.
+        /// Frontend slots by address.
         var slots: [SocketAddress: [Int]]
         var ports: Set<UInt16>
 
@@ -263,7 +263,7 @@ struct SlotRegistry {
             ports = Set(frontends.flatMap { $0.known.compactMap { $0.socket?.port } })
         }
 
-        /// A slot is another frontend's from now on.
+        /// Records that a slot was reassigned to a frontend with another address.
         mutating func move(_ slot: Int, from old: SocketAddress, to new: SocketAddress) {
             slots[old]?.removeAll { $0 == slot }
             slots[new, default: []].append(slot)
@@ -271,9 +271,9 @@ struct SlotRegistry {
     }
 }
 
-/// What the workers still use, as their metrics tell.
+/// The slots that workers still use, according to their metrics.
 struct SlotUsage {
-    /// Every worker runs by these settings or by newer ones.
+    /// The oldest settings generation that any worker uses.
     let generation: Int
     /// Client connections of a frontend, and requests on a backend, by slot.
     let frontends: (Int) -> Int

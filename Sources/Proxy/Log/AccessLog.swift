@@ -1,9 +1,10 @@
-// AccessLog: the thread that writes the access log, and the control thread's door to it.
+// AccessLog: the thread that writes the access log, and the control thread's interface to it.
 //
-// Workers put records into their rings (LogRing); this thread takes them out, makes lines of them and writes them. It is
-// the only one that opens, writes and waits for the log's file, so a slow disk or a pipe that nobody reads
-// costs lines and never a request. While it can't keep up, rings fill and workers drop and count; when it can again, a line says
-// how many are missing. The same where its file would fill the disk that other things need. It reads both clocks once per round, to turn the workers' times into times of day.
+// Workers append records to their ring buffers (`LogRing`). This thread reads, formats and writes them. No other thread
+// touches the log file, so a slow disk or an unread pipe loses lines but never delays a request. While the thread
+// cannot keep up, the rings fill and workers drop and count records. Afterwards, one line reports how many are missing.
+// Lines are also dropped if the file would fill a disk that the node needs. The thread reads the boot clock and the
+// wall clock once per round, to convert the workers' timestamps.
 
 import Glibc
 import Synchronization
@@ -16,7 +17,7 @@ public struct AccessLogSettings: Sendable, Equatable {
     public var keepsQuery: Bool
     /// For a syslog receiver.
     public var syslog = SyslogOptions()
-    /// A folder whose disk a file must not fill up; nil: none.
+    /// A directory whose disk the log file must not fill; nil: none.
     public var sparedFolder: String?
 
     public init(target: LogTarget, style: LogStyle = .json, keepsQuery: Bool = true) {
@@ -26,10 +27,10 @@ public struct AccessLogSettings: Sendable, Equatable {
     }
 }
 
-/// What became of the access log's lines.
+/// Counts of written and dropped access log lines.
 public struct AccessLogMetrics: Sendable, Equatable {
     public var written: UInt64 = 0
-    /// Not written: a ring was full, or the file took no more.
+    /// Lines not written because a ring was full or the output failed.
     public var dropped: UInt64 = 0
     /// Why lines are being lost now; nil when none are.
     public var problem: String?
@@ -39,10 +40,10 @@ public struct AccessLogMetrics: Sendable, Equatable {
 
 final class AccessLog: Sendable {
     let rings: [LogRing]
-    /// Wakes the thread: a worker's record, or an order.
+    /// The eventfd that wakes the thread, for a worker's record or for a command from the control thread.
     let wake: Int32
     private let shared = Mutex(Shared())
-    /// Raised with every order.
+    /// Incremented with every command from the control thread.
     private let orders = Atomic<Int>(0)
 
     private struct Shared {
@@ -55,13 +56,13 @@ final class AccessLog: Sendable {
         var metrics = AccessLogMetrics()
     }
 
-    /// Records of one ring that are written before orders are looked at again.
+    /// The most records written from one ring before the thread checks for commands again.
     private static let recordsPerRound = 4_096
-    /// How long records gather after others, so that many are written at once.
+    /// How long the thread sleeps after writing, so that the next records are written as a batch.
     private static let dozeMs: Int32 = 20
-    /// Between two attempts to open a file that can't be opened.
+    /// The interval between attempts to open the output.
     private static let retryMs: Int32 = 1_000
-    /// How long the end of the data plane waits for the last lines.
+    /// How long shutdown waits for the last lines to be written.
     private static let lastLinesMs: Int32 = 1_000
 
     init(workers: Int) throws(SystemError) {
@@ -73,14 +74,14 @@ final class AccessLog: Sendable {
 
     // MARK: the control thread's side
 
-    /// Makes sure that there is a thread that can log.
+    /// Starts the log thread unless it is already running.
     func begin() throws(SystemError) {
         guard shared.withLock({ $0.thread == nil }) else { return }
         let thread = try BackgroundThread(name: "access log") { [self] in run() }
         shared.withLock { $0.thread = thread }
     }
 
-    /// Logs as told from now on; nil: not at all. `begin` came first.
+    /// Applies new settings; nil turns logging off. `begin` must be called before logging is turned on.
     func set(_ settings: AccessLogSettings?) {
         shared.withLock { $0.settings = settings }
         order()
@@ -88,7 +89,7 @@ final class AccessLog: Sendable {
 
     func setNames(_ names: LogNames) { shared.withLock { $0.names = names } }
 
-    /// Opens the file again by its name: it was renamed.
+    /// Reopens the file by name, after log rotation.
     func reopen() {
         shared.withLock { $0.reopens = true }
         order()
@@ -105,7 +106,8 @@ final class AccessLog: Sendable {
         return metrics
     }
 
-    /// Writes what there is and ends the thread. One that waits for a reader is left behind after a second.
+    /// Writes the remaining records and stops the thread. If the thread is blocked on its reader, gives up after a
+    /// second.
     func stop() {
         let thread = shared.withLock { shared in
             shared.stops = true
@@ -121,18 +123,18 @@ final class AccessLog: Sendable {
 
     // MARK: the thread
 
-    /// What only the thread knows.
+    /// The log thread's private state.
     private struct Work: ~Copyable {
         var settings: AccessLogSettings?
         var output = LogOutput()
         var format = LogFormat(style: .json)
         var text = [UInt8](repeating: 0, count: LogRecord.textBytesMax)
-        /// The `orders` that were carried out.
+        /// The value of `orders` when commands were last processed.
         var orders = 0
         var written = 0
         /// Lines that weren't written although they were taken from a ring.
         var lost = 0
-        /// Lines lost and dropped that the log itself tells of.
+        /// The number of lost and dropped lines that the log itself has already reported.
         var told = 0
         var problem: String?
         var isStopping = false
@@ -143,7 +145,8 @@ final class AccessLog: Sendable {
         System.blockBrokenPipes()
         while true {
             obey(&work)
-            // Without settings there is no place for them yet: workers may be told to log before this thread knows where to.
+            // Leave records in the rings until there are settings: workers may start logging before this thread has a
+            // target.
             let taken = work.settings == nil && !work.isStopping ? 0 : drain(&work)
             publish(work)
             if work.isStopping, taken == 0 { break }
@@ -152,7 +155,7 @@ final class AccessLog: Sendable {
         shared.withLock { $0.hasEnded = true }
     }
 
-    /// Carries out what the control thread wants.
+    /// Processes the control thread's commands.
     private func obey(_ work: inout Work) {
         work.orders = orders.load(ordering: .sequentiallyConsistent)
         System.drain(wake)
@@ -162,7 +165,7 @@ final class AccessLog: Sendable {
         }
         let isNew = settings != work.settings
         if isNew || reopens {
-            // What happened before belongs where it would have gone.
+            // Write earlier records to the previous target.
             if work.settings != nil { _ = drain(&work) }
             let hasMoved =
                 settings?.target != work.settings?.target || settings?.syslog != work.settings?.syslog
@@ -202,7 +205,7 @@ final class AccessLog: Sendable {
         }
     }
 
-    /// Writes a good part of what the rings hold; how many records it was.
+    /// Writes up to `recordsPerRound` records from each ring. Returns the number of records read.
     private func drain(_ work: inout Work) -> Int {
         let names = shared.withLock { $0.names }
         let offset = System.wallMilliseconds() - Int64(System.bootNanoseconds() / 1_000_000)
@@ -216,7 +219,7 @@ final class AccessLog: Sendable {
             }
         }
         write(&work)
-        // After the last of those that were here before the ring was full.
+        // Report drops only after the records that preceded them.
         if taken < Self.recordsPerRound { tellDropped(&work, atMs: System.wallMilliseconds()) }
         return taken
     }
@@ -251,15 +254,15 @@ final class AccessLog: Sendable {
         }
     }
 
-    /// As soon as lines can be written again, one says how many are missing. (It is how that is found out, too, when no
-    /// requests come.)
+    /// Writes a line with the number of missing lines. Without traffic, this write also detects that the output works
+    /// again.
     private func tellDropped(_ work: inout Work, atMs: Int64) {
         let missing = work.lost + rings.reduce(0) { $0 + $1.dropped }
         guard missing > work.told, work.output.isOpen else { return }
         work.format.addDropped(missing - work.told, atMs: atMs)
         let (written, lost) = (work.written, work.lost)
         write(&work)
-        // It isn't one of the lines itself.
+        // The report itself does not count as a log line.
         (work.written, work.lost) = (written, lost)
         if work.problem == nil { work.told = missing }
     }

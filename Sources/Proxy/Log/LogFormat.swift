@@ -1,9 +1,9 @@
 // LogFormat: writes a record as a line: JSON, or as haproxy writes its HTTP and TCP logs. Pure.
 //
-// A line is at most `lineBytesMax` long, so that it can be written in one piece. Whatever a client sent is escaped: no byte
-// below 0x20 or above 0x7e comes out as it is, nor a quote that would end its string.
+// A line is at most `lineBytesMax` long, so that it can be written atomically. All client data is escaped: bytes below
+// 0x20, bytes above 0x7e, and quotes.
 
-/// What numbers in records stand for.
+/// The names for the slots in log records.
 struct LogNames: Sendable, Equatable {
     var frontends: [[UInt8]] = []
     var backends: [[UInt8]] = []
@@ -18,7 +18,7 @@ public enum LogStyle: String, Sendable, CaseIterable {
 
 struct LogFormat {
     static let lineBytesMax = 4_096
-    /// Of a name in a line.
+    /// Longer frontend, backend and server names are truncated.
     private static let nameBytesMax = 128
 
     let style: LogStyle
@@ -45,7 +45,7 @@ struct LogFormat {
         }
     }
 
-    /// A line that says how many there would have been here.
+    /// Adds a line that reports how many lines were dropped at this point.
     mutating func addDropped(_ count: Int, atMs: Int64) {
         switch style {
         case .json:
@@ -123,7 +123,7 @@ struct LogFormat {
         put("\"}\n")
     }
 
-    /// Nothing without a text.
+    /// Writes a JSON string field, unless the value is empty.
     private mutating func putText(_ start: StaticString, _ text: [UInt8], _ range: Range<Int>) {
         guard !range.isEmpty else { return }
         put(start)
@@ -138,7 +138,8 @@ struct LogFormat {
 
     // MARK: haproxy
 
-    /// The fields of haproxy's `option httplog` and `option tcplog`, at their places. What isn't known here is `-` or 0.
+    /// Writes the fields of haproxy's `option httplog` or `option tcplog`, in the same positions. Fields that Triad
+    /// does not track are `-` or 0.
     private mutating func addClassic(_ record: LogRecord, _ text: [UInt8], _ atMs: Int64, _ names: LogNames) {
         putAddress(record.client)
         put(":")
@@ -195,7 +196,7 @@ struct LogFormat {
         put(names[Int(index)], 0)
     }
 
-    /// Without its backend's name.
+    /// Writes a server's name without the `backend/` prefix.
     private mutating func putServer(_ slot: Int32, _ names: LogNames) {
         guard names.servers.indices.contains(Int(slot)) else { return put("?") }
         let name = names.servers[Int(slot)]
@@ -226,7 +227,8 @@ struct LogFormat {
         var rest = number.magnitude
         var digits: UInt64 = 0
         var count = 0
-        // Backwards: seven bytes hold the last digits, which is nearly always all of them.
+        // Collect digits from last to first. Seven bytes hold the last seven digits, which is nearly always all of
+        // them.
         while count < 7 {
             digits = digits << 8 | UInt64(rest % 10 + 0x30)
             rest /= 10
@@ -331,7 +333,7 @@ struct LogFormat {
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ].map { Array($0.utf8) }
 
-    /// The date of a day since 1970: years of 400 begin on a first of March, so that leap days come last.
+    /// Converts days since 1970 to a date. The 400-year eras begin on 1 March, so that leap days come last.
     private static func civil(_ days: Int64) -> (year: Int, month: Int, day: Int) {
         let shifted = days + 719_468
         let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097

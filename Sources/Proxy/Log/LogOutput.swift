@@ -1,8 +1,9 @@
-// LogOutput: where a log's lines go: stderr, stdout, a file or a syslog receiver. One thread only, which may wait.
+// LogOutput: writes log lines to stderr, stdout, a file or a syslog receiver. One thread only; calls may block.
 //
-// A line gets there whole or not at all. Pipes, sockets and terminals get pieces of whole lines of at most PIPE_BUF
-// bytes, which a pipe takes in one piece (pipe(7)); what a socket takes in part is finished before anything else. A file that
-// takes a part because the disk is full is cut back to its last line's end. Nothing waits for longer than its `Wait`.
+// A line is written completely or not at all. Pipes, sockets and terminals get batches of whole lines of at most
+// PIPE_BUF bytes, which a pipe writes atomically (pipe(7)). A partial write to a socket is completed before anything
+// else is sent. After a partial write to a full disk, the file is truncated to its last complete line. `Wait` limits
+// every wait.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
@@ -12,38 +13,39 @@ import Glibc
 public enum LogTarget: Sendable, Equatable {
     case stderr
     case stdout
-    /// A path; the file is made when there is none.
+    /// A path. The file is created if it does not exist.
     case file(String)
     case syslog(SyslogReceiver)
 }
 
 struct LogOutput: ~Copyable {
     private var descriptor: Int32 = -1
-    /// Ours to close and cut; no other process writes it through the same description.
+    /// This output opened the descriptor, so it may close and truncate it. No other process shares the file
+    /// description.
     private var isOwn = false
     private var isRegular = false
-    /// Makes a message of each line.
+    /// Formats each line as a syslog message.
     private var syslog: SyslogWriter?
     private var isStream = false
-    /// It is a file on a disk that it must not fill up, and there is too little room now.
+    /// Whether the file is on a disk that it must not fill, and whether writing is paused for lack of space.
     private var sparesDisk = false
     private var isPausing = false
-    /// What it leaves free at least: a tenth of a small disk.
+    /// The free space to preserve. On a small disk, a tenth of its size applies instead.
     private static let spareBytesMax: UInt64 = 64 << 20
-    /// For a receiver's answer to a connection, in milliseconds.
+    /// The timeout for connecting to a syslog receiver, in milliseconds.
     private static let connectMs: Int32 = 1_000
 
-    /// What became of lines that were to be written.
+    /// The result of a write, in lines.
     struct Outcome {
         var written = 0
         var lost = 0
-        /// Why the last ones were lost: an errno, 0 when nobody took them in time.
+        /// The errno for the last lost lines; 0 if the reader did not read them in time.
         var code: Int32?
     }
 
     /// How long a write waits for a pipe's reader.
     struct Wait {
-        /// A descriptor whose readiness ends the wait, if `goesOn` then says no.
+        /// When this descriptor becomes readable, the wait ends unless `goesOn` returns true.
         var wake: Int32
         /// -1: for ever.
         var ms: Int32
@@ -54,8 +56,8 @@ struct LogOutput: ~Copyable {
 
     var isOpen: Bool { descriptor >= 0 }
 
-    /// Takes up a target in place of the former one, which stays when this fails.
-    /// - Parameter folder: a file on the same disk leaves it some room.
+    /// Opens a target in place of the current one. On failure, the current target stays open.
+    /// - Parameter folder: if the log file is on the same disk as this directory, it leaves some space free.
     mutating func open(
         _ target: LogTarget, _ options: SyslogOptions = SyslogOptions(), sparing folder: String? = nil
     ) throws(SystemError) {
@@ -65,7 +67,7 @@ struct LogOutput: ~Copyable {
         case .stderr: fresh = 2
         case .stdout: fresh = 1
         case .file(let path):
-            // Non-blocking, should it be a pipe that nobody reads.
+            // Non-blocking, in case the path is a FIFO without a reader.
             fresh = Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0o640)
             if fresh < 0 { throw SystemError(call: "open", code: clinux_errno()) }
         case .syslog(let receiver):
@@ -86,8 +88,8 @@ struct LogOutput: ~Copyable {
         }
     }
 
-    /// Whether it may write. After a pause there has to be twice as much room, or it would come and go with each file that others
-    /// write.
+    /// Whether the disk has enough free space. Resuming after a pause requires twice as much, so that logging does not
+    /// flap as other files come and go.
     mutating func hasRoom() -> Bool {
         var disk = statvfs()
         guard sparesDisk, fstatvfs(descriptor, &disk) == 0 else { return true }
@@ -128,8 +130,8 @@ struct LogOutput: ~Copyable {
 
     /// Writes whole lines.
     /// - Parameters:
-    ///   - patience: how long a reader is waited for.
-    ///   - severity, name: what they are to syslog.
+    ///   - patience: how long to wait for a reader.
+    ///   - severity, name: the syslog severity and message ID.
     mutating func write(
         _ bytes: [UInt8], patience: Wait, _ severity: SyslogSeverity = .info, name: String = "access"
     ) -> Outcome {
@@ -177,16 +179,16 @@ struct LogOutput: ~Copyable {
             }
             outcome.lost += 1
             outcome.code = code
-            // What follows the beginning of a message would belong to it. A receiver that isn't there may come back.
+            // On a stream, the next message would be read as the rest of a partial one. Close, and reconnect later.
             if isStream || receiverIsGone(code) { close() }
         }
         return outcome
     }
 
-    /// A datagram's receiver on this machine was started anew.
+    /// Whether the error means that the local syslog daemon has stopped or restarted.
     private func receiverIsGone(_ code: Int32?) -> Bool { code == ENOTCONN || code == ECONNRESET || code == EPIPE }
 
-    /// The end of as many lines as are written in one piece.
+    /// The end of the next batch of whole lines.
     private func pieceEnd(_ bytes: UnsafeRawBufferPointer, from: Int) -> Int {
         let max = from + (isRegular ? 1 << 16 : LogFormat.lineBytesMax)
         if bytes.count <= max { return bytes.count }
@@ -196,7 +198,8 @@ struct LogOutput: ~Copyable {
 
     private static func lines(_ bytes: UnsafeRawBufferPointer) -> Int { bytes.count { $0 == Bytes.lf } }
 
-    /// Writes a piece, waiting for its reader if need be; how much of it stays written: all, or whole lines.
+    /// Writes one batch, waiting for the reader if necessary. Returns the bytes that remain written, which are always
+    /// whole lines.
     private func write(_ piece: UnsafeRawBufferPointer, _ patience: Wait, _ code: inout Int32?) -> Int {
         let count = send(piece, patience, &code)
         return count == piece.count ? count : cutBack(piece, count)
@@ -206,7 +209,7 @@ struct LogOutput: ~Copyable {
     private func send(_ piece: UnsafeRawBufferPointer, _ patience: Wait, _ code: inout Int32?) -> Int {
         var at = 0
         while at < piece.count {
-            // Somebody else's description may be a blocking one: asked first, it doesn't block.
+            // An inherited descriptor may be blocking. Polling first keeps the write from blocking.
             if !isRegular, !Self.isWritable(descriptor, patience) {
                 code = 0
                 return at
@@ -225,7 +228,7 @@ struct LogOutput: ~Copyable {
         return at
     }
 
-    /// Whether the descriptor takes bytes; waits until it does, or until there is no use in waiting.
+    /// Waits until the descriptor is writable. Returns false if the wait times out or is cancelled.
     private static func isWritable(_ descriptor: Int32, _ patience: Wait) -> Bool {
         while true {
             var polls = [
@@ -239,7 +242,7 @@ struct LogOutput: ~Copyable {
         }
     }
 
-    /// Takes the beginning of a line away that was written before the failure; how much stays.
+    /// Truncates the partial line that a failed write left behind. Returns the bytes of whole lines that were written.
     private func cutBack(_ piece: UnsafeRawBufferPointer, _ written: Int) -> Int {
         let whole = (piece[..<written].lastIndex(of: Bytes.lf) ?? -1) + 1
         guard whole < written, isOwn, isRegular else { return whole }

@@ -1,10 +1,10 @@
-// LogRecord: what the access log says about a request or a connection, as a worker notes it down. Plain values.
+// LogRecord: the access log's data for one request or TCP connection, as a worker records it. Plain values.
 //
-// A worker keeps one for each request under way and fills it in as the request goes on; at the end it goes into the
-// worker's ring as it is, followed by its text (method and target). Names, the time of day and the form are added by the
-// log's thread.
+// A worker fills in one record per request in flight. When the request ends, the record is copied to the worker's ring
+// buffer, followed by its text (method and target). The log thread adds names and the time of day, and formats the
+// line.
 
-/// Who or what ended a request, as the first letter of the termination state.
+/// The cause that ended a request: the first letter of the termination state.
 enum LogCause: UInt8, CaseIterable {
     /// Complete.
     case none = 0x2d  // -
@@ -12,36 +12,36 @@ enum LogCause: UInt8, CaseIterable {
     case client = 0x43  // C
     /// The client was silent or too slow for too long.
     case clientTimeout = 0x63  // c
-    /// The server refused, closed or broke the connection, or sent something that is no response.
+    /// The server refused, closed or broke the connection.
     case server = 0x53  // S
     /// The server was silent for too long.
     case serverTimeout = 0x73  // s
     /// Refused here: malformed, beyond a limit, or by a rule.
     case proxy = 0x50  // P
-    /// No place: a queue or a table was full.
+    /// A resource ran out, such as a queue, a table or file descriptors.
     case resource = 0x52  // R
-    /// Ended with this node's data plane.
+    /// This node ended the request, because it stopped or gave up the address.
     case killed = 0x4b  // K
 }
 
-/// How far the request was, as the second letter.
+/// The phase in which a request ended: the second letter of the termination state.
 enum LogPhase: UInt8, CaseIterable {
     /// Complete.
     case none = 0x2d  // -
-    /// Its head was being received.
+    /// Receiving the request head.
     case request = 0x52  // R
-    /// It waited for a server's turn.
+    /// Waiting in the queue for a server.
     case queue = 0x51  // Q
-    /// A connection to a server was being made.
+    /// Connecting to a server.
     case connect = 0x43  // C
-    /// The response's head was waited for (and the request's body being sent).
+    /// Sending the request body or waiting for the response head.
     case head = 0x48  // H
-    /// The response, or the bytes of a connection, were being moved.
+    /// Transferring the response, or the data of a tunnel.
     case data = 0x44  // D
 }
 
 struct LogRecord: BitwiseCopyable {
-    /// The first byte of the request, or the connection's begin: milliseconds of the boot clock.
+    /// The time of the request's first byte or of the connection's start, in milliseconds of the boot clock.
     var startMs: UInt64
     /// The end of the last step.
     var markMs: UInt64
@@ -60,24 +60,24 @@ struct LogRecord: BitwiseCopyable {
     var totalMs: Int32 = -1
     /// 0: no response was begun.
     var status: UInt16 = 0
-    /// The text: method, a space, target; behind them the host that the client's TLS asked for, the request's id and its
-    /// traceparent.
+    /// The length of the text: the method, a space and the target, followed by the TLS server name, the request ID and
+    /// the traceparent.
     var textBytes: UInt16 = 0
     var nameBytes: UInt8 = 0
     var idBytes: UInt8 = 0
     var traceBytes: UInt8 = 0
-    /// By its number (RFC 8446, B.4); 0: clear text.
+    /// The cipher suite's number (RFC 8446, B.4); 0: cleartext.
     var cipher: UInt16 = 0
     var isTLS12 = false
     var methodBytes: UInt8 = 0
     var retries: UInt8 = 0
     var cause = LogCause.none
     var phase = LogPhase.none
-    /// A connection that was forwarded as it is, without requests.
+    /// The record is for a TCP connection rather than a request.
     var isConnection = false
     var isVersion10 = false
     var isVersion2 = false
-    /// The target went on, or a query was left out.
+    /// The target was truncated, or its query was omitted.
     var isCut = false
 
     init(startMs: UInt64, client: SocketAddress, frontend: Int32, backend: Int32, isConnection: Bool = false) {
@@ -89,15 +89,15 @@ struct LogRecord: BitwiseCopyable {
         self.isConnection = isConnection
     }
 
-    /// Of method and target.
+    /// The length of the method and target.
     var lineBytes: Int { Int(textBytes) - Int(nameBytes) - Int(idBytes) - Int(traceBytes) }
 
-    /// Where the other parts of the text stand.
+    /// The ranges of the other parts of the text.
     var name: Range<Int> { lineBytes..<lineBytes + Int(nameBytes) }
     var id: Range<Int> { name.upperBound..<name.upperBound + Int(idBytes) }
     var trace: Range<Int> { id.upperBound..<Int(textBytes) }
 
-    /// Of the protocol.
+    /// The HTTP version.
     var version: StaticString { isVersion2 ? "2.0" : isVersion10 ? "1.0" : "1.1" }
 
     /// The milliseconds since the last step, which ends now.
@@ -107,8 +107,8 @@ struct LogRecord: BitwiseCopyable {
         return span
     }
 
-    /// Bytes of method and target that are kept, of the host's name (RFC 6066, 3, has no limit; OpenSSL's is 255), of a
-    /// traceparent (W3C Trace Context, 3.2: 55), and of the whole text.
+    /// The most bytes kept of the method and target, of the server name (RFC 6066, 3, has no limit; OpenSSL's is 255),
+    /// of a traceparent (W3C Trace Context, 3.2: 55), and of the whole text.
     static let lineBytesMax = 1_024
     static let nameBytesMax = 255
     static let traceBytesMax = 64

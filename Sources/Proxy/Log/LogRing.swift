@@ -1,8 +1,8 @@
-// LogRing: what a worker hands to the log's thread: a ring of records that one thread fills and one empties.
+// LogRing: a single-producer, single-consumer ring buffer that carries records from a worker to the log thread.
 //
-// The worker never waits: a record that doesn't fit is dropped and counted. It copies the record and stores the ring's new
-// end; once in a turn of its loop it looks whether the reader sleeps, and wakes it then (a store, a fence and a load on
-// each side, in opposite order, so that no record is left behind unseen).
+// The worker never waits: a record that does not fit is dropped and counted. The worker copies the record and stores
+// the ring's new end. Once per turn of its loop it checks whether the reader is asleep, and wakes it. Each side does a
+// store, a memory fence and a load, in opposite order, so no wake-up is lost.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -11,7 +11,7 @@ import Synchronization
 final class LogRing: @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer
     private let capacity: Int
-    /// Written by the worker: the end, and what was dropped. Written by the reader: the start, and whether it sleeps.
+    /// The worker writes the end position and the drop count. The reader writes the start position and its sleep state.
     private let words: UnsafeMutablePointer<Atomic<Int>>
     // A cache line for each side.
     fileprivate static let end = 0, dropped = 1
@@ -33,7 +33,7 @@ final class LogRing: @unchecked Sendable {
         words.deallocate()
     }
 
-    /// What the worker uses; valid while the ring lives.
+    /// The worker's handle. Valid for as long as the ring lives.
     var writer: LogRingWriter { LogRingWriter(memory: memory, mask: capacity - 1, words: words) }
 
     // MARK: the reader's side, one thread
@@ -46,7 +46,7 @@ final class LogRing: @unchecked Sendable {
     }
 
     /// Takes the oldest record; nil when there is none.
-    /// - Parameter text: gets the record's text in its first bytes; holds `LogRecord.textBytesMax`.
+    /// - Parameter text: receives the record's text at its start. Must have `LogRecord.textBytesMax` bytes.
     func take(text: inout [UInt8]) -> LogRecord? {
         let start = words[Self.start].load(ordering: .relaxed)
         let end = words[Self.end].load(ordering: .acquiring)
@@ -73,29 +73,29 @@ final class LogRing: @unchecked Sendable {
     }
 
     enum Rest: Int {
-        /// At work, or waiting for its output: nothing wakes it.
+        /// The reader is working or blocked on its output, and needs no wake-up.
         case awake
-        /// Until there is a record.
+        /// The reader sleeps until there is a record.
         case asleep
-        /// For a moment, in which records gather; until the ring is half full.
+        /// The reader sleeps briefly to batch records. It is woken early if the ring is half full.
         case dozing
     }
 
-    /// Says how the reader is about to rest. It must look at all rings once more before it sleeps.
+    /// Publishes the reader's sleep state. After this call, the reader must check all rings once more before it sleeps.
     func announce(_ rest: Rest) {
         words[Self.sleeps].store(rest.rawValue, ordering: .relaxed)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
     }
 }
 
-/// The worker's end: no reference, so that logging touches no reference count. One thread only.
+/// The worker's side of a `LogRing`. Holds plain pointers, so logging causes no reference counting. One thread only.
 struct LogRingWriter {
     static let recordBytes = (MemoryLayout<LogRecord>.size + 7) & ~7
 
     fileprivate let memory: UnsafeMutableRawPointer
     fileprivate let mask: Int
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
-    /// Where the reader was when last looked at: it is only further now.
+    /// The cached position of the reader. The real position can only be further ahead.
     private var start: Int
 
     fileprivate init(memory: UnsafeMutableRawPointer, mask: Int, words: UnsafeMutablePointer<Atomic<Int>>) {
@@ -133,7 +133,8 @@ struct LogRingWriter {
         if first < source.count { memcpy(memory, base + first, source.count - first) }
     }
 
-    /// Whether the reader has to be woken: it sleeps, or it dozes and more than half of the ring is taken. Once per sleep.
+    /// Whether the reader must be woken: it is asleep, or it is dozing and the ring is more than half full. True only
+    /// once per sleep.
     mutating func mustWake() -> Bool {
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let rest = words[LogRing.sleeps].load(ordering: .relaxed)

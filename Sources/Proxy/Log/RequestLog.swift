@@ -1,14 +1,15 @@
-// RequestLog: a worker's side of the access log: the records of requests under way, and the way into its ring.
+// RequestLog: a worker's side of the access log. Holds the records of requests in flight, and appends finished ones to
+// the worker's ring buffer.
 //
-// Only a request has a record, named by a slot: an idle connection has none. Off, all it costs is a
-// look at a number. It allocates nothing after start: memory is reserved for as many requests as there are connections,
-// and touched as far as requests were under way at one time.
+// Only requests have records; idle connections have none. With logging off, the cost is one comparison. Nothing is
+// allocated after startup: memory is reserved for one request per connection, and touched only up to the peak of
+// concurrent requests.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 
 struct RequestLog: ~Copyable {
-    /// Keeps the memory that `writer` writes.
+    /// Owns the memory that `writer` writes.
     private let ring: LogRing
     private var writer: LogRingWriter
     private var records: Slab<LogRecord>
@@ -28,10 +29,10 @@ struct RequestLog: ~Copyable {
 
     deinit { texts.deallocate() }
 
-    /// The place of a request that begins.
+    /// Stores the record of a new request and returns its slot.
     @inline(__always) mutating func begin(_ record: LogRecord) -> Slot<LogRecord> { records.insert(record) }
 
-    /// - Precondition: there is one.
+    /// - Precondition: the slot holds a record.
     subscript(entry: Slot<LogRecord>) -> LogRecord {
         @inline(__always) get { records[entry] }
         @inline(__always) nonmutating set { records[entry] = newValue }
@@ -44,8 +45,8 @@ struct RequestLog: ~Copyable {
 
     /// Keeps a request line's method and target.
     /// - Parameters:
-    ///   - line: begins with them.
-    ///   - methodEnd, targetEnd: where they end in it.
+    ///   - line: the request line.
+    ///   - methodEnd, targetEnd: the end offsets of the method and the target in `line`.
     func keepText(
         _ entry: Slot<LogRecord>, _ pool: borrowing BufferPool, _ line: BufferRange, methodEnd: Int, targetEnd: Int
     ) {
@@ -66,15 +67,16 @@ struct RequestLog: ~Copyable {
         records[entry].isCut = count < targetEnd
     }
 
-    /// Notes what is known of the client's TLS.
+    /// Records the server name, cipher and version of the client's TLS session.
     func keepSession(_ entry: Slot<LogRecord>, _ session: TLSSession) {
         keepName(entry) { session.copyServerName(into: $0) }
         records[entry].cipher = session.cipherNumber
         records[entry].isTLS12 = session.version == .v12
     }
 
-    /// Keeps the host that the client's TLS asked for, behind method and target.
-    /// - Parameter write: says how many bytes it has. What no name has ends it: escaped, it would make the line too long.
+    /// Appends the TLS server name (SNI) after the method and target.
+    /// - Parameter write: writes the name and returns its length. The name is truncated at the first byte that is not
+    ///   visible ASCII, because escaping could make the line too long.
     func keepName(_ entry: Slot<LogRecord>, _ write: (UnsafeMutableRawBufferPointer) -> Int) {
         let text = texts + entry.index * LogRecord.textBytesMax + Int(records[entry].textBytes)
         let room = UnsafeMutableRawBufferPointer(start: text, count: LogRecord.nameBytesMax)
@@ -84,8 +86,8 @@ struct RequestLog: ~Copyable {
         records[entry].nameBytes = UInt8(count)
     }
 
-    /// Keeps what names a request in logs, behind the other text.
-    /// - Parameter trace: its traceparent; one that can't be one is left out.
+    /// Appends the request ID and the traceparent after the other text.
+    /// - Parameter trace: the traceparent header's value. It is omitted if it is too long or not visible ASCII.
     func keepNames(_ entry: Slot<LogRecord>, _ id: RequestID, _ pool: borrowing BufferPool, _ trace: BufferRange) {
         let text = texts + entry.index * LogRecord.textBytesMax + Int(records[entry].textBytes)
         for place in 0..<id.count { text.storeBytes(of: id[place], toByteOffset: place, as: UInt8.self) }
@@ -103,7 +105,7 @@ struct RequestLog: ~Copyable {
         records[entry].textBytes += UInt16(trace.count)
     }
 
-    /// Hands a record over and forgets it.
+    /// Appends the record to the ring and frees its slot.
     mutating func end(_ entry: Slot<LogRecord>) {
         if isOn {
             writer.append(records[entry], text: texts + entry.index * LogRecord.textBytesMax)
@@ -112,7 +114,7 @@ struct RequestLog: ~Copyable {
         records.remove(entry)
     }
 
-    /// Whether the log's thread has to be woken for what was added since the last call.
+    /// Whether the log thread must be woken for the records added since the last call.
     mutating func mustWake() -> Bool {
         hasNews = false
         return writer.mustWake()

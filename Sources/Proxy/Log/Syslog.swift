@@ -1,14 +1,14 @@
-// Syslog: messages for syslog receivers: RFC 5424, or RFC 3164 for old ones and for this machine's, which know nothing else.
+// Syslog: formats syslog messages as RFC 5424, or as RFC 3164 for older receivers and for the local socket.
 
 import Glibc
 
-/// Who gets messages.
+/// The destination of syslog messages.
 public enum SyslogReceiver: Sendable, Equatable {
-    /// This machine's: syslogd, or systemd's journal.
+    /// The local syslogd or systemd journal.
     case local
-    /// A message in a datagram.
+    /// One message per datagram.
     case udp(SocketAddress)
-    /// Over TCP (RFC 6587): with their lengths in RFC 5424, a line each in RFC 3164.
+    /// TCP (RFC 6587): RFC 5424 messages are prefixed with their length, and RFC 3164 messages end with LF.
     case tcp(SocketAddress)
 
     static let localPath = "/dev/log"
@@ -35,7 +35,7 @@ public struct SyslogOptions: Sendable, Equatable {
     public init() {}
 }
 
-/// How much a message matters (RFC 5424, 6.2.1).
+/// The severity of a message (RFC 5424, 6.2.1).
 public enum SyslogSeverity: Int, Sendable {
     case error = 3
     case warning = 4
@@ -54,10 +54,10 @@ struct SyslogWriter {
         host = System.hostName
     }
 
-    /// A line as a message.
+    /// Formats a line as a syslog message.
     /// - Parameters:
-    ///   - line: without its end.
-    ///   - name: what kind of message it is: a word.
+    ///   - line: without its LF.
+    ///   - name: the message ID (MSGID), a single word.
     ///   - time: in seconds since 1970.
     func message(
         _ line: some Collection<UInt8>, _ severity: SyslogSeverity, name: String, time: Int
@@ -87,7 +87,7 @@ struct SyslogWriter {
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ]
 
-    /// Two characters.
+    /// Pads a number to two characters.
     private static func padded(_ number: Int32, _ filling: String) -> String {
         number < 10 ? "\(filling)\(number)" : "\(number)"
     }

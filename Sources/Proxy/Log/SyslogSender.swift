@@ -1,4 +1,4 @@
-// SyslogSender: sends lines to a syslog receiver on a thread of its own, so that whoever has them never waits.
+// SyslogSender: sends lines to a syslog receiver from its own thread, so that callers never block.
 
 import Glibc
 import Synchronization
@@ -17,9 +17,9 @@ public final class SyslogSender: Sendable {
         var thread: BackgroundThread?
     }
 
-    /// Lines that wait; more are dropped.
+    /// The most queued lines. Further lines are dropped.
     private static let waitingMax = 1_000
-    /// Between two attempts to reach the receiver, and the longest that a message may take, in milliseconds.
+    /// The timeout for sending one message, in milliseconds.
     private static let retryMs: Int32 = 1_000
 
     private let target: LogTarget
@@ -27,7 +27,7 @@ public final class SyslogSender: Sendable {
     private let wake: Int32
     private let shared = Mutex(Shared())
 
-    /// - Throws: when there is no room for another thread or descriptor.
+    /// - Throws: if the thread or its eventfd cannot be created.
     public init(_ receiver: SyslogReceiver, _ options: SyslogOptions) throws(SystemError) {
         target = .syslog(receiver)
         self.options = options
@@ -38,7 +38,7 @@ public final class SyslogSender: Sendable {
 
     deinit { System.close(wake) }
 
-    /// - Parameter name: what kind of line it is: a word.
+    /// - Parameter name: the syslog message ID, a single word.
     public func send(_ text: String, _ severity: SyslogSeverity, name: String) {
         let isTaken = shared.withLock { shared in
             guard shared.lines.count < Self.waitingMax else {
@@ -51,11 +51,11 @@ public final class SyslogSender: Sendable {
         if isTaken { System.signal(wake) }
     }
 
-    /// Lines that nobody got.
+    /// The number of lines that were not delivered.
     public var dropped: Int { shared.withLock { $0.dropped } }
 
-    /// Ends the thread when it has sent what waits.
-    /// - Parameter waits: until then, which may take some seconds where the receiver doesn't answer.
+    /// Stops the thread after it has sent the queued lines.
+    /// - Parameter waits: block until the thread has ended, which can take seconds if the receiver does not respond.
     public func stop(waits: Bool) {
         let thread = shared.withLock { shared in
             shared.stops = true

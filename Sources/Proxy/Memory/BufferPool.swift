@@ -1,9 +1,10 @@
-// BufferPool: a worker's buffers, named by number, and every operation on their bytes. One thread only.
+// BufferPool: a worker's buffers, identified by number, and all operations on their bytes. One thread only.
 //
-// A connection takes a buffer when bytes arrive and gives it back when they have left, so an idle one has none. There
-// are small buffers without limit (connections are limited) and a few large ones for long bodies. The last given back
-// is the first taken: it is still in the cache. What a peak needed is given back to the system bit by bit (`trim`), not as
-// soon as it is free: a load that goes up and down would pay for that with every request. Every operation checks its bounds.
+// A connection takes a buffer when bytes arrive and returns it when they have been sent, so an idle connection has
+// none. Small buffers are limited only by the number of connections, and there are a few large ones for long bodies.
+// The free list is LIFO, because the most recently used buffer is still in the cache. After a peak, `trim` returns
+// memory to the system gradually: freeing it at once would make a fluctuating load allocate for every request. Every
+// operation checks its bounds.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
@@ -19,7 +20,7 @@ struct BufferRange: BitwiseCopyable {
     var isEmpty: Bool { start == end }
     var count: Int { Int(end - start) }
 
-    /// - Parameter range: offsets in it.
+    /// - Parameter range: offsets relative to `start`.
     func part(_ range: Range<Int>) -> BufferRange {
         BufferRange(buffer: buffer, start: start + Int32(range.lowerBound), end: start + Int32(range.upperBound))
     }
@@ -29,11 +30,11 @@ struct BufferPool: ~Copyable {
     let smallBytes: Int
     private let places: Int
     private let memory: UnsafeMutablePointer<UnsafeMutableRawPointer?>
-    /// Free small buffers: those that have memory, the last given back last, and those that have none.
+    /// Stacks of free small buffers: `free` holds those that have memory, and `bare` those whose memory was released.
     private let free: UnsafeMutablePointer<Int32>
     private let bare: UnsafeMutablePointer<Int32>
-    // WHY: behind a pointer, so that taking a buffer doesn't count as changing the pool: a worker can then use the pool
-    // and its own other parts in one expression.
+    // WHY behind a pointer: taking a buffer then does not mutate the pool, so a worker can use the pool and its other
+    // fields in one expression.
     private let counts: UnsafeMutablePointer<Counts>
 
     private struct Counts: BitwiseCopyable {
@@ -46,13 +47,13 @@ struct BufferPool: ~Copyable {
         var freeLarge: UInt64 = (1 << UInt64(ProxyLimits.largeBuffersMax)) - 1
     }
 
-    /// What `counts` has to itself, since each request changes it several times: two cache lines, which processors fetch in
-    /// pairs. Otherwise it might share one with the counts of another worker.
+    /// The space reserved for `counts`: two cache lines, which processors fetch in pairs. Each request changes `counts`
+    /// several times, so it must not share a line with another worker's.
     private static let countsBytes = 128
     /// Free small buffers that always keep their memory.
     private static let keptMin = 64
 
-    /// - Parameter smallMax: more than can ever be taken at one time.
+    /// - Parameter smallMax: an upper bound on the small buffers in use at one time.
     init(smallBytes: Int, smallMax: Int) {
         precondition(ProxyLimits.largeBuffersMax < 64)
         self.smallBytes = smallBytes
@@ -77,7 +78,7 @@ struct BufferPool: ~Copyable {
     /// Small buffers that have memory, taken or free.
     var withMemory: Int { counts.pointee.made - ProxyLimits.largeBuffersMax - counts.pointee.bare }
 
-    /// Buffers that somebody has.
+    /// The number of buffers in use.
     var taken: Int {
         counts.pointee.made - counts.pointee.bare - counts.pointee.free - counts.pointee.freeLarge.nonzeroBitCount
     }
@@ -104,8 +105,8 @@ struct BufferPool: ~Copyable {
         return Int32(place)
     }
 
-    /// Gives the system half of the memory that nobody has needed since the last call: that which was unused for longest.
-    /// Called once a second, it returns a peak's memory within some seconds.
+    /// Frees half of the buffers that have been unused since the last call, least recently used first.
+    /// Called once a second, this returns a peak's memory within a few seconds.
     func trim() {
         let count = (counts.pointee.leastFree - Self.keptMin + 1) / 2
         counts.pointee.leastFree = counts.pointee.free
@@ -149,7 +150,7 @@ struct BufferPool: ~Copyable {
         range = BufferRange()
     }
 
-    /// Moves what a range holds to its buffer's start when it is in the way of receiving behind it.
+    /// Moves a range's bytes to the start of its buffer if there is no room to receive after them.
     func makeRoom(_ range: inout BufferRange) {
         guard range.start > 0 else { return }
         if !range.isEmpty {
@@ -193,7 +194,7 @@ struct BufferPool: ~Copyable {
         return body(UnsafeBufferPointer(start: start, count: range.count).span)
     }
 
-    /// This thread works on that request: if it meets a fault, the log says so (CLinux, Faults.h).
+    /// Records the request that this thread is processing, so that a crash report can name it (CLinux, Faults.h).
     @inline(__always) func work(on request: BufferRange, frontend: Int32, client: SocketAddress) {
         clinux_take_request(
             base(request.buffer) + Int(request.start), UInt32(truncatingIfNeeded: request.count), frontend, client.high,
@@ -213,7 +214,7 @@ struct BufferPool: ~Copyable {
         return base(buffer).load(fromByteOffset: at, as: UInt8.self)
     }
 
-    /// Whether `span[range]`, of a buffer or not, is what `text` holds.
+    /// Whether `span[range]` equals the bytes of `text`. The span need not belong to a pooled buffer.
     func equals(_ span: Span<UInt8>, _ range: Range<Int>, _ text: BufferRange) -> Bool {
         guard range.count == text.count else { return false }
         return bytes(text) { own in

@@ -1,8 +1,8 @@
 // PipePool: a worker's pipes, through which large streams pass without being copied. One thread only.
 //
-// A stream takes a pipe for as long as bytes are in it and gives it back empty. Making one costs four system calls, so
-// they are kept. There is a limit, because what is in a pipe is kernel memory; when all are taken, or the system has no
-// more, streams are copied instead.
+// A stream holds a pipe only while it contains bytes, and returns it empty. Creating a pipe costs four system calls, so
+// pipes are reused. Their number is limited, because their contents are kernel memory. If no pipe is available, streams
+// are copied instead.
 
 struct PipePool: ~Copyable {
     private struct Pipe: BitwiseCopyable {
@@ -12,11 +12,11 @@ struct PipePool: ~Copyable {
     }
 
     private var pipes: ContiguousArray<Pipe> = []
-    /// Empty pipes, the last used last.
+    /// A stack of empty pipes.
     private var free: ContiguousArray<Int32> = []
-    /// Places whose pipe was closed.
+    /// The indexes in `pipes` whose pipe was closed.
     private var vacant: ContiguousArray<Int32> = []
-    /// After a failure none is made before this time.
+    /// After a failure, no pipe is created before this time.
     private var retryMs: UInt64 = 0
     private let pipesMax: Int
 
@@ -37,7 +37,7 @@ struct PipePool: ~Copyable {
     /// Pipes that streams hold now.
     var taken: Int { pipes.count - free.count - vacant.count }
 
-    /// An empty pipe; nil when there is none to be had.
+    /// Takes an empty pipe; nil if none is available.
     mutating func take(nowMs: UInt64) -> Int32? {
         if let pipe = free.popLast() { return pipe }
         guard nowMs >= retryMs, pipes.count < pipesMax || !vacant.isEmpty else { return nil }
@@ -46,7 +46,7 @@ struct PipePool: ~Copyable {
             return nil
         }
         let pipe = Pipe(reading: made.reading, writing: made.writing, bytes: made.bytes)
-        // A process that may not have more gets pipes of a page or two, which cost more than they save.
+        // Above its pipe memory limit, a process gets pipes of a page or two, which cost more than they save.
         guard made.bytes >= Int32(ProxyLimits.pipeBytesMin) else {
             System.close(pipe.reading)
             System.close(pipe.writing)
@@ -62,7 +62,7 @@ struct PipePool: ~Copyable {
     }
 
     /// Gives a pipe back.
-    /// - Parameter held: bytes still in it; then it is of no further use and closed.
+    /// - Parameter held: the bytes still in the pipe. A pipe that is not empty is closed instead of reused.
     mutating func give(_ pipe: Int32, holding held: Int) {
         if held == 0 { return free.append(pipe) }
         System.close(pipes[Int(pipe)].reading)
@@ -82,11 +82,11 @@ struct PipePool: ~Copyable {
     }
 }
 
-/// Bytes on their way through a pipe, and the pipe. What `BufferRange` is for a buffer.
+/// A pipe and the number of bytes in it. The counterpart of `BufferRange` for pipes.
 struct PipedBytes: BitwiseCopyable {
     private var pipe: Int32 = -1
     private(set) var count: Int32 = 0
-    /// Small pieces in a row.
+    /// The number of consecutive small reads.
     private var smallPieces: UInt8 = 0
 
     var isEmpty: Bool { count == 0 }
@@ -94,7 +94,7 @@ struct PipedBytes: BitwiseCopyable {
     /// False for a stream that comes in pieces so small that copying them costs less.
     var isWorthwhile: Bool { smallPieces < ProxyLimits.smallPiecesMax }
 
-    /// Sees to it that there is a pipe; false when none is to be had.
+    /// Takes a pipe unless there already is one. Returns false if none is available.
     @inline(__always) mutating func prepare(_ pipes: inout PipePool, nowMs: UInt64) -> Bool {
         if pipe >= 0 { return true }
         guard let taken = pipes.take(nowMs: nowMs) else { return false }
@@ -102,7 +102,8 @@ struct PipedBytes: BitwiseCopyable {
         return true
     }
 
-    /// Receives from a connection. A short piece says nothing of what is left there: many small packets fill a pipe, too.
+    /// Receives from a connection. A short read does not mean that the socket is drained, because many small packets
+    /// also fill a pipe.
     mutating func fill(from channel: inout Channel, atMost limit: Int, _ pipes: borrowing PipePool) -> Transfer {
         let transfer = pipes.fill(pipe, from: &channel, atMost: limit)
         if case .moved(let moved) = transfer {
@@ -112,14 +113,14 @@ struct PipedBytes: BitwiseCopyable {
         return transfer
     }
 
-    /// Sends what there is.
+    /// Sends the bytes in the pipe.
     mutating func drain(into channel: inout Channel, more: Bool, _ pipes: borrowing PipePool) -> Transfer {
         let transfer = pipes.drain(pipe, into: &channel, count: Int(count), more: more)
         if case .moved(let moved) = transfer { count -= Int32(moved) }
         return transfer
     }
 
-    /// Gives the pipe back; what waits in it is lost.
+    /// Returns the pipe to the pool, discarding any bytes in it.
     mutating func release(_ pipes: inout PipePool) {
         if pipe >= 0 { pipes.give(pipe, holding: Int(count)) }
         pipe = -1

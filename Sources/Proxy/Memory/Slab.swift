@@ -1,12 +1,12 @@
-// Slab: a table of fixed capacity whose places are named by slot and generation. One thread only.
+// Slab: a table of fixed capacity whose elements are identified by slot and generation. One thread only.
 //
-// Memory is reserved for the whole capacity and touched place by place, so an unused place costs nothing. Removing an
-// element raises its place's generation, by which an event for the former element is known as stale.
+// Memory is reserved for the whole capacity but touched only on use, so an unused slot costs nothing. Removing an
+// element increments its slot's generation, which identifies later events for that element as stale.
 // Unsafe code is allowed in this file (see TidyTests).
 
 struct Slab<Element: BitwiseCopyable>: ~Copyable {
     let capacity: Int
-    /// Places used at some time: slots are below it.
+    /// The number of slots that have ever been used. All valid slots are below it.
     private(set) var highWater = 0
     private(set) var count = 0
     private let elements: UnsafeMutablePointer<Element>
@@ -30,7 +30,7 @@ struct Slab<Element: BitwiseCopyable>: ~Copyable {
 
     var isFull: Bool { count == capacity }
 
-    /// Names of all places that were ever used, taken or not.
+    /// All slots that have ever been used, whether taken or free.
     var slots: some Sequence<Slot<Element>> { (0..<highWater).lazy.map { Slot($0) } }
 
     /// - Precondition: not full.

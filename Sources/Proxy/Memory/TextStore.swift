@@ -1,11 +1,11 @@
-// TextStore: texts that stay for as long as settings do, packed into pooled buffers.
+// TextStore: packs strings that live as long as the settings into pooled buffers.
 
 struct TextStore {
     /// Taken from the pool.
     private(set) var buffers: [Int32] = []
     private var end = 0
 
-    /// - Precondition: it fits into a buffer.
+    /// - Precondition: `bytes` fits into a small buffer.
     mutating func store(_ bytes: ContiguousArray<UInt8>, _ pool: borrowing BufferPool) -> BufferRange {
         precondition(bytes.count <= pool.smallBytes)
         if buffers.isEmpty || end + bytes.count > pool.smallBytes {

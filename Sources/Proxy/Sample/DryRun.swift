@@ -1,6 +1,8 @@
-// DryRun: computes what the data plane would do with a request under given settings. It has no socket and sends nothing.
+// DryRun: computes what the data plane would do with a request under given settings. It has no socket and sends
+// nothing.
 //
-// The parser, the route and rule tables and the choice of certificates are those that workers use, in the order of `Worker+Phases`.
+// The parser, the route and rule tables and the choice of certificates are those that workers use, in the order of
+// `Worker+Phases`.
 // Limits per source and the state of servers are not considered. One thread at a time may use a dry run.
 
 public final class DryRun {

@@ -1,7 +1,9 @@
-// Redaction: writes a request head for the traffic sample, without anything that may be a secret. Pure; it does not allocate.
+// Redaction: writes a request head for the traffic sample, without anything that may be a secret. Pure; it does not
+// allocate.
 //
-// The result has the method, the path, the host, and the names of query parameters, header fields and cookies. A value stays only if
-// its field is on the list below, or if it is a switch such as `1` or `true`. Any other value becomes `SampledRequest.withheld`.
+// The result has the method, the path, the host, and the names of query parameters, header fields and cookies. A value
+// stays only if its field is on the list below, or if it is a switch such as `1` or `true`. Any other value becomes
+// `SampledRequest.withheld`.
 
 struct Redaction {
     private static let pathBytesMax = 256

@@ -1,7 +1,8 @@
-// SampleGate: decides which of a worker's requests go to the shared `SampleTable`. Pure; one worker owns it. It allocates only at start.
+// SampleGate: decides which of a worker's requests go to the shared `SampleTable`. Pure; one worker owns it. It
+// allocates only at start.
 //
-// A request passes if one of its keys is new to this worker, or if it is drawn at random. Both ways are limited per second, so the lock
-// of the table is taken rarely however busy the worker is.
+// A request passes if one of its keys is new to this worker, or if it is drawn at random. Both ways are limited per
+// second, so the lock of the table is taken rarely however busy the worker is.
 
 /// The properties for which the sample keeps one example each, as hashes that are never 0.
 struct SampleKeys: BitwiseCopyable {
@@ -54,9 +55,11 @@ struct SampleKeys: BitwiseCopyable {
 }
 
 struct SampleGate {
-    /// Clients and hosts are hashed into this many groups with limits of their own, so a flood exhausts only its own group.
+    /// Clients and hosts are hashed into this many groups with limits of their own, so a flood exhausts only its own
+    /// group.
     private static let groups = 16
-    /// Requests per second and group that all pass with weight 1. Beyond it the weight grows by 1 every `thinning` requests.
+    /// Requests per second and group that all pass with weight 1. Beyond it the weight grows by 1 every `thinning`
+    /// requests.
     private static let exactPerSecond: UInt32 = 128
     private static let thinning: UInt32 = 32
     /// New keys per second and group: for kinds and hosts, and for each of the other levels.
@@ -79,7 +82,8 @@ struct SampleGate {
         random = seed
     }
 
-    /// The weight with which a request goes to the table: 0 if it only serves as an example, nil if it does not go there.
+    /// The weight with which a request goes to the table: 0 if it only serves as an example, nil if it does not go
+    /// there.
     @inline(__always) mutating func admit(_ keys: SampleKeys, nowMs: UInt64) -> UInt32? {
         if nowMs / 1_000 != second { begin(nowMs / 1_000) }
         var isNew = false

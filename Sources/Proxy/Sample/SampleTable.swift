@@ -1,7 +1,9 @@
-// SampleTable: the traffic sample of a node, shared by all workers behind one lock. Sources/Node/Plan/DESIGN.md explains the method.
+// SampleTable: the traffic sample of a node, shared by all workers behind one lock. Sources/Node/Plan/DESIGN.md
+// explains the method.
 //
-// The table has a section of examples for each level of `SampleKeys`, and two sections of weighted records: this hour's and the
-// previous hour's. Each section is set-associative. Memory for records is reserved at start and touched in order of first use.
+// The table has a section of examples for each level of `SampleKeys`, and two sections of weighted records: this hour's
+// and the previous hour's. Each section is set-associative. Memory for records is reserved at start and touched in
+// order of first use.
 // Unsafe code is allowed in this file (see TidyTests): workers use plain pointers, so that they count no references.
 
 import Glibc
@@ -14,7 +16,7 @@ struct SampleRecord: BitwiseCopyable {
     var peer: SocketAddress
     var traits: SampledRequest.Traits = []
     var serverNameBytes: UInt16 = 0
-    /// Of Triad's own response; 0: the request was forwarded.
+    /// The status of Triad's own response; 0: the request was forwarded.
     var status: UInt16 = 0
     /// A slot; -1: none.
     var backend: Int16 = -1
@@ -42,9 +44,9 @@ struct SampleTable {
     private struct Cell: BitwiseCopyable {
         /// 0: the cell was never used.
         var key: UInt32
-        /// In `records` and `texts`.
+        /// The index in `records` and `texts`.
         var index: UInt16
-        /// Of an example: `SampleKeys.client` of its request, and whether its key was seen again.
+        /// For an example: the `SampleKeys.client` of its request, and whether its key was seen again.
         var client: UInt8
         var isRepeated: Bool
     }
@@ -60,7 +62,8 @@ struct SampleTable {
     private static let ways = 32
     private static let exampleCells = 2_048
     private static let cellsPerHour = 768
-    /// The part of an hour's cells that is for TCP connections. Their few records would be lost among those of requests.
+    /// The part of an hour's cells that is for TCP connections. Their few records would be lost among those of
+    /// requests.
     private static let connectionCells = 128
     static let capacity = exampleCells + 2 * cellsPerHour
     static let bytesMax = capacity * (MemoryLayout<Cell>.stride + MemoryLayout<Stored>.stride + textBytesMax)
@@ -134,8 +137,9 @@ struct SampleTable {
             records[index].lastMs = max(records[index].lastMs, stored.lastMs)
             return
         }
-        // The victim is a free cell if there is one. Otherwise it is, in this order of importance, the example of a client that holds
-        // more than an eighth of the section, one that was seen only once, and the newest. So a scanner replaces its own examples.
+        // The victim is a free cell if there is one. Otherwise it is, in this order of importance, the example of a
+        // client that holds more than an eighth of the section, one that was seen only once, and the newest. So a
+        // scanner replaces its own examples.
         var (victim, highest) = (set.lowerBound, UInt64(0))
         for cell in set {
             let index = Int(cells[cell].index)
@@ -153,8 +157,8 @@ struct SampleTable {
         (cells[victim].client, cells[victim].isRepeated) = (keys.client, false)
     }
 
-    /// Unbiased space saving (Ting, 2018): in a full set, the lightest record and the new one become one record with the sum of their
-    /// weights. Each survives with a probability in proportion to its weight.
+    /// Unbiased space saving (Ting, 2018): in a full set, the lightest record and the new one become one record with
+    /// the sum of their weights. Each survives with a probability in proportion to its weight.
     private func count(_ stored: Stored, _ text: Span<UInt8>, key: UInt32, _ state: inout State) {
         let hour = stored.lastMs / Self.hourMs
         let start = Self.exampleCells + Int(hour % 2) * Self.cellsPerHour
@@ -208,8 +212,8 @@ struct SampleTable {
         return (records[index], Array(text))
     }
 
-    /// Calls `body` for each record that has not expired: first the examples of kinds and hosts, then the weighted records, then the
-    /// other examples. The lock is held for one record at a time.
+    /// Calls `body` for each record that has not expired: first the examples of kinds and hosts, then the weighted
+    /// records, then the other examples. The lock is held for one record at a time.
     func forEach(nowMs: UInt64, _ body: (Stored, [UInt8]) -> Void) {
         let hostsEnd = Self.section(SampleKeys.Level.host.rawValue).upperBound
         for cell in [0..<hostsEnd, Self.exampleCells..<Self.capacity, hostsEnd..<Self.exampleCells].joined() {

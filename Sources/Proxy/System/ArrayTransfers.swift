@@ -1,11 +1,11 @@
 // ArrayTransfers: reading and writing a non-blocking socket with plain byte arrays.
 //
-// For the control thread's small conversations (checks, status), where an allocation doesn't matter and bounds do.
+// For the control thread's small exchanges (checks, status), where bounds safety matters more than an allocation.
 // The data plane moves bytes through its own buffers instead.
 // Unsafe code is allowed in this file (see TidyTests).
 
 extension System {
-    /// Reads what is there, up to `bytesMax`, onto the end of `bytes`.
+    /// Appends up to `bytesMax` available bytes to `bytes`.
     public static func read(_ descriptor: Int32, onto bytes: inout [UInt8], atMost bytesMax: Int) -> Transfer {
         withUnsafeTemporaryAllocation(byteCount: bytesMax, alignment: 16) { buffer in
             let transfer = read(descriptor, into: buffer)
@@ -24,13 +24,13 @@ extension System {
         bytes.withUnsafeBytes { send(descriptor, $0, to: peer) }
     }
 
-    /// Receives one datagram, cut to `bytesMax`, in place of what `bytes` held.
+    /// Replaces `bytes` with one datagram, truncated to `bytesMax`.
     public static func receive(_ descriptor: Int32, into bytes: inout [UInt8], atMost bytesMax: Int) -> Transfer {
         var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
         return receive(descriptor, into: &bytes, atMost: bytesMax, from: &peer)
     }
 
-    /// The same, and who sent it.
+    /// Replaces `bytes` with one datagram, truncated to `bytesMax`, and sets `peer` to its sender.
     public static func receive(
         _ descriptor: Int32, into bytes: inout [UInt8], atMost bytesMax: Int, from peer: inout SocketAddress
     ) -> Transfer {

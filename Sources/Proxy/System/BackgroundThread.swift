@@ -18,9 +18,9 @@ public final class BackgroundThread: Sendable {
 
     private let thread: Mutex<pthread_t?>
 
-    /// Starts it.
+    /// Starts the thread.
     /// - Parameter name: at most 15 bytes, for ps and top.
-    /// - Throws: when the system has no room for another thread.
+    /// - Throws: if the system cannot create another thread.
     public init(name: String, _ run: @escaping @Sendable () -> Void) throws(SystemError) {
         var thread = pthread_t()
         let reference = Unmanaged.passRetained(Body(name: name, run: run))
@@ -40,13 +40,13 @@ public final class BackgroundThread: Sendable {
         self.thread = Mutex(thread)
     }
 
-    /// A thread that nobody waits for leaves nothing behind when it ends.
+    /// Detaches a thread that was never joined, so that its resources are freed when it ends.
     deinit {
         let thread = thread.withLock { $0.take() }
         if let thread { pthread_detach(thread) }
     }
 
-    /// Waits until the function has returned; at once the second time.
+    /// Waits until the function has returned. A second call returns immediately.
     public func join() {
         let thread = thread.withLock { $0.take() }
         if let thread { pthread_join(thread, nil) }

@@ -1,4 +1,4 @@
-// InternetChecksum: what IPv4, ICMP and ICMPv6 find damage with (RFC 1071). Pure.
+// InternetChecksum: the checksum of IPv4, ICMP and ICMPv6 (RFC 1071). Pure.
 
 public enum InternetChecksum {
     /// The ones' complement of the ones' complement sum of 16-bit words; an odd last byte counts as if a zero followed.

@@ -8,7 +8,7 @@ public struct Network: BitwiseCopyable, Equatable, Hashable, Sendable, CustomStr
     private let lowMask: UInt64
     private let isIPv6: Bool
 
-    /// - Parameter prefix: 0 ... 32, or 128 for IPv6. Bits of the address behind it don't matter.
+    /// - Parameter prefix: 0 ... 32, or 0 ... 128 for IPv6. The address's host bits are ignored.
     public init(_ address: SocketAddress, prefix: Int) {
         highMask = prefix >= 64 ? .max : prefix <= 0 ? 0 : ~(UInt64.max >> UInt64(prefix))
         lowMask = prefix >= 128 ? .max : prefix <= 64 ? 0 : ~(UInt64.max >> UInt64(prefix - 64))
@@ -22,10 +22,10 @@ public struct Network: BitwiseCopyable, Equatable, Hashable, Sendable, CustomStr
 
     public var prefix: Int { highMask.nonzeroBitCount + lowMask.nonzeroBitCount }
 
-    /// One address alone has all of its bits: `10.0.0.7/32`.
+    /// CIDR notation, also for a single address: `10.0.0.7/32`.
     public var description: String { "\(address.host)/\(prefix)" }
 
-    /// The range's first address: `address` without the bits behind the prefix.
+    /// The network address: `address` with its host bits cleared.
     public static func first(of address: SocketAddress, prefix: Int) -> SocketAddress {
         let network = Network(address, prefix: prefix)
         return SocketAddress(high: network.high, low: network.low, port: address.port, isIPv6: address.isIPv6)

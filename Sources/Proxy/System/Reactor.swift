@@ -1,14 +1,14 @@
 // Reactor: one epoll instance and the events it reported. Each thread that does I/O owns one.
 //
-// Descriptors are registered once, edge-triggered, for reading, writing and peer shutdown, and never modified:
-// a system call is what costs. An owner reads or writes until `wouldBlock`. An event carries the token given at
-// registration; its generation tells a stale event (for a descriptor closed and reused meanwhile) from a live one.
+// To save system calls, descriptors are registered once, edge-triggered, for reading, writing and peer shutdown, and
+// never modified. The owner reads or writes until `wouldBlock`. An event carries the token given at registration. The
+// token's generation identifies stale events, for a descriptor that has since been closed and reused.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
 import Glibc
 
-/// Names one registration: what kind of thing it is, its slot in that kind's table, and the slot's generation.
+/// Identifies one registration: the kind of object, its slot in that kind's table, and the slot's generation.
 public struct Token: Equatable, Hashable, Sendable {
     public let raw: UInt64
 
@@ -26,7 +26,7 @@ public struct Token: Equatable, Hashable, Sendable {
     public var generation: UInt32 { UInt32(truncatingIfNeeded: raw) }
 }
 
-/// What happened to a registered descriptor.
+/// The epoll events reported for a descriptor.
 public struct Readiness: OptionSet, Sendable {
     public let rawValue: UInt32
     public init(rawValue: UInt32) { self.rawValue = rawValue }
@@ -43,7 +43,7 @@ public struct Reactor: ~Copyable {
     private let epoll: Int32
     private let events: UnsafeMutableBufferPointer<epoll_event>
 
-    /// Events taken from the kernel per wait; those that are ready beyond it are the first of the next.
+    /// The most events returned by one wait. Further ready events come first in the next wait.
     public var eventsMax: Int { events.count }
 
     /// - Parameter eventsMax: events taken from the kernel per wait.
@@ -77,22 +77,22 @@ public struct Reactor: ~Copyable {
         }
     }
 
-    /// Takes a descriptor out without closing it.
+    /// Unregisters a descriptor without closing it.
     public func unregister(_ descriptor: Int32) {
         var event = epoll_event()
         _ = epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, &event)
     }
 
-    /// Waits for events: how many there are now to read with `event(at:)`; 0 on timeout or interruption.
+    /// Waits for events and returns their number, or 0 on timeout or interruption. Read them with `event(at:)`.
     /// - Parameters:
     ///   - timeoutMs: -1 waits for ever.
-    ///   - most: take no more than that, above 0.
+    ///   - most: the most events to return, above 0.
     public func wait(timeoutMs: Int32, most: Int = .max) -> Int {
         let count = clinux_wait(epoll, events.baseAddress, Int32(min(most, events.count)), timeoutMs)
         return count < 0 ? 0 : Int(count)
     }
 
-    /// - Parameter index: below the last `wait`'s answer.
+    /// - Parameter index: less than the result of the last `wait`.
     public func event(at index: Int) -> (token: Token, readiness: Readiness) {
         let event = events[index]
         return (Token(raw: event.data.u64), Readiness(rawValue: event.events))

@@ -19,7 +19,7 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
         self.isIPv6 = isIPv6
     }
 
-    /// Whether they differ in their ports at most.
+    /// Whether both have the same IP address, ignoring ports.
     public func hasSameHost(as other: SocketAddress) -> Bool {
         isIPv6 == other.isIPv6 && high == other.high && low == other.low
     }
@@ -115,7 +115,7 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
 }
 
 extension SocketAddress {
-    /// The host's own bytes, in network order: 4 or 16.
+    /// The IP address as 4 or 16 bytes in network order.
     public var hostBytes: [UInt8] {
         (0..<(isIPv6 ? 16 : 4)).map { (place: Int) -> UInt8 in
             let shift: Int = 56 - 8 * (place % 8)

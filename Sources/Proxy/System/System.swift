@@ -1,13 +1,13 @@
 // System: one Swift function per system call that the data plane and the control thread's sockets use.
 //
-// Each function makes its call and reads errno in one breath: anything that could retain, release or allocate
-// between the two might change errno. Nothing here has a policy: callers decide what an outcome means.
+// Each function reads errno immediately after its call, because a retain, release or allocation in between could change
+// it. There is no policy here: callers interpret the results.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
 import Glibc
 
-/// What a read or write on a non-blocking descriptor came to.
+/// The result of a read or write on a non-blocking descriptor.
 public enum Transfer: Equatable, Sendable {
     /// That many bytes moved (1 or more).
     case moved(Int)
@@ -19,7 +19,7 @@ public enum Transfer: Equatable, Sendable {
     case failed(Int32)
 }
 
-/// A failed system call: which, and why.
+/// A failed system call and its errno.
 public struct SystemError: Error, Equatable, Sendable, CustomStringConvertible {
     public let call: String
     public let code: Int32
@@ -45,10 +45,10 @@ public enum System {
     /// CLOCK_BOOTTIME, nanoseconds.
     public static func bootNanoseconds() -> UInt64 { clinux_boot_nanoseconds() }
 
-    /// CLOCK_REALTIME, milliseconds since 1970. For people only: never for a decision.
+    /// CLOCK_REALTIME, milliseconds since 1970. For timestamps; never use it for a deadline.
     public static func wallMilliseconds() -> Int64 { clinux_wall_milliseconds() }
 
-    /// What this machine calls itself.
+    /// This machine's host name.
     static var hostName: String {
         var name = utsname()
         uname(&name)
@@ -65,7 +65,7 @@ public enum System {
         return transfer(clinux_send(descriptor, bytes.baseAddress, bytes.count, flags))
     }
 
-    /// - Parameter count: what was moved, or a negated errno.
+    /// - Parameter count: the bytes transferred, or a negated errno.
     private static func transfer(_ count: Int) -> Transfer {
         if count > 0 { return .moved(count) }
         if count == 0 { return .ended }
@@ -93,7 +93,7 @@ public enum System {
         }
     }
 
-    /// Whether a connected socket is open with nothing to read; takes nothing from it.
+    /// Whether a connected socket is open with nothing to read. Consumes no data.
     public static func isQuiet(_ descriptor: Int32) -> Bool {
         var byte: UInt8 = 0
         let count = recv(descriptor, &byte, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT))
@@ -116,8 +116,8 @@ public enum System {
         if Glibc.listen(descriptor, backlog) < 0 { throw SystemError(call: "listen", code: clinux_errno()) }
     }
 
-    /// Drops each packet that asks a listening socket for a connection; what has begun goes on. The filter sees packets from
-    /// their TCP header on (RFC 9293, 3.1), where SYN is a bit of byte 13.
+    /// Attaches a filter that drops SYN packets for a listening socket. Handshakes that have begun can complete. The
+    /// filter sees packets from their TCP header on (RFC 9293, 3.1), where SYN is a bit of byte 13.
     static func dropOpenings(_ listener: Int32) throws(SystemError) {
         let loadByte = UInt16(BPF_LD | BPF_B | BPF_ABS)
         let jumpIfSet = UInt16(BPF_JMP | BPF_JSET | BPF_K)
@@ -161,7 +161,7 @@ public enum System {
         return (descriptor, 0)
     }
 
-    /// Has the kernel acknowledge what comes without delay, until something is sent (TCP_QUICKACK, tcp(7)).
+    /// Disables delayed ACKs until the socket next sends (TCP_QUICKACK, tcp(7)).
     static func acknowledgeAtOnce(_ descriptor: Int32) {
         var value: Int32 = 1
         _ = setsockopt(
@@ -176,8 +176,8 @@ public enum System {
     /// Bytes that were sent and that the peer hasn't acknowledged.
     static func unsentBytes(_ descriptor: Int32) -> Int32 { clinux_unsent_bytes(descriptor) }
 
-    /// Lets a socket that somebody shut down or destroyed (SOCK_DESTROY) begin anew; it keeps its port. Without it
-    /// whatever it accepts later would be shut down from the start.
+    /// Resets a socket that was shut down or destroyed (SOCK_DESTROY), so that it can listen again on the same port.
+    /// Otherwise every connection that it accepts would inherit the shutdown state.
     static func disconnect(_ descriptor: Int32) throws(SystemError) {
         var nowhere = sockaddr()
         nowhere.sa_family = sa_family_t(AF_UNSPEC)
@@ -192,7 +192,7 @@ public enum System {
         return count < 0 ? nil : Int(count)
     }
 
-    /// Writes of this thread to a pipe without a reader fail from now on, instead of ending the process.
+    /// Blocks SIGPIPE for this thread, so that writing to a pipe without a reader fails instead of killing the process.
     static func blockBrokenPipes() {
         var mask = sigset_t()
         sigemptyset(&mask)
@@ -200,18 +200,19 @@ public enum System {
         pthread_sigmask(SIG_BLOCK, &mask, nil)
     }
 
-    /// Has the kernel hold back the acknowledgement that would complete a coming connect, for as long as it holds back any
-    /// (200 ms; TCP_QUICKACK, tcp(7)), or until something is sent.
+    /// Delays the final ACK of the next connect until data is sent or the delayed-ACK timer expires (200 ms;
+    /// TCP_QUICKACK, tcp(7)).
     static func delayHandshake(_ descriptor: Int32) throws(SystemError) {
         try setOption(descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, 0)
     }
 
-    /// What the other end of a connection owes.
+    /// Whether the peer has acknowledged the data sent to it.
     enum Acknowledgement {
-        /// It has acknowledged all that was sent.
+        /// The peer has acknowledged everything.
         case complete
         case pending
-        /// It has acknowledged nothing for `ProxyLimits.unansweredMs`, although it was asked at least three times.
+        /// The peer has acknowledged nothing for `ProxyLimits.unansweredMs`, despite at least three retransmissions or
+        /// probes.
         case missing
     }
 
@@ -219,14 +220,14 @@ public enum System {
         var info = tcp_info()
         var size = socklen_t(MemoryLayout<tcp_info>.size)
         guard getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &size) == 0 else { return .complete }
-        // Sent again after a timeout; or, to one whose window is closed, probed in vain.
+        // Retransmissions after a timeout, or unanswered zero-window probes.
         let isAsked = info.tcpi_unacked > 0 && info.tcpi_retransmits >= 3 || info.tcpi_probes >= 3
         if isAsked, info.tcpi_last_ack_recv >= ProxyLimits.unansweredMs { return .missing }
         return info.tcpi_unacked > 0 || unsentBytes(descriptor) > 0 ? .pending : .complete
     }
 
-    /// Has the kernel ask the other end of a silent connection whether it is still there, and break the connection after three
-    /// questions in 12 seconds without an answer (tcp(7)).
+    /// Enables TCP keepalive. The kernel breaks an idle connection after three unanswered probes in 12 seconds
+    /// (tcp(7)).
     static func probeWhenIdle(_ descriptor: Int32) {
         try? setOption(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 10)
         try? setOption(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 4)
@@ -234,7 +235,7 @@ public enum System {
         try? setOption(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1)
     }
 
-    /// Makes the coming close a reset, so that the peer can't take it for a regular end.
+    /// Makes the next close send a reset, so that the peer cannot mistake it for a normal EOF.
     public static func resetOnClose(_ descriptor: Int32) {
         var option = Glibc.linger(l_onoff: 1, l_linger: 0)
         _ = setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &option, socklen_t(MemoryLayout<linger>.size))
@@ -260,7 +261,8 @@ public enum System {
         return outcome < 0 ? nil : SocketAddress(storage)
     }
 
-    /// A non-blocking pipe with room for `bytes`, or for less when this process may not have that much.
+    /// Creates a non-blocking pipe with a capacity of `bytes`, or less if the process has reached its pipe memory
+    /// limit.
     static func pipe(bytes: Int32) throws(SystemError) -> (reading: Int32, writing: Int32, bytes: Int32) {
         var ends: (Int32, Int32) = (-1, -1)
         let outcome = withUnsafeMutablePointer(to: &ends) {
@@ -275,7 +277,7 @@ public enum System {
         transfer(clinux_splice(from, to, count, more ? 1 : 0))
     }
 
-    /// Lifts this process's limit on open descriptors to what it may have at most.
+    /// Raises this process's soft limit on open files to the hard limit.
     /// - Returns: the limit.
     @discardableResult public static func raiseDescriptorLimit() -> Int {
         var limit = rlimit()
@@ -286,8 +288,8 @@ public enum System {
         return Int(clamping: isRaised ? limit.rlim_max : before)
     }
 
-    /// From now on a crash writes no memory to disk, whatever `core_pattern` says: 1 is the limit at which the kernel doesn't start the
-    /// program there either (core(5)).
+    /// Disables core dumps, whatever `core_pattern` says. The special limit 1 also keeps the kernel from piping the
+    /// dump to a program (core(5)).
     public static func forbidCoreDumps() {
         var limit = rlimit(rlim_cur: 1, rlim_max: 1)
         _ = setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)
@@ -304,7 +306,7 @@ public enum System {
         return descriptor
     }
 
-    /// Wakes whoever waits on an eventfd. Any thread.
+    /// Wakes the thread that waits on an eventfd. Any thread may call this.
     public static func signal(_ eventDescriptor: Int32) {
         _ = eventfd_write(eventDescriptor, 1)
     }
@@ -328,7 +330,7 @@ public enum System {
         }
         let code = clinux_errno()
         if count >= 0 { peer = SocketAddress(storage) }
-        // An empty datagram is a datagram, not an end.
+        // An empty datagram does not mean EOF.
         return count == 0 ? .moved(0) : transfer(count, code)
     }
 

@@ -1,4 +1,5 @@
-// Work: what a thread is at, by name. If it meets a fault there, whoever starts the process again knows what it was (CLinux, Faults.c).
+// Work: records the health check, DNS lookup or certificate order that a thread is running. After a crash, the process
+// that restarts this one can tell which task caused it (CLinux, Faults.c).
 
 import CLinux
 import Glibc
@@ -6,7 +7,7 @@ import Glibc
 public enum Work: String, Sendable {
     case check, name, order
 
-    /// This thread begins with it.
+    /// Records that this thread is starting the task.
     /// - Parameter name: a server for a check (`api/api_1`), a host name, or the first name of a certificate.
     public func begin(_ name: String) {
         clinux_take_work(rawValue, name)
@@ -17,11 +18,12 @@ public enum Work: String, Sendable {
         #endif
     }
 
-    /// This thread goes on to something else.
+    /// Records that this thread has finished its task.
     public static func end() { clinux_leave_work() }
 
     #if TRIAD_BREAKAGES
-        /// A folder in which tests put deliberate faults: while it has a file `check api/api_1`, that check ends its process.
+        /// A directory through which tests inject crashes: while it has a file `check api/api_1`, that check crashes
+        /// its process.
         private static let breakages = getenv("TRIAD_BREAKAGES").map { String(cString: $0) }
     #endif
 }

@@ -1,8 +1,8 @@
-// Channel+Arrays: moves plain byte arrays through a channel, for the control thread's small conversations (checks, status).
+// Channel+Arrays: sends and receives plain byte arrays, for the control thread's small exchanges (checks, status).
 // Unsafe code is allowed in this file (see TidyTests).
 
 extension Channel {
-    /// Receives what is there, up to `bytesMax`, onto the end of `bytes`.
+    /// Appends up to `bytesMax` available bytes to `bytes`.
     public mutating func receive(onto bytes: inout [UInt8], atMost bytesMax: Int) -> Transfer {
         withUnsafeTemporaryAllocation(byteCount: bytesMax, alignment: 16) { buffer in
             let transfer = receive(into: buffer)

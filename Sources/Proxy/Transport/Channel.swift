@@ -1,37 +1,37 @@
-// Channel: the bytes of one connection, and what is known of its readiness. Workers, checks, the status port and the commands
-// move bytes through it alone, so that what carries them is decided in one place: the socket itself, TLS over it, or a stream of HTTP/2
-// among others.
+// Channel: the byte stream of one connection, and its readiness. Workers, checks, the status port and the commands do
+// all their I/O through it, so the transport is chosen in one place: a plain socket, TLS, or an HTTP/2 stream.
 //
-// Edge-triggered readiness: `isReadable` and `isWritable` say what the kernel last told. A transfer that moved less than was
-// asked for clears them, and the next event sets them again. A peer's end keeps `isReadable` until it has been read.
+// Readiness is edge-triggered: `isReadable` and `isWritable` hold what the kernel last reported. A short transfer
+// clears the flag, and the next event sets it again. After the peer closes, `isReadable` stays set until EOF has been
+// read.
 // Unsafe code is allowed in this file (see TidyTests).
 
-/// A connected socket. A plain value: whoever has the last copy closes it.
+/// A connected socket. This is a plain value, so the holder of the last copy must close it.
 public struct Channel: BitwiseCopyable {
-    /// What bytes pass through.
+    /// The transport that carries the bytes.
     private enum Carrier: UInt8 {
         case socket, tls, stream
     }
 
     private var carrier = Carrier.socket
-    /// Also of a stream's connection.
+    /// For an HTTP/2 stream, this is the TLS session of its parent connection.
     private var tls: TLSSession?
     private var stream: HTTP2Stream?
-    /// A stream's is that of its connection, which others use, too.
+    /// For an HTTP/2 stream, this is the socket of its parent connection, which other streams share.
     public let descriptor: Int32
     public var isReadable: Bool
     public var isWritable: Bool
     /// The peer has ended its stream, or the connection broke; that may not have been read yet.
     public var peerClosed = false
 
-    /// - Parameter isReady: taken for readable and writable until it turns out otherwise.
+    /// - Parameter isReady: assume that the socket is readable and writable until a transfer shows otherwise.
     public init(_ descriptor: Int32, isReady: Bool = false) {
         self.descriptor = descriptor
         isReadable = isReady
         isWritable = isReady
     }
 
-    /// A stream of HTTP/2 on this connection. It is ready, and ends with `close`.
+    /// Creates the channel of an HTTP/2 stream on `connection`. It starts out ready, and `close` ends only the stream.
     init(_ stream: HTTP2Stream, on connection: Channel) {
         descriptor = connection.descriptor
         tls = connection.tls
@@ -41,12 +41,12 @@ public struct Channel: BitwiseCopyable {
         isWritable = true
     }
 
-    /// Stands where there is no connection.
+    /// A placeholder for no connection.
     public static var none: Channel { Channel(-1) }
 
     public var isThere: Bool { descriptor >= 0 }
 
-    /// Takes in what the reactor told.
+    /// Updates the readiness flags from a reactor event.
     @inline(__always) public mutating func note(_ readiness: Readiness) {
         if !readiness.isDisjoint(with: [.peerClosed, .hungUp, .failed]) { peerClosed = true }
         if readiness.contains(.readable) || peerClosed { isReadable = true }
@@ -55,23 +55,23 @@ public struct Channel: BitwiseCopyable {
 
     // MARK: TLS
 
-    /// Bytes go as they are, so that the kernel can move them without a copy.
+    /// The channel is a plain socket, so the kernel can splice its bytes.
     public var isClear: Bool { carrier == .socket }
 
-    /// What is known of the connection as a TLS one; nil: bytes go as they are.
+    /// The connection's TLS session; nil for cleartext.
     public var session: TLSSession? { tls }
 
     /// From now on bytes go through this session, which is freed with the channel. Its handshake comes first.
     public mutating func secure(by session: TLSSession) { (tls, carrier) = (session, .tls) }
 
-    /// Goes on with the handshake. Afterwards there may be bytes already.
+    /// Continues the TLS handshake. When it completes, application data may already be readable.
     public mutating func shakeHands() -> TLSHandshake {
         let outcome = tls?.handshake() ?? .complete
         isReadable = outcome != .pending
         return outcome
     }
 
-    /// Leaves the bare socket of a handshake that failed.
+    /// Frees the TLS session after a failed handshake, leaving the plain socket.
     mutating func forgetTLS() {
         tls?.free()
         (tls, carrier) = (nil, .socket)
@@ -84,7 +84,7 @@ public struct Channel: BitwiseCopyable {
         if carrier != .socket { return receiveCarried(into: memory) }
         let transfer = System.read(descriptor, into: memory)
         switch transfer {
-        // Less than asked for: there was no more. A known end is still to be read.
+        // A short read means that the socket is drained, unless an EOF is still to be read.
         case .moved(let count): if count < memory.count && !peerClosed { isReadable = false }
         case .wouldBlock: isReadable = false
         case .ended, .failed: break
@@ -118,14 +118,14 @@ public struct Channel: BitwiseCopyable {
         stream?.send(bytes) ?? tls?.send(bytes, more: more) ?? .wouldBlock
     }
 
-    /// Sends what a session has for its peer: this is its connection.
+    /// Sends the pending output of the HTTP/2 session that runs on this connection.
     mutating func flush(_ session: HTTP2Session) -> Transfer {
         let transfer = send(session.output)
         if case .moved(let count) = transfer { session.sent(count) }
         return transfer
     }
 
-    /// Moves what can be read into a pipe without copying it. A short piece says nothing of what is left.
+    /// Splices available bytes into a pipe. A short transfer does not mean that the socket is drained.
     /// - Precondition: `isClear`.
     @inline(__always) mutating func receive(intoPipe end: Int32, atMost count: Int) -> Transfer {
         let transfer = System.splice(descriptor, to: end, atMost: count)
@@ -148,18 +148,19 @@ public struct Channel: BitwiseCopyable {
         return transfer
     }
 
-    /// Whether it is open with nothing to read. Over TLS it may take a byte: only for connections that end when there is one.
+    /// Whether the channel is open with nothing to read. Over TLS this may consume a byte, so use it only if the
+    /// connection is closed when the result is false.
     public var isQuiet: Bool { tls?.isQuiet ?? System.isQuiet(descriptor) }
 
-    /// The peer said that it looked at nothing of what it was sent.
+    /// The HTTP/2 peer has reported that it did not process this stream, so the request can be retried.
     var isUntouched: Bool { stream?.isUntouched ?? false }
 
-    // MARK: what the kernel knows
+    // MARK: socket state
 
     /// Why connecting failed (errno), 0 when it succeeded.
     public var pendingError: Int32 { System.pendingError(descriptor) }
 
-    /// The address it is bound to here; nil when it isn't.
+    /// The socket's local address; nil if it is not bound.
     var localAddress: SocketAddress? { System.localAddress(descriptor) }
 
     /// The address of the other end; nil if it is not connected.
@@ -168,19 +169,19 @@ public struct Channel: BitwiseCopyable {
     /// Bytes that were sent and that the peer hasn't acknowledged.
     var unsentBytes: Int32 { System.unsentBytes(descriptor) }
 
-    /// What the peer owes.
+    /// Whether the peer has acknowledged the data sent to it.
     var acknowledgement: System.Acknowledgement { System.acknowledgement(descriptor) }
 
-    /// Has the kernel acknowledge what comes without delay, until something is sent.
+    /// Disables delayed ACKs until the socket next sends.
     func acknowledgeAtOnce() { System.acknowledgeAtOnce(descriptor) }
 
-    /// Has the kernel ask a silent peer whether it is still there.
+    /// Enables TCP keepalive.
     func probeWhenIdle() { System.probeWhenIdle(descriptor) }
 
     // MARK: ends
 
-    /// Before a close that cuts nothing off: a peer over TLS is told so (close_notify), since without that word its library may take
-    /// what it got for a part, and won't resume the session.
+    /// Announces a graceful close. A TLS peer gets close_notify, without which its library may treat the data as
+    /// truncated and will not resume the session.
     @inline(__always) public func announceEnd() {
         if carrier != .socket, !peerClosed { announceCarriedEnd() }
     }
@@ -189,7 +190,7 @@ public struct Channel: BitwiseCopyable {
         if let stream { stream.endSending() } else { tls?.endWriting() }
     }
 
-    /// Tells the peer that nothing more comes; its own bytes can still be read.
+    /// Half-closes the channel: sends EOF, but can still receive.
     public func endSending() {
         if let stream { return stream.endSending() }
         tls?.endWriting()
@@ -197,8 +198,8 @@ public struct Channel: BitwiseCopyable {
         System.shutdownWrite(descriptor)
     }
 
-    /// Makes the coming close a reset, so that the peer can't take it for a regular end. That of a stream always is one unless it is
-    /// complete.
+    /// Makes the next close send a reset, so that the peer cannot mistake it for a normal EOF. Closing an incomplete
+    /// HTTP/2 stream always resets it.
     public func resetOnClose() { if carrier != .stream { System.resetOnClose(descriptor) } }
 
     public func close() {

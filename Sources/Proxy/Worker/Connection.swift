@@ -1,19 +1,19 @@
-// Connection: what a worker keeps for a client's connection. What belongs to a request is an `Exchange`; HTTP/1.1 has one at
-// a time on a connection, and a connection of a TCP frontend is one.
+// Connection: a worker's state for one client connection. Per-request state is in `Exchange`. An HTTP/1.1 connection
+// has one exchange at a time, and a connection to a TCP frontend is a single exchange.
 //
-//   state      waits for                                deadline    then
-//   preface    the rest of a PROXY header               request     closed in silence
-//   hello      which host a TLS client asks for             request*    the frontend's own backend
-//   handshake  the client's part of the TLS handshake   request     closed in silence
-//   idle       a request's first byte                   keepAlive*  closed in silence
-//   serving    its exchange, which has the deadlines    none
-//   sharing    requests on streams (HTTP/2)             keepAlive   told, and closed; none while there are streams, or a
-//                                                                   slow client takes the end of its answers
-//   lingering  the client's end, after the last answer  linger      closed
+//   state      waits for                                 timeout     on expiry
+//   preface    the rest of a PROXY header                request     closed silently
+//   hello      the server name (SNI) of a TLS client     request*    sent to the frontend's default backend
+//   handshake  the client's part of the TLS handshake    request     closed silently
+//   idle       a request's first byte                    keepAlive*  closed silently
+//   serving    its exchange, which has the deadlines     none
+//   sharing    requests on streams (HTTP/2)              keepAlive   GOAWAY, then closed; not while there are streams
+//                                                                    or a slow client is still reading responses
+//   lingering  the client's EOF after the last response  linger      closed
 //
 //   accepted ─▶ (preface) ─▶ (hello | handshake) ─▶ idle ─▶ serving ─▶ idle (keep-alive) | lingering | closed
 //                                                  └▶ sharing ─▶ lingering | closed
-//   * a connection that has not had a request yet has `request` instead; a hello has `ProxyLimits.helloMs` at most.
+//   * `request` applies until the first request; hello is also limited to `ProxyLimits.helloMs`.
 
 typealias ConnectionSlot = Slot<Connection>
 typealias ExchangeSlot = Slot<Exchange>
@@ -23,60 +23,63 @@ enum ConnectionState: UInt8 {
     case preface, hello, handshake, idle, serving, sharing, lingering
 }
 
-/// A client's connection, or a stream of one that speaks HTTP/2: that is a connection, too, whose channel leads through the other's
-/// session. A plain value in a slab; one worker thread owns it.
+/// A client connection, or one HTTP/2 stream. A stream is modelled as a connection whose channel goes through its
+/// parent connection's session. A plain value in a slab, owned by one worker thread.
 struct Connection: BitwiseCopyable {
     var channel: Channel
-    /// The slot of the frontend that accepted it.
+    /// The slot of the frontend that accepted the connection.
     let frontend: Int32
-    /// The client; the one that its PROXY header names, when it has one.
+    /// The client's address, taken from the PROXY header if there is one.
     var peer: SocketAddress
     var state = ConnectionState.idle
-    /// The request that is being worked on, or the TCP connection itself.
+    /// The request in progress. In TCP mode, the exchange for the whole connection.
     var exchange = ExchangeSlot.missing
-    /// Its bytes are forwarded as they come.
+    /// The frontend is in TCP mode: bytes are forwarded without parsing.
     let isTCP: Bool
-    /// Short connections end before they are worth registering with the reactor.
+    /// The socket is registered with the reactor. Registration is delayed, because short connections end without
+    /// needing it.
     var isRegistered = false
-    /// It stands in the worker's list of those that have more to do.
+    /// The connection is queued for another turn, in `Worker.pending` or `Worker.handshakes`.
     var isPending = false
-    /// A PROXY header said what the client connected to.
+    /// A PROXY header gave the destination address, which is in `Worker.destinations`.
     var hasDestination = false
     /// The client came over TLS, to this frontend or, as a PROXY header said, to a proxy in front.
     var isSecure = false
-    /// A PROXY header named the client, and who sent it is a trusted proxy.
+    /// A PROXY header named the client, and its sender is a trusted proxy.
     var trustsSender = false
-    /// The client showed a certificate, of which servers are told: `Worker.certificates`.
+    /// The client presented a certificate. The header fields for servers are in `Worker.certificates`.
     var hasCertificate = false
-    /// It has one of its frontend's limited places.
+    /// The connection counts against its frontend's connection limit.
     var holdsPlace = false
-    /// How it was counted among its client's connections, if it was.
+    /// The entry in which the connection counts against its source address's limit, if any.
     var counted: SourceCounts.Connection?
 
-    /// The client speaks HTTP/2; nil: HTTP/1.1, or whatever goes through a TCP frontend.
+    /// The HTTP/2 session; nil for HTTP/1.1 and TCP connections.
     var session: HTTP2Session?
-    /// The connection that this one is a stream of.
+    /// For an HTTP/2 stream: the connection that carries it.
     var trunk = ConnectionSlot.missing
-    /// Its first bytes may say that it speaks HTTP/2.
+    /// The first bytes must still be checked for the HTTP/2 connection preface.
     var mayShare = false
-    /// It began with a PROXY header.
+    /// The connection began with a PROXY header.
     var hasPreface = false
     /// For the traffic sample: a hash of its local address and of how it was opened.
     var sampleTraits: UInt16 = 0
 
-    /// Bytes from the client that aren't consumed.
+    /// Bytes received from the client and not yet consumed.
     var input = BufferRange()
     var requestScan = HeadScan()
-    /// A connection to a server that no other client may use, waiting for the next request.
+    /// The idle server connection that is bound to this client (see Worker+BoundLinks).
     var own = LinkSlot.missing
 
-    /// While lingering: when it is closed, whatever it still sends; what was thrown away; whether that is a request's body. While a session
-    /// has no streams: when it is closed if its client takes no more; what that hasn't taken.
+    /// While lingering: the final deadline, the number of bytes discarded, and whether they belong to a request body.
+    /// While an HTTP/2 session has no streams: the deadline for the client to read more, and the bytes not yet
+    /// acknowledged.
     var lingerEndMs: UInt64 = 0
     var lingerBytes: UInt64 = 0
     var isMidBody = false
 
-    /// For the traffic sample: the hour of its last request, and that request's host key. The key is 0 before the first request.
+    /// For the traffic sample: the hour of its last request, and that request's host key. The key is 0 before the first
+    /// request.
     var sampleHour: UInt16 = 0
     var sampleKey: UInt32 = 0
 
@@ -89,7 +92,7 @@ struct Connection: BitwiseCopyable {
 }
 
 extension Slot<Connection> {
-    /// Its place on the worker's timer wheel, which connections and exchanges share.
+    /// The index on the worker's timer wheel. Connections use even indexes and exchanges odd ones.
     @inline(__always) var timer: Int { 2 * index }
 }
 

@@ -1,21 +1,21 @@
-// Exchange: what a worker keeps for one request and its response. It has no socket: it names the connection that it came on, and
-// the link to its server.
+// Exchange: a worker's state for one request and its response. An exchange has no socket. It refers to the client
+// connection and to the link (server connection) by their slots.
 //
-//   state       waits for                          deadline       then
+//   state       waits for                          timeout        on expiry
 //   head        the rest of the request head       request        408, closed
-//   queued      a place at a server                queue          503
+//   queued      a server below its limit           queue          503
 //   connecting  the server's accept                connect        another server, or 504
-//   exchanging  body upwards, response downwards   client/server  408/504 or cut, see below
+//   exchanging  request body and response          client/server  408, 504 or closed; see below
 //   tunnel      bytes either way (TCP, after 101)  tunnel         reset
 //
 //   head ─▶ connecting ─▶ exchanging ─▶ over
 //    │          ▲  │          │  └──▶ tunnel ─▶ over
 //    │          └──┴──────────┘ retry: connect failed, or closed before a response byte
-//    └─▶ exchanging without a server: an answer of our own is being sent
-//   queued stands before connecting when every server is full. A TCP connection begins with connecting.
+//    └─▶ exchanging without a server: a local response is being sent
+//   queued precedes connecting when every server is full. A TCP connection starts in connecting.
 //
-// exchanging waits, in this order, for: the client to take response bytes (client), the client to send more of its
-// body (client), the server (server). Each event starts the span anew.
+// In state exchanging, the first of these that applies sets the timeout: the client must read response bytes (client),
+// the client must send more of its body (client), the server must act (server). Each event restarts the timeout.
 
 enum ExchangeState: UInt8 {
     case head, queued, connecting, exchanging, tunnel
@@ -27,61 +27,62 @@ struct Exchange: BitwiseCopyable {
     /// Slots of the connection's frontend, and of the backend that the request goes to.
     let frontend: Int32
     var backend: Int32
-    /// Who the request came from: the connection's peer, or whom a trusted proxy named. Not for sending anything there.
+    /// The client's address: the connection's peer, or the address that a trusted proxy reported. Never used as a
+    /// destination.
     var client: SocketAddress
     var state: ExchangeState
-    /// Its bytes are forwarded as they come.
+    /// The frontend is in TCP mode: bytes are forwarded without parsing.
     let isTCP: Bool
-    /// It stands in the worker's list of those that have more to do.
+    /// The exchange is queued for another turn in `Worker.pending`.
     var isPending = false
-    /// The server is told of the client by a PROXY header.
+    /// The server gets a PROXY header with the client's address.
     var sendsHeader = false
-    /// What it is as a tunnel.
+    /// The tunnel's state, once the exchange has become one.
     var tunnel = Slot<Tunnel>.missing
 
     // The request.
-    /// The bytes at the start of the connection's `input` that belong to the body and passed the framer.
+    /// The number of bytes at the start of the connection's `input` that the framer has identified as body.
     var framed: Int32 = 0
-    /// The request as the server gets it: its head and as much of its body as fits. Kept until a response starts, because it
-    /// may have to be sent again.
+    /// The request as the server gets it: its head and as much of its body as fits. Kept until a response starts,
+    /// because it may have to be sent again.
     var request = BufferRange()
     var requestSent: Int32 = 0
-    /// Where its first line stands in that buffer: behind a PROXY header.
+    /// The offset of the request line in `request`, after any PROXY header.
     var lineStart: Int32 = 0
     var requestFramer = BodyFramer.empty
-    /// Of its body, framing included.
+    /// The bytes of the request body so far, including framing.
     var bodyBytes: UInt64 = 0
-    /// The client holds its body back until it hears 100 (or loses patience).
+    /// The client holds back its body until it receives 100 Continue or times out.
     var awaitsContinue = false
     var keepsAlive = false
     var isVersion10 = false
     var prefersHTML = false
     var isHeadMethod = false
     var isIdempotent = false
-    /// Its credentials sign in the connection to the server.
+    /// The request's credentials authenticate the server connection itself (NTLM, Negotiate).
     var signsIn = false
     var upgrades = false
-    /// What names it in logs; none when nothing does.
+    /// The request ID for logs; empty if there is none.
     var id = RequestID()
-    /// The frontend's rules that fit it and change fields, a bit for each, and which of its sets of rules said so.
+    /// A bit for each matching rule that changes header fields, and the version of the rule set that the bits refer to.
     var fitting: UInt64 = 0
     var ruleset: Int32 = 0
-    /// Its credentials are being looked at; its head is still where it was received.
+    /// The password check is pending. The head is still in the connection's `input`.
     var awaitsPassword = false
-    /// Its head is understood, and it counts as under way.
+    /// The head has been parsed, and the request counts as in flight.
     var isBusy = false
-    /// It is counted in `FrontendMetric.waiting`.
+    /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
 
     // The response.
-    /// Bytes for the client: first `ready` ones that may be sent, then those of a response head that isn't complete.
+    /// Bytes for the client. The first `ready` bytes can be sent; the rest is an incomplete response head.
     var response = BufferRange()
     var ready: Int32 = 0
-    /// Bytes of its body that pass through a pipe; only when `ready` has left.
+    /// Response body bytes in a pipe. The pipe is used only after the `ready` bytes have been sent.
     var piped = PipedBytes()
     var responseScan = HeadScan()
     var responseFramer = BodyFramer.empty
-    /// Its own head has been read and rewritten.
+    /// The final response's head has been read and rewritten.
     var hasResponseHead = false
     /// A byte of a final response was handed to the client's connection.
     var responseStarted = false
@@ -89,22 +90,23 @@ struct Exchange: BitwiseCopyable {
     var interims: UInt16 = 0
     /// The whole response has been read.
     var responseDone = false
-    /// Its chunked coding is taken off (HTTP/1.0 clients).
+    /// The chunked coding is removed from the response, for an HTTP/1.0 client.
     var decodes = false
 
     // The server.
-    /// The connection to it.
+    /// The connection to the server.
     var link = LinkSlot.missing
     /// The link can carry another request.
     var linkIsReusable = false
-    /// The server of whose limited places it has one, -1 when there is none.
+    /// The slot of the server whose connection limit this exchange counts against; -1 for none.
     var place: Int32 = -1
     var tried = TriedServers()
-    /// What `Balance.hash` goes by; 0: nothing.
+    /// The key for `Balance.hash`; 0 for none.
     var key: UInt64 = 0
-    /// The slot of the server that its cookie names, -1 when none can be used; counts only where the backend has a cookie.
+    /// The slot of the server that the sticky cookie selects; -1 if that server is unusable. Valid only if the backend
+    /// has a sticky cookie.
     var stuck: Int32 = -1
-    /// That cookie needs no replacement as long as this server answers.
+    /// The sticky cookie need not be replaced if the `stuck` server responds.
     var isStickFresh = false
     /// When the server was chosen, in microseconds: the turn's time.
     var chosenUs: UInt64 = 0
@@ -113,14 +115,14 @@ struct Exchange: BitwiseCopyable {
     /// The last failure was a timeout (504) rather than a broken connection (502).
     var timedOut = false
 
-    /// What the access log knows of it.
+    /// The exchange's access log record.
     var logEntry = Slot<LogRecord>.missing
-    /// How long its client may go on being slow.
+    /// The time left for a client that stays below the minimum transfer rate.
     var patience = MinimumRate.none
-    /// What the kernel held for the client when it last took nothing more.
+    /// The bytes in the kernel's send queue when a write to the client last blocked.
     var unsent: Int32 = 0
 
-    /// - Parameter backend: of its frontend; a route may say another.
+    /// - Parameter backend: the frontend's default backend. A route may replace it later.
     init(on slot: ConnectionSlot, _ connection: Connection, backend: Int32, state: ExchangeState) {
         self.connection = slot
         frontend = connection.frontend
@@ -135,13 +137,13 @@ struct Exchange: BitwiseCopyable {
         BufferRange(buffer: request.buffer, start: request.start + requestSent, end: request.end)
     }
 
-    /// Everything of the request has been taken by the server's connection.
+    /// The whole request has been written to the server connection.
     var requestDone: Bool { requestFramer.isDone && framed == 0 && unsentRequest.isEmpty }
 
     /// Bytes of the response are ready to be sent.
     var owesClient: Bool { ready > 0 || !piped.isEmpty }
 
-    /// What `exchanging` waits for.
+    /// Whether state `exchanging` is waiting for the client rather than the server.
     var waitsForClient: Bool {
         if owesClient || !link.isThere { return true }
         return !requestFramer.isDone && framed == 0 && unsentRequest.isEmpty && !awaitsContinue

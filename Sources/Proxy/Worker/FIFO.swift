@@ -2,7 +2,7 @@
 
 struct FIFO<Element> {
     private var elements: ContiguousArray<Element> = []
-    /// Those before it have left.
+    /// The index of the first element. Earlier elements have been popped.
     private var start = 0
 
     var count: Int { elements.count - start }
@@ -16,7 +16,7 @@ struct FIFO<Element> {
     mutating func popFirst() -> Element? {
         guard let first else { return nil }
         start += 1
-        // Moved to the front when half of them have left: each element moves about once.
+        // Compact when half of the elements have been popped, so each element is moved about once.
         if start * 2 > elements.count {
             elements.removeFirst(start)
             start = 0

@@ -1,12 +1,12 @@
-// Flow: one direction of a tunnel: bytes from one socket to another, unread, and then the end of the stream.
+// Flow: one direction of a tunnel. Moves bytes from a source socket to a sink socket without parsing, until EOF.
 //
-// Reads only what was passed on before, so a slow sink slows its source down (backpressure) and at most one buffer or
-// pipe of bytes is held. Short messages are copied through a small buffer, which costs two system calls; when a read
-// fills it, the stream is long, and its bytes go through a pipe without being copied until they come in small pieces
-// again. Bytes wait in `held` or in the pipe, never in both. Neither is kept while nothing waits.
+// A flow reads only after it has sent everything that it read before. So a slow sink slows its source (backpressure),
+// and a flow holds at most one buffer or pipe. Short messages are copied through a small buffer, which costs two system
+// calls. When a read fills the buffer, the flow switches to a pipe (splice) until the reads become small again. Bytes
+// wait in `held` or in the pipe, never in both. Both are released while no bytes wait.
 //
-// States: open ─▶ ended (the source's end was read, bytes may wait) ─▶ passed on (the sink was told). How an end is told,
-// and what a broken socket means for the other direction, is the worker's decision (Worker+Tunnels).
+// States: open ─▶ ended (EOF was read; bytes may still wait) ─▶ passed on (EOF was sent to the sink). Worker+Tunnels
+// decides how EOF is sent and how a broken socket affects the other direction.
 
 /// The connections of a flow.
 struct FlowEnds: BitwiseCopyable {
@@ -21,27 +21,27 @@ struct Flow: BitwiseCopyable {
     /// Bytes that wait in a buffer.
     var held = BufferRange()
     private var piped = PipedBytes()
-    /// The source's end was read.
+    /// EOF was read from the source.
     var isEnded = false
-    /// The sink was told of the end.
+    /// EOF was sent to the sink.
     var isPassedOn = false
     private var isLong = false
 
     /// Why `advance` returned.
     enum Stop {
-        /// For the reactor, or for ever: nothing more moves now.
+        /// Nothing more can move now: the flow waits for the reactor, or has ended.
         case waits
-        /// It had its share of this turn and more would move.
+        /// The flow has used its budget for this turn and could move more.
         case unfinished
         case sourceBroke, sinkBroke
     }
 
     var isEmpty: Bool { piped.isEmpty && held.isEmpty }
 
-    /// Its end was read, and nothing waits before it.
+    /// EOF was read and all earlier bytes have been sent.
     var isOver: Bool { isEnded && isEmpty }
 
-    /// Moves bytes as far as both sockets go along, within one turn's share.
+    /// Moves bytes until a socket would block or the budget for this turn is used up.
     mutating func advance(
         _ ends: inout FlowEnds, _ buffers: borrowing BufferPool, _ pipes: inout PipePool, nowMs: UInt64
     ) -> Stop {
@@ -63,13 +63,13 @@ struct Flow: BitwiseCopyable {
         return .unfinished
     }
 
-    /// Forgets what waits, and gives back what it waits in.
+    /// Discards the waiting bytes and releases their buffer or pipe.
     mutating func release(_ buffers: borrowing BufferPool, _ pipes: inout PipePool) {
         buffers.release(&held)
         piped.release(&pipes)
     }
 
-    /// False when the sink takes nothing any more.
+    /// Sends the waiting bytes. Returns false if the sink has failed.
     private mutating func send(
         _ ends: inout FlowEnds, _ buffers: borrowing BufferPool, _ pipes: borrowing PipePool
     ) -> Bool {
@@ -88,7 +88,7 @@ struct Flow: BitwiseCopyable {
         return true
     }
 
-    /// False when the source broke.
+    /// Reads from the source. Returns false if the source has failed.
     private mutating func receive(
         _ ends: inout FlowEnds, _ buffers: borrowing BufferPool, _ pipes: inout PipePool, _ nowMs: UInt64
     ) -> Bool {
@@ -114,7 +114,7 @@ struct Flow: BitwiseCopyable {
             } else {
                 held.end = Int32(count)
                 isLong = count == room
-                // Long anew, whatever it was before.
+                // Reset the count of small reads, so that a pipe is tried again.
                 if isLong { piped = PipedBytes() }
             }
         case .wouldBlock: break
@@ -124,7 +124,7 @@ struct Flow: BitwiseCopyable {
         return true
     }
 
-    /// Through a pipe or a buffer; both are empty now.
+    /// Chooses a pipe or a buffer for the next read. Both are empty at this point.
     private mutating func choosePath(
         mayPipe: Bool, _ buffers: borrowing BufferPool, _ pipes: inout PipePool, _ nowMs: UInt64
     ) {

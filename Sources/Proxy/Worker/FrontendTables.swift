@@ -1,5 +1,6 @@
-// FrontendTables: what frontends have in lists (networks, routes, rules, answers), laid out flat for a worker's requests.
-// Rebuilt when settings change, between events. Frontends that are leaving keep theirs until their last request.
+// FrontendTables: the networks, routes, rules and local responses of all frontends, in flat arrays for the request
+// path.
+// Rebuilt between events when the settings change. A removed frontend keeps its entries until its last request ends.
 
 struct FrontendTables {
     private(set) var networks: ContiguousArray<Network> = []
@@ -7,11 +8,11 @@ struct FrontendTables {
     private(set) var rules = RuleTable()
     private(set) var answers: ContiguousArray<AnswerText> = []
     private(set) var userLists: ContiguousArray<UserList> = []
-    /// By slot.
+    /// Indexed by frontend slot.
     private var sources: ContiguousArray<Source> = []
-    /// How often its rules were others than before, by slot.
+    /// By frontend slot: a version number that increases whenever the frontend's rules change.
     private var rulesets: ContiguousArray<Int32> = []
-    /// Of the pool, full of texts.
+    /// The pooled buffers that hold the tables' strings.
     private var buffers: [Int32] = []
 
     /// A frontend's entry without its socket, which would stay open.
@@ -22,7 +23,7 @@ struct FrontendTables {
     }
 
     mutating func adopt(_ entry: FrontendEntry) {
-        // Slots are given out in order; one between that is passed over gets its own before it is used.
+        // Slots are assigned in order. A skipped slot gets a placeholder, which is replaced before the slot is used.
         let source = Source(settings: entry.settings, routes: entry.routes, ruled: entry.ruled)
         while sources.count <= entry.slot {
             sources.append(source)
@@ -74,6 +75,6 @@ struct FrontendTables {
         frontend.ruleset = rulesets[slot]
     }
 
-    /// Buffers that texts can fill: each with nearly a buffer's page in every place.
+    /// The most buffers that the strings can need, if every error page nearly fills a buffer.
     static let buffersMax = ProxyLimits.frontendsMax * LocalAnswer.allCases.count * 2 + RuleTable.buffersMax + 1
 }

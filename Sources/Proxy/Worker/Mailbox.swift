@@ -1,9 +1,9 @@
-// Mailbox: what other threads tell a worker, and what workers tell the control thread.
-// Both sides hold the lock for a copy of a few words, never around a system call; it is off the request path.
+// Mailbox: messages from other threads to a worker, and from workers to the control thread.
+// Both sides hold the lock only to copy a few words, never during a system call. The request path does not use it.
 
 import Synchronization
 
-/// A server as routing snapshots name it: by its metrics' slot instead of its id.
+/// A server's entry in a routing snapshot, identified by its metrics slot instead of its id.
 struct ServerSlot: Sendable, Equatable {
     let slot: Int
     /// The hash of its id.
@@ -13,7 +13,7 @@ struct ServerSlot: Sendable, Equatable {
     let usable: Bool
     let isBackup: Bool
     let upSinceMs: Int64
-    /// 0: any number.
+    /// 0: unlimited.
     let connectionsMax: Int
     let isDown: Bool
     var names = ServerNames()
@@ -25,37 +25,38 @@ struct BackendSlots: Sendable, Equatable {
     var servers: [ServerSlot]
 }
 
-/// What is new of one server.
+/// An update to one server.
 struct ServerChange: Sendable, Equatable {
-    /// Of its backend.
+    /// The slot of the server's backend.
     let slot: Int
-    /// Where it stands among the backend's servers.
+    /// The server's index in its backend's list.
     let number: Int
     let entry: ServerSlot
 }
 
-/// What a worker finds when its mailbox wakes it.
+/// The messages that a worker reads when its mailbox wakes it.
 struct Mail: Sendable {
-    /// nil when unchanged since the last mail, like the servers.
+    /// nil if unchanged since the last mail. The same applies to `servers`.
     var settings: WorkerSettings?
-    /// Frontends that came and went since the last mail.
+    /// Frontends that were added and removed again since the last mail.
     var leaving: [FrontendEntry] = []
     var servers: [BackendSlots]?
-    /// Beyond `servers`, in their order.
+    /// Updates to apply after `servers`, in order.
     var changes: [ServerChange] = []
     var draining = false
-    /// What authorities are answered that ask whether a name leads here.
+    /// The ACME http-01 challenges to answer.
     var challenges: [HTTPChallenge] = []
     var closeIdle = false
     /// A reader of the traffic sample waits for the worker to add its long-lived connections.
     var wantsSample = false
-    /// Clients of these addresses are cut off, whatever they are at.
+    /// Client connections to these local addresses are reset, whatever their state.
     var abandoned: [SocketAddress] = []
-    /// What became of credentials.
+    /// The results of password checks.
     var passwords: [PasswordAnswer] = []
     var stop = false
 
-    /// Replaces settings that weren't taken yet. What they brought and these don't have is served out all the same.
+    /// Replaces settings that the worker has not read yet. Frontends that only the replaced settings had are still
+    /// drained.
     mutating func replace(_ fresh: WorkerSettings) {
         leaving += settings?.frontends ?? []
         leaving.removeAll { old in fresh.frontends.contains { $0.slot == old.slot || $0.socket === old.socket } }
@@ -74,7 +75,7 @@ struct Mail: Sendable {
     }
 }
 
-/// Control thread → worker. Later mail replaces what wasn't taken yet.
+/// Control thread → worker. Newer mail replaces mail that the worker has not read yet.
 final class Mailbox: Sendable {
     /// Readable when there is mail.
     let descriptor: Int32
@@ -92,7 +93,7 @@ final class Mailbox: Sendable {
         System.signal(descriptor)
     }
 
-    /// Wakes the worker. False when it hasn't looked into its mail since the ping before.
+    /// Wakes the worker. Returns false if it has not read its mailbox since the previous ping.
     func ping() -> Bool {
         let isAnswered = mail.withLock { mail in
             defer { mail.isPinged = true }
@@ -102,7 +103,7 @@ final class Mailbox: Sendable {
         return isAnswered
     }
 
-    /// What was posted since the last call; nil when the worker was only pinged.
+    /// Returns the mail posted since the last call; nil if the worker was only pinged.
     func take() -> Mail? {
         System.drain(descriptor)
         return mail.withLock {

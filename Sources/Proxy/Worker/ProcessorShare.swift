@@ -1,20 +1,21 @@
-// ProcessorShare: keeps this process below a limit on its processor time, such as a container's (`cpus: 0.2`), by its workers.
+// ProcessorShare: throttles the workers to keep this process below a CPU quota, such as a container's `cpus: 0.2`.
 //
-// Once such a limit is reached, the kernel lets every thread stand still for the rest of a tenth of a second, those too that keep the
-// VIP. So workers rest before. The process has one account, which fills at an even rate; all threads draw on it, and while it is
-// overdrawn the workers wait. Requests get what the lease, the fence and the gate leave over. Without a limit a worker looks at one
-// word per turn of its loop, and that is all.
+// When the quota is used up, the kernel suspends every thread for the rest of the 100 ms period, including the threads
+// that keep the VIP. Workers therefore sleep before that happens. The process has one token bucket (`Account`) that
+// fills at a constant rate. All threads draw from it, and workers sleep while it is overdrawn. So requests get the CPU
+// time that is left after renewing the lease and managing the VIP. Without a quota, the cost is one atomic load per
+// turn of the loop.
 
 import Glibc
 import Synchronization
 
 public enum ProcessorShare {
     struct Account {
-        /// Nanoseconds of processor time that may be used at once: of each tenth of a second a small limit gives twenty milliseconds.
+        /// The largest burst, in nanoseconds of CPU time. A small quota allows only 20 ms in each 100 ms period.
         static let savingsMax = 2_000_000
         static let debtMax = 50_000_000
         static let restMax = 20_000_000
-        /// Whoever comes later than that begins anew.
+        /// After a longer gap between two calls, the balance is reset.
         private static let pauseMax: UInt64 = 1_000_000_000
 
         private var balance = 0
@@ -22,9 +23,9 @@ public enum ProcessorShare {
         private var paid: UInt64 = 0
 
         /// - Parameters:
-        ///   - used: by the process, since it started.
+        ///   - used: the CPU time of the process since it started.
         ///   - rate: in millionths of a processor, above 0.
-        /// - Returns: for how many nanoseconds to rest.
+        /// - Returns: the time to sleep, in nanoseconds.
         mutating func pay(_ used: UInt64, rate: Int, now: UInt64) -> Int {
             let elapsed = now &- filledAt
             let spent = Int(clamping: used &- paid)
@@ -39,8 +40,8 @@ public enum ProcessorShare {
         }
     }
 
-    /// That a worker takes at a time while there is a limit: a turn over hundreds of clients could use up what the fence needs. A
-    /// larger limit has room for more.
+    /// The most events that a worker handles per turn under a quota. A turn with hundreds of clients could use up the
+    /// CPU time that the fence (the process that adds and removes the VIP) needs. A larger quota allows more events.
     static var eventsMax: Int { max(4, rate.load(ordering: .relaxed) / 50_000) }
 
     /// In millionths of a processor; 0: no limit.
@@ -50,15 +51,15 @@ public enum ProcessorShare {
 
     static var isLimited: Bool { rate.load(ordering: .relaxed) > 0 }
 
-    /// What this process may use from now on, in processors; nil: as much as it can.
+    /// Sets the quota of this process, in processors; nil: unlimited.
     public static func limit(to processors: Double?) {
         rate.store(processors.map { max(1_000, Int($0 * 1_000_000)) } ?? 0, ordering: .relaxed)
     }
 
-    /// For how long workers have rested so far, all together.
+    /// The total time that all workers have slept because of the quota.
     public static var restedNanoseconds: Int { rested.load(ordering: .relaxed) }
 
-    /// A worker's, after each turn of its loop: waits when the process has used more than its share.
+    /// Sleeps if the process has exceeded its quota. A worker calls this after each turn of its loop.
     static func settle() {
         let rate = rate.load(ordering: .relaxed)
         guard rate > 0 else { return }
@@ -68,7 +69,7 @@ public enum ProcessorShare {
         System.rest(microseconds: UInt32(clamping: rest / 1_000))
     }
 
-    /// Of all threads of this process.
+    /// The CPU time of all threads of this process, in nanoseconds.
     private static func processorTime() -> UInt64 {
         var time = timespec()
         clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)

@@ -1,25 +1,25 @@
-// SeenTime: up to when a worker knows what happened. Pure.
+// SeenTime: the time up to which a worker has handled all events. Pure.
 //
-// A worker may stand still: its core is given to others, its process is stopped, its machine is moved. When it goes on, the
-// clock is past deadlines of clients and servers that kept them: their bytes wait in the kernel, and it may have come from its
-// wait without them (interrupted, or just before they arrived), or with a part of them. So a deadline is over when it was over
-// at a time from which on everything was asked for and nothing had come. That costs no more than another look at the kernel.
+// A worker can stall: it is descheduled, its process is stopped, or its VM is migrated. When it resumes, the clock is
+// past the deadlines of clients and servers that met them, because their bytes are waiting in the kernel. The wait from
+// which it returns may report none of these events (it was interrupted, or ended just before they arrived) or only
+// some. So a deadline expires only after all sockets have been polled at a later time. This costs one extra poll.
 
 struct SeenTime: BitwiseCopyable {
-    /// All that happened until then was taken from the reactor. Milliseconds.
+    /// All events up to this time have been read from the reactor. In milliseconds.
     private(set) var ms: UInt64
-    /// While one wait after the other brings as much as it can: when the first of them began, and what they brought.
+    /// During a series of waits that each return a full batch: the start of the first wait, and the events so far.
     private var sinceMs: UInt64 = 0
     private var taken = 0
 
     init(nowMs: UInt64) { ms = nowMs }
 
-    /// A wait brought so many events, and they were dealt with.
+    /// Records that a wait returned `count` events and that they have been handled.
     /// - Parameters:
     ///   - askedMs: a time before the wait.
-    ///   - isAll: nothing was left for the next one.
-    ///   - most: descriptors that there are. The kernel gives out what is ready in turn, so as many events hold all that were ready
-    ///     before the first of them.
+    ///   - isAll: no events were left for the next wait.
+    ///   - most: the number of registered descriptors. The kernel reports ready descriptors round-robin, so this many
+    ///     events include all that were ready before the first wait.
     @inline(__always) mutating func took(_ count: Int, askedMs: UInt64, isAll: Bool, most: Int) {
         if isAll {
             ms = askedMs

@@ -1,37 +1,37 @@
-// ServerLink: what a worker keeps for a connection to a server (`ServerLink`), and for the server itself (`ServerState`). Plain
-// values; one worker thread owns them.
+// ServerLink: a worker's state for a server connection (`ServerLink`) and for the server itself (`ServerState`). Plain
+// values, owned by one worker thread.
 
-/// A connection to a server: in use by one exchange, or idle: in its server's pool, or with the one client that may use it. Or one that
-/// speaks HTTP/2 (a trunk), and each stream of it: the exchanges have those.
+/// A connection to a server. It is used by one exchange, idle in the server's pool, or idle and bound to one client.
+/// With HTTP/2, the parent connection is a link and so is each of its streams. Exchanges use the streams.
 struct ServerLink: BitwiseCopyable {
     var channel: Channel
-    /// The server's slot, and which of the addresses it had.
+    /// The server's slot, and its `ServerState.epoch` when the connection was opened.
     let server: Int32
     let epoch: UInt32
-    /// What uses it now.
+    /// The exchange that is using the link, if any.
     var exchange = ExchangeSlot.missing
     var isConnected = false
-    /// It speaks HTTP/2, and has no exchange of its own.
+    /// The session of an HTTP/2 parent connection, which has no exchange of its own.
     var session: HTTP2Session?
-    /// The link that this one is a stream of.
+    /// For an HTTP/2 stream: the link that carries it.
     var trunk = LinkSlot.missing
-    /// It gets no new streams, and ends with its last one.
+    /// The HTTP/2 connection gets no new streams, and closes after its last one.
     var isRetired = false
-    /// Bytes from a server that speaks HTTP/2 that aren't consumed.
+    /// Bytes received from an HTTP/2 server and not yet consumed.
     var input = BufferRange()
-    /// It began with a PROXY header, which speaks for one request.
+    /// The connection began with a PROXY header, so it carries only one request.
     var hasHeader = false
-    /// It serves its client only: see Worker+BoundLinks.
+    /// The link serves only one client: see Worker+BoundLinks.
     var isBound = false
-    /// The client's connection that it waits with.
+    /// While a bound link is idle: the client connection that it belongs to.
     var owner = ConnectionSlot.missing
-    /// It carried a request before the current one.
+    /// The link has carried an earlier request.
     var isReused = false
-    /// Neighbours in the pool, of which the first was used last; or among the server's trunks.
+    /// Neighbours in the pool (most recently used first), or in the server's list of HTTP/2 connections.
     var next = LinkSlot.missing
     var previous = LinkSlot.missing
     var idleSinceMs: UInt64 = 0
-    /// For how long it may be idle, as the server says; 0: it doesn't say.
+    /// The longest idle time, derived from the server's `Keep-Alive` header; 0 if it sent none.
     var idleMaxMs: Int32 = 0
 
     init(_ channel: Channel, server: Int, epoch: UInt32) {
@@ -41,26 +41,26 @@ struct ServerLink: BitwiseCopyable {
     }
 }
 
-/// What a worker keeps for a server.
+/// A worker's state for one server.
 struct ServerState: BitwiseCopyable {
     var address = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
     /// The hash of its id.
     var key: UInt64 = 0
-    /// Raised when the slot gets another address: connections to the old one aren't reused.
+    /// Incremented when the server's address or TLS settings change, so that older connections are not reused.
     var epoch: UInt32 = 0
     var backend: Int32 = -1
     var isUsable = false
-    /// The nodes agree that it is down.
+    /// The nodes agree that the server is down.
     var isDown = false
-    /// Its places are counted.
+    /// The server has a connection limit.
     var isLimited = false
     var inFlight: Int32 = 0
-    /// Its pool: the links used last and first.
+    /// The pool of idle links: the most and the least recently used.
     var firstIdle = LinkSlot.missing
     var lastIdle = LinkSlot.missing
     var idleCount: Int32 = 0
-    /// Its connections that speak HTTP/2.
+    /// The head of the list of HTTP/2 connections to the server.
     var firstTrunk = LinkSlot.missing
-    /// When a suspicion was last reported; not again for a while.
+    /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
     var suspectedMs: UInt64 = 0
 }

@@ -1,10 +1,10 @@
-// TimerWheel: one deadline for each slot, kept for the price of a store. Pure; one thread only.
+// TimerWheel: one deadline per slot. Postponing a deadline costs a single store. Pure; one thread only.
 //
-// Slots stand in doubly linked lists, one per tick of 8 ms, on a wheel of 4,096 ticks (32 s). A deadline that moves
-// later only changes a number: the slot stays where it is, and when the wheel gets there it is put where it belongs now.
-// Keep-alive traffic moves its deadline with every event and is relinked about once in 30 s. A deadline beyond the
-// wheel's horizon waits at the horizon the same way. (Varghese & Lauck, "Hashed and Hierarchical Timing Wheels", 1987,
-// scheme 6, with lazy re-arming.)
+// The wheel has 4,096 ticks of 8 ms (32 s), each with a doubly linked list of slots. Postponing a deadline only changes
+// a number: the slot stays in its list, and is relinked when the wheel reaches that tick. Keep-alive traffic postpones
+// its deadline with every event, and is relinked about once in 30 s. A deadline beyond the wheel's horizon is linked at
+// the horizon and handled the same way. (Varghese & Lauck, "Hashed and Hierarchical Timing Wheels", 1987, scheme 6,
+// with lazy re-arming.)
 
 struct TimerWheel: ~Copyable {
     static let tickMs: UInt64 = 8
@@ -14,7 +14,7 @@ struct TimerWheel: ~Copyable {
     private struct Entry: BitwiseCopyable {
         /// Milliseconds; 0 when the slot has no deadline.
         var deadlineMs: UInt64 = 0
-        /// The tick it stands at; 0 when it is in no list.
+        /// The tick whose list holds the entry; 0 if it is in no list.
         var tick: UInt64 = 0
         var next: Int32 = -1
         var previous: Int32 = -1
@@ -22,12 +22,12 @@ struct TimerWheel: ~Copyable {
 
     private var entries: ContiguousArray<Entry> = []
     private var heads: ContiguousArray<Int32>
-    /// A bit per tick of the wheel: its list isn't empty.
+    /// One bit per tick, set if the tick's list is not empty.
     private var occupied: ContiguousArray<UInt64>
-    /// Every tick up to this one has been looked at.
+    /// The tick that is processed next. All earlier ticks are done.
     private var current: UInt64
 
-    /// - Parameter capacity: slots that memory is reserved for; touched as far as they are used.
+    /// - Parameter capacity: the number of slots to reserve memory for. The memory is touched only when used.
     init(nowMs: UInt64, capacity: Int = 0) {
         entries.reserveCapacity(capacity)
         heads = ContiguousArray(repeating: Self.none, count: Self.ticks)
@@ -41,21 +41,21 @@ struct TimerWheel: ~Copyable {
         entries[slot].deadlineMs = deadlineMs
         let tick = Self.tick(deadlineMs)
         let standing = entries[slot].tick
-        // Standing at an earlier tick is fine: it moves on when its turn comes.
+        // A slot linked at an earlier tick can stay there: it is relinked when the wheel reaches it.
         if standing != 0 && standing <= tick { return }
         if standing != 0 { unlink(slot) }
         link(slot, tick)
     }
 
-    /// 0: it has none.
+    /// The slot's deadline; 0 if it has none.
     func deadlineMs(_ slot: Int) -> UInt64 { slot < entries.count ? entries[slot].deadlineMs : 0 }
 
-    /// Takes a slot's deadline away, for the price of a store: it stays where it stands until the wheel gets there.
+    /// Cancels a slot's deadline with a single store. The slot stays linked until the wheel reaches it.
     mutating func rest(_ slot: Int) {
         if slot < entries.count { entries[slot].deadlineMs = 0 }
     }
 
-    /// Takes a slot's deadline away, and the slot off the wheel.
+    /// Cancels a slot's deadline and unlinks the slot.
     mutating func clear(_ slot: Int) {
         guard slot < entries.count else { return }
         entries[slot].deadlineMs = 0
@@ -76,13 +76,13 @@ struct TimerWheel: ~Copyable {
                 }
                 link(slot, Self.tick(deadline))
             }
-            // Never past the present: a deadline set next may come before the list that is next now.
+            // Never advance past the present: a new deadline may fall before the next occupied tick.
             current = min(nextOccupied(after: current) ?? .max, nowTick + 1)
         }
         return nil
     }
 
-    /// How long the reactor may wait; nil for ever. Never too long; it may be too short.
+    /// How long the reactor may wait; nil: indefinitely. The result may be too short, but never too long.
     func waitMs(nowMs: UInt64) -> Int? {
         let tick = first(at: current) != nil ? current : nextOccupied(after: current)
         guard let tick else { return nil }
@@ -123,7 +123,7 @@ struct TimerWheel: ~Copyable {
         entries[slot].tick = 0
     }
 
-    /// The first tick after `tick`, within one turn of the wheel, with a list.
+    /// The first tick after `tick` whose list is not empty, within one revolution of the wheel.
     private func nextOccupied(after tick: UInt64) -> UInt64? {
         var offset: UInt64 = 1
         while offset < UInt64(Self.ticks) {

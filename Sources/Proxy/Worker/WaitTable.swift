@@ -1,9 +1,9 @@
-// WaitTable: exchanges that wait for a server's place, in the order in which they came: a list for each backend, linked
-// through one table, so that who goes away leaves at once. Pure; one worker's.
+// WaitTable: exchanges that wait for a server below its connection limit, in order of arrival. Each backend has a
+// doubly linked list in one shared table, so any exchange can be removed in constant time. Pure; owned by one worker.
 
 /// A backend's waiting exchanges.
 struct WaitQueue: BitwiseCopyable {
-    /// Slots of exchanges, -1 when nobody waits.
+    /// Exchange slots; -1 if the queue is empty.
     fileprivate(set) var first: Int32 = -1
     fileprivate(set) var last: Int32 = -1
     fileprivate(set) var count = 0
@@ -16,7 +16,7 @@ struct WaitTable {
         var sinceUs: UInt64 = 0
     }
 
-    /// By exchange. As many as ever waited at one time, about.
+    /// Indexed by exchange slot. Grows to the highest slot that has ever waited.
     private var places: ContiguousArray<Place> = []
     /// Exchanges that wait, in all queues.
     private(set) var count = 0
@@ -39,9 +39,9 @@ struct WaitTable {
         count -= 1
     }
 
-    /// Who came after this one; -1 for the last.
+    /// The exchange that follows `slot` in its queue; -1 for the last.
     func next(after slot: Int) -> Int { Int(places[slot].next) }
 
-    /// Since when a queue's first waits, in microseconds; 0 when nobody does.
+    /// The time at which the queue's first exchange was enqueued, in microseconds; 0 if the queue is empty.
     func since(_ queue: WaitQueue) -> UInt64 { queue.first < 0 ? 0 : places[Int(queue.first)].sinceUs }
 }

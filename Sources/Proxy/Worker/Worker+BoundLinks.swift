@@ -1,15 +1,16 @@
 // Worker+BoundLinks: connections to servers that serve one client only.
 //
-// A server that signs in connections (NTLM, Negotiate: see `Authentication`) takes every request on one for the same user's. So as
-// soon as such credentials or such a challenge went over a connection it is its client's own: it isn't pooled, waits with the
-// client's connection for the next request to the same server, and is closed with it. A backend with `reuse: "never"` has no others.
+// With connection-based authentication (NTLM, Negotiate: see `Authentication`), a server attributes every request on a
+// connection to the same user. So once such credentials or such a challenge has crossed a link, the link is bound to
+// its client. It is not pooled, it waits for that client's next request to the same server, and it is closed with the
+// client's connection. With `reuse: "never"`, all of a backend's links are bound.
 //
-// A client with such a connection goes back to its server whatever `balance` says, and whether or not that has a place left:
-// elsewhere it would have to sign in anew, which some clients don't do in the middle of a handshake. Only a server that gets no new
-// requests (down, drained, removed) ends it.
+// A client with a bound link returns to the same server, regardless of `balance` and of the server's connection limit.
+// Otherwise it would have to authenticate again, which some clients cannot do in the middle of a handshake. The binding
+// ends only if the server gets no new requests (it is down, drained or removed).
 
 extension Worker {
-    /// The server that the client's own link leads to, if that may have the request.
+    /// The server of the client's bound link, if that server can take the request.
     @inline(__always) mutating func ownServer(_ slot: ExchangeSlot) -> Int? {
         let connection = exchanges[slot].connection
         return connections[connection].own.isThere ? usableOwnServer(slot) : nil
@@ -25,14 +26,14 @@ extension Worker {
         return isFit ? server : nil
     }
 
-    /// Takes a place of the server for the exchange, also when it has none left.
+    /// Counts the exchange against the server's connection limit, even if the limit has been reached.
     mutating func takePlaceAnyway(_ slot: ExchangeSlot, _ server: Int) {
         guard servers[server].isLimited else { return }
         concurrency.add(.server(server))
         exchanges[slot].place = Int32(server)
     }
 
-    /// The client's own link, if it leads to this server and is still open.
+    /// Returns the client's bound link if it goes to this server and is still open.
     mutating func takeOwn(_ slot: ExchangeSlot, _ server: Int) -> LinkSlot? {
         let connection = exchanges[slot].connection
         let link = connections[connection].own
@@ -46,7 +47,7 @@ extension Worker {
         return link
     }
 
-    /// Keeps a link for the client's next request. It has one at most.
+    /// Keeps a link for the client's next request. A client has at most one bound link.
     mutating func keepOwn(_ slot: ConnectionSlot, _ link: LinkSlot) {
         closeOwn(slot)
         links[link].isReused = true
@@ -62,7 +63,7 @@ extension Worker {
         closeLink(link)
     }
 
-    /// A client's own link became ready while it waits: it was closed, or the server speaks out of turn.
+    /// Handles an event on an idle bound link: the server has closed it or has sent unexpected bytes.
     mutating func checkOwn(_ link: LinkSlot, _ readiness: Readiness) {
         if readiness.contains(.writable) { links[link].channel.isWritable = true }
         guard readiness != .writable, !links[link].channel.isQuiet else { return }

@@ -1,7 +1,7 @@
-// Worker+Challenges: authorities that ask over HTTP whether a name leads here (http-01, RFC 8555, 8.3). Their requests are answered
-// before any rule is asked, a redirection to HTTPS included. All other paths, and other clients' certificates, are the servers'.
+// Worker+Challenges: answers ACME http-01 challenges (RFC 8555, 8.3) before any rule applies, including a redirect to
+// HTTPS. Requests for other paths, including the challenges of other ACME clients, go to the servers.
 
-/// One question, and its answer.
+/// The path of one challenge, and the response body for it.
 public struct HTTPChallenge: Sendable, Equatable {
     private static let folder = "/.well-known/acme-challenge/"
 
@@ -15,7 +15,7 @@ public struct HTTPChallenge: Sendable, Equatable {
 }
 
 extension Worker {
-    /// A phase of a request: whether it is none of those.
+    /// Request phase: answers the request if it is for a challenge. Returns true if it is not.
     mutating func answerChallenge(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         if challenges.isEmpty { return true }
         let path = request.head.path

@@ -5,7 +5,8 @@ import Glibc
 extension Worker {
     // MARK: accepting
 
-    /// Accepts clients of a frontend, so many that others get their turn; true when none waits any more.
+    /// Accepts a limited batch of a frontend's clients, so that other work is not starved. Returns true if the accept
+    /// queue is empty.
     mutating func acceptClients(_ frontend: Int) -> Bool {
         guard !listenersPaused, frontends[frontend].listener >= 0 else { return false }
         counters.add(.looks, frontend: frontend)
@@ -42,7 +43,7 @@ extension Worker {
         return false
     }
 
-    /// For a listener that somebody shut down. Until it is open again it reports readiness without end.
+    /// Reopens a listener that another process has shut down. Until then, the listener is reported ready continuously.
     private func listenAgain(_ frontend: Int) -> Bool {
         guard let listener = listeners[frontend], listener.listenAgain() else { return false }
         counters.add(.reopenings, frontend: frontend)
@@ -73,15 +74,15 @@ extension Worker {
         }
     }
 
-    /// Leaves new clients of a frontend to wait, until `listen`.
+    /// Stops polling a frontend's listener. New clients wait in the accept queue until `listen` is called.
     func ignoreListener(_ frontend: Int) {
         guard frontends[frontend].listener >= 0 else { return }
-        // First, so that nobody takes this for neglect.
+        // Set this first, so that `ListenerWatch` does not mistake the pause for a hung worker.
         counters.set(.listens, frontend: frontend, 0)
         reactor.unregister(frontends[frontend].listener)
     }
 
-    /// - Parameter holdsPlace: one of the frontend's limited places was taken for it.
+    /// - Parameter holdsPlace: the connection has been counted against the frontend's connection limit.
     private mutating func openConnection(
         _ channel: Channel, _ frontend: Int, _ peer: SocketAddress, holdsPlace: Bool
     ) {
@@ -118,7 +119,7 @@ extension Worker {
         Token(kind: TokenKind.client, slot: slot.index, generation: connections.generation(slot))
     }
 
-    /// What a client may take.
+    /// The timeouts that apply to the client.
     @inline(__always) func clientTimeouts(_ slot: ConnectionSlot) -> ProxyTimeouts {
         frontends[Int(connections[slot].frontend)].timeouts
     }
@@ -127,7 +128,7 @@ extension Worker {
         frontends[Int(exchanges[slot].frontend)].timeouts
     }
 
-    /// The client is known: what it sends from now on is its own.
+    /// Starts serving a connection whose client address is known, after any PROXY header.
     mutating func start(_ slot: ConnectionSlot) {
         if frontends[Int(connections[slot].frontend)].isSecure, connections[slot].channel.isClear {
             return openTLS(slot)
@@ -145,7 +146,8 @@ extension Worker {
         readRequest(slot)
     }
 
-    /// Registers clients that were left unregistered as short-lived, and have lived: so that their leaving is noticed.
+    /// Registers with the reactor the clients that have outlived `ProxyLimits.unwatchedMs`, so that a disconnect is
+    /// noticed.
     mutating func watchLongLived() {
         while let first = unwatched.first, first.untilMs <= nowMs {
             _ = unwatched.popFirst()
@@ -154,7 +156,7 @@ extension Worker {
         }
     }
 
-    /// Makes sure that the reactor tells when the client can be read or written again.
+    /// Ensures that the reactor reports when the client's socket becomes readable or writable.
     @inline(__always) mutating func awaitClient(_ slot: ConnectionSlot) {
         if !connections[slot].isRegistered { registerClient(slot) }
     }
@@ -170,7 +172,7 @@ extension Worker {
 
     // MARK: closing
 
-    /// Closes at once, whatever the state, and gives back everything that the connection and its exchange have.
+    /// Closes the connection immediately, in any state, and releases all resources of the connection and its exchange.
     mutating func closeConnection(_ slot: ConnectionSlot) {
         let exchange = connections[slot].exchange
         if exchange.isThere { closeExchange(exchange) }
@@ -192,11 +194,11 @@ extension Worker {
         connections.remove(slot)
     }
 
-    /// Closes after a complete response. A client that may still be sending is read for a while: closing with unread
-    /// bytes would reset the connection, and the reset could overtake the response (RFC 9112, 9.6). One in the middle of a body is
-    /// read for longer, since many clients look for an answer only when they have sent everything.
+    /// Closes the connection after a complete response. If the client may still be sending, this is a lingering close:
+    /// closing with unread bytes would send a reset, which could overtake the response (RFC 9112, 9.6). A client in the
+    /// middle of a body gets more time, because many clients read the response only after they have sent everything.
     mutating func closeAfterResponse(_ slot: ConnectionSlot, isMidBody: Bool) {
-        // A stream that ends says so itself. Of bytes that came since the request nobody may have told.
+        // A stream needs no lingering. On a socket, bytes may have arrived that the reactor has not reported.
         let isStream = connections[slot].trunk.isThere
         let mayTalk =
             isMidBody || connections[slot].channel.isReadable || !connections[slot].input.isEmpty
@@ -216,12 +218,12 @@ extension Worker {
         linger(slot)
     }
 
-    /// Reads and forgets until the client ends, is silent, or has had its time.
+    /// Reads and discards input until the client closes, goes silent or reaches the linger deadline.
     mutating func linger(_ slot: ConnectionSlot) {
         let silenceMs = connections[slot].isMidBody ? ProxyLimits.lingerBodyMs : ProxyLimits.lingerMs
         timers.set(slot.timer, deadlineMs: min(nowMs + silenceMs, connections[slot].lingerEndMs))
         connections[slot].input.buffer = buffers.takeLarge() ?? buffers.take()
-        // Others get their turn.
+        // Bounded, so that other connections are not starved.
         for _ in 0..<16 where connections[slot].channel.isReadable {
             connections[slot].input.start = 0
             connections[slot].input.end = 0

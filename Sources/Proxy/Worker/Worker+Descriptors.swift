@@ -1,25 +1,27 @@
-// Worker+Descriptors: who gives up a descriptor when there is none left of the worker's share (`DescriptorBudget`): connections to servers
-// that are idle, then clients without a request. Only where nobody is idle requests wait for one, in their backend's queue.
+// Worker+Descriptors: frees a file descriptor when the worker's share (`DescriptorBudget`) is used up. Idle server
+// connections are closed first, then idle clients. If nothing is idle, requests wait in their backend's queue.
 
 extension Worker {
-    /// Whether no more clients may come in now.
+    /// Whether the worker must stop accepting clients for now.
     var isFull: Bool {
         connections.count >= limits.connectionsMax || connections.isFull || lacksDescriptor && !canEvict
     }
 
-    /// Whether a connection to a server can end for another one. Idle ones of HTTP/2 count in `idleLinks`, and stay.
+    /// Whether an idle server connection can be evicted. Idle HTTP/2 connections count in `idleLinks` but are not
+    /// evicted.
     var canEvict: Bool { idleLinks > 0 && servers.contains { $0.idleCount > 0 } }
 
-    /// Another connection would be one too many, unless one ends for it.
+    /// The worker's share of descriptors is used up: a new connection requires closing another.
     @inline(__always) var lacksDescriptor: Bool { connections.count + links.count >= limits.descriptorsMax }
 
-    /// Makes room for a link of the exchange. There are places for one of each exchange, so one is idle, or its connection's own.
+    /// Makes room for the exchange's link. The slab has room for one link per exchange, so when it is full there is
+    /// either a pooled link or a link bound to this client to close.
     mutating func makeRoomForLink(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         if !evictIdle() { closeOwn(connection) }
     }
 
-    /// Closes a link that is idle; false when none is.
+    /// Closes one idle link. Returns false if there is none.
     mutating func evictIdle() -> Bool {
         guard idleLinks > 0,
             let server = servers.indices.max(by: { servers[$0].idleCount < servers[$1].idleCount })
@@ -31,7 +33,7 @@ extension Worker {
         return true
     }
 
-    /// Closes the client that has had no request for longest, of some that are looked at; false when each has one.
+    /// Closes the longest-idle client among a sample of connections. Returns false if none of them is idle.
     mutating func closeIdleClient() -> Bool {
         var (found, foundMs) = (ConnectionSlot.missing, UInt64.max)
         var idle = 0
@@ -41,7 +43,7 @@ extension Worker {
             guard connections.isTaken(slot), hasNoRequest(slot) else { continue }
             idle += 1
             let deadlineMs = timers.deadlineMs(slot.timer)
-            // Its next request may have arrived unseen. WHY not `channel.isQuiet`: over TLS that takes a byte of it.
+            // The next request may have arrived unnoticed. WHY not `channel.isQuiet`: over TLS it consumes a byte.
             let channel = connections[slot].channel
             if deadlineMs < foundMs, connections[slot].input.isEmpty, !channel.isReadable,
                 System.isQuiet(channel.descriptor)

@@ -1,4 +1,4 @@
-// Worker+Events: what a turn of the loop reacts to: readiness of descriptors, deadlines, mail.
+// Worker+Events: handles the inputs of the event loop: descriptor readiness, deadlines and mail.
 
 import CLinux
 
@@ -22,7 +22,7 @@ extension Worker {
     private mutating func clientEvent(_ slot: ConnectionSlot, _ readiness: Readiness) {
         connections[slot].channel.note(readiness)
         if connections[slot].exchange.isThere { return clientEvent(connections[slot].exchange, readiness) }
-        // Who refuses our certificate says so and leaves at once: that is still to be read.
+        // A client that rejects our certificate sends an alert and disconnects at once. The alert must still be read.
         if readiness.contains(.failed), connections[slot].state != .handshake { return closeConnection(slot) }
         goOn(slot)
     }
@@ -44,9 +44,9 @@ extension Worker {
         }
     }
 
-    /// Whether nobody is there any more for what the exchange waits for, its client having ended its stream. That client may still
-    /// be waiting for its answer, so work under way goes on unless its backend says otherwise; but a place in the queue is for those
-    /// who stay. Protocols over TCP may end one direction at any time.
+    /// Whether to abort the exchange now that its client has sent EOF. The client may still want the response, so a
+    /// forwarded request continues unless the backend has `abortsOnClose`. A queued request is always aborted. TCP
+    /// connections never are, because their protocols may half-close at any time.
     private mutating func isWaitingInVain(_ slot: ExchangeSlot) -> Bool {
         switch exchanges[slot].state {
         case .queued: return !exchanges[slot].isTCP
@@ -86,8 +86,9 @@ extension Worker {
         pending.append(token.raw)
     }
 
-    /// Connections whose next request is here already, and exchanges whose long response goes on. In rounds, so that neither a
-    /// client that pipelines without end nor a fast reader of long responses keeps others waiting or deepens the stack.
+    /// Serves the connections whose next request has already arrived, and the exchanges with more of a long response to
+    /// move. Each gets one turn per round, so neither endless pipelining nor a fast download can starve other clients
+    /// or deepen the stack.
     mutating func servePending() {
         let count = pending.count
         for index in 0..<count {
@@ -150,7 +151,7 @@ extension Worker {
         if nowMs >= nextLeaveMs { endLeaving() }
     }
 
-    /// The connection's state lasted too long: see the table in Connection.swift.
+    /// Handles a connection's timeout: see the table in Connection.swift.
     private mutating func expired(_ slot: ConnectionSlot) {
         switch connections[slot].state {
         case .preface: refusePreface(slot)
@@ -160,7 +161,7 @@ extension Worker {
         }
     }
 
-    /// The exchange's state lasted too long: see the table in Exchange.swift.
+    /// Handles an exchange's timeout: see the table in Exchange.swift.
     private mutating func expired(_ slot: ExchangeSlot) {
         switch exchanges[slot].state {
         case .tunnel:
@@ -209,7 +210,7 @@ extension Worker {
     // MARK: mail
 
     private mutating func takeMail() {
-        // Another worker may have freed a place: it wakes this one without a word.
+        // Another worker that frees capacity under a connection limit wakes this worker without posting mail.
         defer { serveAllSoon() }
         guard let mail = mailbox.take() else { return }
         if mail.stop { isStopping = true }
@@ -230,8 +231,8 @@ extension Worker {
         if !mail.abandoned.isEmpty { abandonClients(of: mail.abandoned) }
     }
 
-    /// Closes clients that have no request. One that arrived unseen gets its answer first.
-    /// - Parameter frontend: only those of this slot.
+    /// Closes idle clients. A request that has arrived unnoticed is served first.
+    /// - Parameter frontend: close only the clients of the frontend in this slot.
     mutating func closeIdleClients(of frontend: Int? = nil) {
         for slot in connections.slots where connections.isTaken(slot) {
             if let frontend, Int(connections[slot].frontend) != frontend { continue }
@@ -251,7 +252,8 @@ extension Worker {
                 addresses.contains(where: local.hasSameHost)
             else { continue }
             if connections[slot].exchange.isThere { logCause(connections[slot].exchange, .killed) }
-            // A complete response isn't taken back; of anything else a mere end could be mistaken for a complete one.
+            // Don't reset after a complete response. In other states, a plain EOF could make a truncated response look
+            // complete.
             if connections[slot].state != .lingering { connections[slot].channel.resetOnClose() }
             closeConnection(slot)
         }

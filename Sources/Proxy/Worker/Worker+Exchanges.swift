@@ -1,8 +1,8 @@
-// Worker+Exchanges: an exchange begins and ends. HTTP/1.1 has one at a time on a connection, so that what ends an exchange before
-// its time ends the connection, too.
+// Worker+Exchanges: opens and closes exchanges. An HTTP/1.1 connection has one exchange at a time, so ending an
+// exchange early also closes the connection.
 
 extension Worker {
-    /// Begins an exchange on a connection that has none; its first deadline is the caller's to set.
+    /// Opens an exchange on a connection that has none. The caller sets its first deadline.
     mutating func openExchange(_ slot: ConnectionSlot, _ state: ExchangeState) -> ExchangeSlot {
         let backend = frontends[Int(connections[slot].frontend)].backend
         let exchange = exchanges.insert(Exchange(on: slot, connections[slot], backend: backend, state: state))
@@ -12,7 +12,7 @@ extension Worker {
         return exchange
     }
 
-    /// The response has left completely.
+    /// Ends an exchange whose response has been sent completely.
     mutating func finishExchange(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let persists = exchanges[slot].keepsAlive && exchanges[slot].requestDone
@@ -23,13 +23,13 @@ extension Worker {
         if persists { awaitRequest(connection) } else { closeAfterResponse(connection, isMidBody: isMidBody) }
     }
 
-    /// Ends an exchange whose client must not be told that all is well.
+    /// Aborts an exchange by closing the client connection without completing a response.
     mutating func abort(_ slot: ExchangeSlot) {
         if exchanges[slot].isBusy { counters.add(.aborted) }
         closeConnection(exchanges[slot].connection)
     }
 
-    /// Cuts a response short so that its client notices: one that ends with the connection needs a reset.
+    /// Truncates a response so that the client can detect it. A response that is delimited by EOF needs a reset.
     mutating func cut(_ slot: ExchangeSlot, _ cause: LogCause = .server) {
         let connection = exchanges[slot].connection
         logCause(slot, cause)
@@ -38,7 +38,7 @@ extension Worker {
         closeConnection(connection)
     }
 
-    /// Gives back everything that an exchange has, whatever its state. The connection goes on, or is closed next.
+    /// Releases all resources of an exchange, in any state. The caller reuses or closes the connection.
     mutating func closeExchange(_ slot: ExchangeSlot) {
         breakLog(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
@@ -60,7 +60,7 @@ extension Worker {
         exchanges[slot].isWaiting = false
     }
 
-    /// The request that was worked on is over, one way or another.
+    /// Removes the request from the in-flight metrics, however it ended.
     @inline(__always) private mutating func endRequest(_ slot: ExchangeSlot) {
         exchanges[slot].isBusy = false
         if exchanges[slot].isWaiting {
@@ -72,7 +72,7 @@ extension Worker {
         counters.add(.inFlight, backend: Int(exchanges[slot].backend), -1)
     }
 
-    /// Whether this client is to close after its response: the node drains, or its frontend is gone.
+    /// Whether the connection must close after this response, because the node is draining or the frontend was removed.
     @inline(__always) func isEnding(_ slot: ExchangeSlot) -> Bool {
         isDraining || frontends[Int(exchanges[slot].frontend)].isLeaving
     }

@@ -1,12 +1,13 @@
-// Worker+HTTP2: clients that speak HTTP/2. Their connection has a session, and each stream of it is a connection of its own here, whose
-// channel leads through the session. So its request is read, ruled, forwarded, tried again and logged as any other.
+// Worker+HTTP2: serves HTTP/2 clients. The client's connection (the parent) has a session, and each stream is a
+// `Connection` of its own whose channel goes through that session. So a stream's request is parsed, checked against
+// rules, forwarded, retried and logged like any other.
 //
-// Frames gather in the session while a turn of the loop goes on, and leave together at its end.
+// Outgoing frames are batched in the session during a turn of the loop, and sent together at its end.
 
 extension Worker {
     // MARK: beginning
 
-    /// Looks whether a client in clear text begins with HTTP/2's preface; true when it has moved on.
+    /// Checks whether a cleartext client begins with the HTTP/2 preface. Returns true if a session was opened.
     mutating func beginsSession(_ slot: ConnectionSlot) -> Bool {
         let (isEqual, isWhole) = buffers.bytes(connections[slot].input, HTTP2Session.beginsWithPreface)
         if isEqual, !isWhole { return false }
@@ -17,7 +18,7 @@ extension Worker {
         return true
     }
 
-    /// From now on the client speaks HTTP/2.
+    /// Switches the connection to HTTP/2.
     mutating func openSession(_ slot: ConnectionSlot) {
         let isSecure = connections[slot].isSecure
         connections[slot].session = HTTP2Session(http2, isServer: true, isSecure: isSecure, owner: token(slot).raw)
@@ -31,7 +32,7 @@ extension Worker {
 
     // MARK: turns
 
-    /// Sends and reads as far as the connection goes along. State sharing.
+    /// Sends and receives frames until the socket would block. State: sharing.
     mutating func serveSession(_ slot: ConnectionSlot) {
         guard let session = connections[slot].session else { return }
         let generation = connections.generation(slot)
@@ -53,7 +54,7 @@ extension Worker {
         serveLater(slot)
     }
 
-    /// Takes in the frames that are here; false when the session is over.
+    /// Processes the received frames. Returns false if the session has ended.
     private mutating func readFrames(_ slot: ConnectionSlot, _ session: HTTP2Session) -> Bool {
         let generation = connections.generation(slot)
         while !connections[slot].input.isEmpty, !session.isCongested {
@@ -79,10 +80,10 @@ extension Worker {
         return true
     }
 
-    /// Whether what there is to send waits for more of its kind. Requests that a browser sends together are answered together, and a send
-    /// costs more than an answer. So while a session has several of them under way, the worker looks once more, and rests for a moment when
-    /// there is nothing else to do. Whatever has come then is the last.
-    /// - Parameter count: events of this turn.
+    /// Whether to delay the pending output in order to batch it. A browser's requests arrive together and are answered
+    /// together, and a send costs more than a response. So while a session has several requests in flight, the worker
+    /// polls again, and sleeps briefly if it has nothing else to do. After that sleep the output is sent.
+    /// - Parameter count: the number of events in this turn.
     mutating func gathers(_ count: Int) -> Bool {
         let isFirst = gatherUntilUs == 0
         guard http2.expectsMore, !hasRested, isFirst || nowUs < gatherUntilUs else {
@@ -98,7 +99,7 @@ extension Worker {
         return true
     }
 
-    /// What gathered.
+    /// Sends the batched output of all sessions.
     mutating func flushSessions() {
         while let session = http2.takeUnsent() {
             let token = Token(raw: session.owner)
@@ -108,7 +109,7 @@ extension Worker {
             }
             let slot = ConnectionSlot(token.slot)
             flush(slot, session)
-            // It may have been too much for the client to be read on.
+            // Reading may have been suspended while the session was congested.
             guard connections.isCurrent(slot, token.generation) else { continue }
             if connections[slot].channel.isReadable || !connections[slot].input.isEmpty { serveLater(slot) }
         }
@@ -121,7 +122,7 @@ extension Worker {
         wakeStreams(session)
     }
 
-    /// Streams that waited for room in a window or in the session go on in the next round.
+    /// Schedules for the next round the streams that were blocked by flow control or by the session's output buffer.
     mutating func wakeStreams(_ session: HTTP2Session) {
         while let stream = session.takeWaiting() {
             let token = Token(raw: stream.owner)
@@ -141,9 +142,9 @@ extension Worker {
 
     // MARK: streams
 
-    /// A request begins: it gets a connection of its own.
+    /// Creates a `Connection` for a new stream and reads its request.
     private mutating func openStream(_ trunk: ConnectionSlot, _ stream: HTTP2Stream) {
-        // As many requests as clients: those who are in are served.
+        // Streams may exceed the connection limit by as much again, so that accepted clients can still be served.
         guard !connections.isFull, connections.count < 2 * limits.connectionsMax else {
             noteFault(trunk, .places)
             return stream.refuse()
@@ -152,11 +153,11 @@ extension Worker {
         var connection = Connection(
             Channel(stream, on: from.channel), frontend: Int(from.frontend), peer: from.peer, isTCP: false)
         connection.trunk = trunk
-        // A head that is too long has no end here, as over HTTP/1.1.
+        // The end of an oversized head is not marked, so the head is refused as it is over HTTP/1.1.
         if stream.headBytes <= min(limits.headBytesMax, buffers.smallBytes) {
             connection.requestScan = HeadScan(known: stream.headBytes)
         }
-        // The reactor knows the trunk.
+        // The parent connection is registered with the reactor.
         connection.isRegistered = true
         connection.isSecure = from.isSecure
         connection.trustsSender = from.trustsSender
@@ -189,7 +190,8 @@ extension Worker {
         awaitStreams(trunk, session)
     }
 
-    /// It has none now. One that was asked to leave has a moment left, in which requests that are on their way arrive.
+    /// Sets the deadline of a session that has no streams. After GOAWAY, the client gets a short time for requests that
+    /// are already in transit.
     private mutating func awaitStreams(_ slot: ConnectionSlot, _ session: HTTP2Session) {
         let spanMs = session.isLeaving ? ProxyLimits.lingerMs : UInt64(clientTimeouts(slot).keepAliveMs)
         timers.set(slot.timer, deadlineMs: nowMs + spanMs)
@@ -198,25 +200,25 @@ extension Worker {
 
     // MARK: ends
 
-    /// Asks the client to go on elsewhere: what it has under way is served to its end.
+    /// Asks the client to reconnect (GOAWAY). Its open streams are served to their end.
     mutating func leaveSession(_ slot: ConnectionSlot) {
         guard let session = connections[slot].session, !session.isLeaving else { return }
         session.leave()
         if session.usedCount == 0 { awaitStreams(slot, session) }
     }
 
-    /// The same for all clients.
+    /// Calls `leaveSession` for all HTTP/2 clients.
     mutating func leaveSessions() {
         for slot in connections.slots where connections.isTaken(slot) && connections[slot].state == .sharing {
             leaveSession(slot)
         }
     }
 
-    /// Whether a slow client still takes the end of its last answers. It goes on talking (WINDOW_UPDATE), so a close would become a reset
-    /// and cut them (RFC 9112, 9.6).
+    /// Whether a slow client is still reading its last responses. Such a client keeps sending WINDOW_UPDATE, so closing
+    /// would cause a reset and truncate the responses (RFC 9112, 9.6).
     mutating func isDelivering(_ slot: ConnectionSlot) -> Bool {
         let unsent = UInt64(clamping: connections[slot].channel.unsentBytes)
-        // Who has vanished doesn't take our last word, and isn't waited for.
+        // Don't wait if only the final GOAWAY is unacknowledged: the client may have vanished.
         guard unsent > ProxyLimits.lastWordBytes else { return false }
         if unsent != connections[slot].lingerBytes {
             connections[slot].lingerBytes = unsent
@@ -227,14 +229,14 @@ extension Worker {
         return true
     }
 
-    /// The connection was idle for long enough.
+    /// Closes an idle HTTP/2 connection.
     mutating func endSession(_ slot: ConnectionSlot) {
         closeSession(slot)
         connections[slot].channel.announceEnd()
         closeConnection(slot)
     }
 
-    /// Ends the streams and the session, with a last word to the client. The connection is closed next.
+    /// Ends all streams and the session, and sends GOAWAY. The caller closes the connection next.
     mutating func closeSession(_ slot: ConnectionSlot) {
         guard let session = connections[slot].session else { return }
         while let stream = session.anyStream {

@@ -1,9 +1,9 @@
-// Worker+Heads: reads request heads from clients' connections, each the beginning of an exchange, and answers by ourselves.
+// Worker+Heads: reads request heads from clients, which opens an exchange, and sends local responses.
 
 extension Worker {
     // MARK: reading requests
 
-    /// Reads until a head is complete, and starts forwarding it. State idle, or serving an exchange in state head.
+    /// Reads until a head is complete, then starts forwarding it. State: idle, or serving an exchange in state head.
     mutating func readRequest(_ slot: ConnectionSlot) {
         let exchange = connections[slot].exchange
         if exchange.isThere, exchanges[exchange].awaitsPassword { return }
@@ -30,14 +30,14 @@ extension Worker {
         }
     }
 
-    /// A request's first byte is here.
+    /// Opens an exchange when a request's first byte has arrived.
     private mutating func beginRequest(_ slot: ConnectionSlot) {
         let exchange = openExchange(slot, .head)
         beginLog(exchange)
         timers.set(exchange.timer, deadlineMs: nowMs + UInt64(clientTimeouts(slot).requestMs))
     }
 
-    /// The response before has left completely: the connection waits for a request, or has one already.
+    /// Waits for the next request after a response has been sent, or begins it if it is already buffered.
     mutating func awaitRequest(_ slot: ConnectionSlot) {
         if connections[slot].input.isEmpty {
             buffers.release(&connections[slot].input)
@@ -54,7 +54,7 @@ extension Worker {
         }
     }
 
-    /// Receives behind `input`.
+    /// Appends received bytes to the connection's `input`.
     @inline(__always) mutating func receive(_ slot: ConnectionSlot) -> Transfer {
         let transfer = buffers.receive(&connections[slot].channel, connections[slot].input)
         if case .moved(let count) = transfer {
@@ -64,7 +64,7 @@ extension Worker {
         return transfer
     }
 
-    /// Looks for a complete head in `input`; true when its exchange has moved on.
+    /// Scans `input` for a complete head. Returns true if the request was dispatched or refused.
     private mutating func scanRequest(_ slot: ConnectionSlot) -> Bool {
         let exchange = connections[slot].exchange
         while !connections[slot].input.isEmpty {
@@ -85,7 +85,7 @@ extension Worker {
         return false
     }
 
-    /// Refuses an incomplete head that can't become a good one; false when it can.
+    /// Refuses an incomplete head that can no longer become valid. Returns true if it did.
     private mutating func refuseEarly(_ slot: ConnectionSlot) -> Bool {
         let exchange = connections[slot].exchange
         let input = connections[slot].input
@@ -107,27 +107,27 @@ extension Worker {
         return true
     }
 
-    // MARK: answering by ourselves
+    // MARK: local responses
 
-    /// Answers a request that can't be accepted; what follows on the connection can't be trusted.
+    /// Responds to an invalid request and closes the connection, because the bytes that follow cannot be trusted.
     mutating func refuse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let connection = exchanges[slot].connection
         counters.add(.refused)
-        // A head that wasn't understood is still where it was received.
+        // A head that failed to parse is still in `input`.
         notice(slot, .request(refusal), line: exchanges[slot].isBusy ? nil : connections[connection].input)
         logCause(slot, .proxy)
         exchanges[slot].isHeadMethod = false
         exchanges[slot].prefersHTML = false
-        // A body may follow, of whatever length: the client is read on until it ends.
+        // A body of unknown length may follow, so input is discarded until the client closes.
         if exchanges[slot].requestFramer.isDone { exchanges[slot].requestFramer = .untilClose }
         answer(slot, LocalAnswer(refusal), keepingAlive: false)
     }
 
-    /// Sends a response of our own in place of a server's. The exchange has no link.
+    /// Sends a local response instead of a server's. The exchange must have no link.
     /// - Parameters:
-    ///   - keepingAlive: when the client wants it and its request has been read.
-    ///   - line: a field of the answer, its line end included.
-    ///   - text: in place of the one that the frontend has for the answer.
+    ///   - keepingAlive: keep the connection open if the client wants that and its request has been read completely.
+    ///   - line: an extra header line, including its CRLF.
+    ///   - text: replaces the frontend's page for this response.
     mutating func answer(
         _ slot: ExchangeSlot, _ answer: LocalAnswer, keepingAlive: Bool, line: BufferRange = BufferRange(),
         text: AnswerText? = nil

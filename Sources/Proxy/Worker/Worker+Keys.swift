@@ -1,6 +1,6 @@
-// Worker+Keys: what of a request its server is chosen by, where the backend's balance is `hash`.
+// Worker+Keys: computes the key that selects a request's server in a backend with `balance: "hash"`.
 
-/// `HashOn` without its name, which is in the backend's buffer.
+/// `HashOn` without the header or cookie name, which is in `BackendState.keyName`.
 enum RequestKey: UInt8 {
     case none, source, uri, header, cookie
 
@@ -15,7 +15,7 @@ enum RequestKey: UInt8 {
 }
 
 extension HashOn {
-    /// Of the field, or of the cookie.
+    /// The name of the header field or cookie.
     var name: String {
         switch self {
         case .source, .uri: ""
@@ -25,14 +25,14 @@ extension HashOn {
 }
 
 extension Worker {
-    /// Notes the key of a request, whose fields are in `fields`.
+    /// Sets the hash key of a request whose header fields are in `fields`.
     @inline(__always) mutating func findKey(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].keyKind != .none else { return }
         exchanges[slot].key = key(slot, backend, request.head, request.from)
     }
 
-    /// Notes the key of a connection to a TCP frontend.
+    /// Sets the hash key of a connection to a TCP frontend.
     mutating func findKey(_ slot: ExchangeSlot) {
         guard backends[Int(exchanges[slot].backend)].keyKind != .none else { return }
         exchanges[slot].key = StableHash.of(exchanges[slot].client)
@@ -51,7 +51,7 @@ extension Worker {
                 hash.take(byte)
             }
             return hash.value
-        // An absolute target's authority is the request's Host (RFC 9112, 3.2.2), and what the server gets as such.
+        // The authority of an absolute target replaces Host (RFC 9112, 3.2.2), also in the forwarded request.
         case .header where !head.authority.isEmpty && isHost(backends[backend].keyName):
             return hash(of: head.authority, from)
         case .header:
@@ -69,7 +69,7 @@ extension Worker {
         buffers.bytes(name) { Bytes.equal($0, 0..<$0.count, "host") }
     }
 
-    /// 0 for nothing.
+    /// Hashes a part of the head. Returns 0 for an empty range.
     private func hash(of range: Range<Int>, _ from: BufferRange) -> UInt64 {
         if range.isEmpty { return 0 }
         var hash = StableHash()
@@ -77,7 +77,7 @@ extension Worker {
         return hash.value
     }
 
-    /// Whether a part of a head is this name, which is in a buffer of its own.
+    /// Whether a part of the head equals `name`, which is in another buffer.
     private func isSame(_ range: Range<Int>, _ from: BufferRange, _ name: BufferRange, inAnyCase: Bool = false) -> Bool
     {
         guard range.count == name.count else { return false }
@@ -90,8 +90,8 @@ extension Worker {
         return true
     }
 
-    /// Where the value of a cookie is, without quotes (RFC 6265, 4.2.1 and 5.4); the first of that name. Names are compared
-    /// as they are.
+    /// The range of the value of the first cookie with this name, without quotes (RFC 6265, 4.2.1 and 5.4). Names are
+    /// case-sensitive.
     func cookie(_ name: BufferRange, _ from: BufferRange) -> Range<Int>? {
         for index in 0..<fields.count where fields[index].name == .cookie {
             let field = fields[index]

@@ -1,9 +1,9 @@
-// Worker+Log: what the access log is told of a request as it goes on. See Log/ for where it goes from here.
+// Worker+Log: fills in a request's access log record as the request proceeds. Log/ formats and writes the records.
 //
-// Each function does nothing for an exchange without a record, which is every one while the log is off.
+// These functions do nothing for an exchange without a record. No exchange gets a record while the log is off.
 
 extension Worker {
-    /// A request's first byte is here, or a connection that has none is open.
+    /// Starts a record at a request's first byte, or when a TCP connection opens.
     @inline(__always) mutating func beginLog(_ slot: ExchangeSlot, isConnection: Bool = false) {
         let connection = exchanges[slot].connection
         guard log.isOn else { return }
@@ -14,7 +14,7 @@ extension Worker {
         if isConnection { logSession(slot) }
     }
 
-    /// Its head is understood.
+    /// Records the parsed request head.
     @inline(__always) func logHead(_ slot: ExchangeSlot, _ head: RequestHead, _ from: BufferRange) {
         let entry = exchanges[slot].logEntry
         guard entry.isThere else { return }
@@ -36,7 +36,7 @@ extension Worker {
         log.keepSession(exchanges[slot].logEntry, session)
     }
 
-    /// A server was chosen.
+    /// Records the chosen server and the time spent in the queue.
     @inline(__always) func logServer(_ slot: ExchangeSlot, _ server: Int) {
         log.note(exchanges[slot].logEntry) {
             $0.server = Int32(server)
@@ -44,15 +44,15 @@ extension Worker {
         }
     }
 
-    /// It is connected to.
+    /// Records the time spent connecting to the server.
     @inline(__always) func logConnected(_ slot: ExchangeSlot) {
         log.note(exchanges[slot].logEntry) { $0.connectMs = max($0.connectMs, 0) + $0.lap(nowMs) }
     }
 
-    /// The head of a final response is here, from a server; what failed before no longer counts.
+    /// Records the head of the server's final response, and clears the failures of earlier attempts.
     @inline(__always) func logResponse(_ slot: ExchangeSlot, status: Int) {
         log.note(exchanges[slot].logEntry) {
-            // A connection that was there already.
+            // A reused connection has a connect time of 0.
             $0.connectMs = max($0.connectMs, 0)
             $0.responseMs = $0.lap(nowMs)
             $0.status = UInt16(clamping: status)
@@ -61,7 +61,7 @@ extension Worker {
         }
     }
 
-    /// What is ending the request, should it end now.
+    /// Records the termination cause that is logged if the request ends now.
     @inline(__always) func logCause(_ slot: ExchangeSlot, _ cause: LogCause, _ phase: LogPhase? = nil) {
         log.note(exchanges[slot].logEntry) {
             $0.cause = cause
@@ -78,12 +78,12 @@ extension Worker {
         }
     }
 
-    /// The request is over, and its response has left.
+    /// Logs a request whose response has been sent.
     @inline(__always) mutating func endLog(_ slot: ExchangeSlot) {
         if exchanges[slot].logEntry.isThere { writeLog(slot) }
     }
 
-    /// The request is over because its client's connection is, or that to its server.
+    /// Logs a request that ended because the client or server connection closed.
     @inline(__always) mutating func breakLog(_ slot: ExchangeSlot) {
         guard exchanges[slot].logEntry.isThere else { return }
         if log[exchanges[slot].logEntry].cause == .none { logCause(slot, isStopping ? .killed : .client) }

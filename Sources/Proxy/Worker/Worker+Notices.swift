@@ -1,11 +1,12 @@
-// Worker+Notices: tells the control thread why a message was refused, or what this machine lacks to reach a server.
+// Worker+Notices: tells the control thread why a message was refused, or which local resource ran out.
 //
 // Off the request path: at most one notice a second for each cause (`NoticedCauses`), so allocation is fine here.
 
 import Glibc
 
 extension Worker {
-    /// - Parameter line: where the request's first line stands; what the worker still has of it, if it isn't said.
+    /// - Parameter line: the bytes that begin with the request line; nil: the exchange's copy of the request, if it
+    ///   still has one.
     mutating func notice(_ slot: ExchangeSlot, _ cause: NoticeCause, server: Int = -1, line: BufferRange? = nil) {
         guard noticed.take(cause) else { return }
         let frontend = Int(exchanges[slot].frontend)
@@ -16,10 +17,10 @@ extension Worker {
                 frontend: frontend, backend: Int(backend), server: server))
     }
 
-    /// Why a client's handshake failed, where its operator or this one's can do something about it.
+    /// Reports a client's failed TLS handshake, if the operator of the client or of this node can fix the cause.
     mutating func notice(_ slot: ConnectionSlot, _ failure: TLSFailure) {
         switch failure {
-        // Whoever looks whether a port is open.
+        // Port scans and TCP health checks.
         case .closed, .truncated, .broken: return
         default: break
         }
@@ -33,7 +34,7 @@ extension Worker {
                 server: -1))
     }
 
-    /// Why a client's connection or stream of HTTP/2 was ended.
+    /// Reports why a client's HTTP/2 connection or stream was ended.
     mutating func notice(_ slot: ConnectionSlot, _ fault: HTTP2Fault) {
         guard noticed.take(.session(fault)) else { return }
         let frontend = Int(connections[slot].frontend)
@@ -66,7 +67,7 @@ extension Worker {
 }
 
 extension RawNotice {
-    /// For people: `GET /a`.
+    /// The request in printable form: `GET /a`.
     var requestText: String {
         request.reduce(into: "") { text, byte in
             if byte >= 0x20, byte < 0x7f {

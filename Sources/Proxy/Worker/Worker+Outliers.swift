@@ -1,12 +1,14 @@
-// Worker+Outliers: servers that fail again and again although their checks may pass are set aside, and looked at at once.
+// Worker+Outliers: outlier detection. A server that fails repeatedly is avoided and checked at once, even if its health
+// checks pass.
 //
-// Errors in a row are counted for all workers of the node together. From the configured number on each further one makes the
-// worker avoid the server, for a quarter of a second at first and up to four (Balancer): one request then tries it
-// again, and a good answer ends it. Who counts the last one that was missing tells the control thread, and through it every
-// node, to check the server now. Only their verdict takes it out for longer. A backend without `outlier` costs a look at a number.
+// Consecutive errors are counted across all workers of the node. From the configured threshold on, each error makes the
+// worker avoid the server for between 250 ms and 4 s (see `Balancer`). Then one request tries the server again, and a
+// good response ends the backoff. The worker whose error reaches the threshold tells the control thread, which asks
+// every node to check the server now. Only the nodes' agreed health removes the server for longer. For a backend
+// without `outlier`, the cost is one comparison.
 
 extension Worker {
-    /// A server refused, broke or didn't answer something.
+    /// Records that a server refused or broke a connection, or timed out.
     @inline(__always) mutating func noteError(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backend >= 0, backends[backend].rules.outlierErrors > 0 { countError(server, backend) }
@@ -24,7 +26,7 @@ extension Worker {
         }
     }
 
-    /// It answered as it should.
+    /// Records a good response, which resets the server's count of consecutive errors.
     @inline(__always) mutating func noteSuccess(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backend >= 0, backends[backend].rules.outlierErrors > 0, concurrency.failures(server: server) > 0 {
@@ -33,7 +35,7 @@ extension Worker {
         }
     }
 
-    /// The head of its final response came with this status.
+    /// Records the status of a server's final response as an error or a success.
     @inline(__always) mutating func noteStatus(_ server: Int, _ status: Int) {
         let backend = Int(servers[server].backend)
         guard backend >= 0, backends[backend].rules.outlierErrors > 0 else { return }
@@ -44,7 +46,7 @@ extension Worker {
         }
     }
 
-    /// It accepted a connection, which says little of one that is known for its errors.
+    /// Records that a server accepted a connection. This does not end the backoff of an outlier.
     @inline(__always) mutating func noteConnected(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backends[backend].rules.outlierErrors > 0,

@@ -1,11 +1,11 @@
-// Worker+Passwords: requests that a rule asks for a password. One that isn't known yet waits, its head unread, until `Passwords` has
-// looked at it; then the request begins anew.
+// Worker+Passwords: basic authentication. A request whose credentials are not cached waits, with its head unconsumed,
+// until the `Passwords` thread has checked them. Then the request is processed again from the start.
 
-/// What became of a request's credentials.
+/// The result of checking a request's credentials.
 struct PasswordAnswer: Sendable {
     let key: CredentialsKey
     let outcome: PasswordOutcome
-    /// The exchange that waits for it.
+    /// The exchange that waits for the result.
     let slot: Int
     let generation: UInt32
 }
@@ -13,13 +13,13 @@ struct PasswordAnswer: Sendable {
 extension Worker {
     enum Admission {
         case admitted, refused, awaited
-        /// Too many wait already.
+        /// Too many password checks are already queued.
         case busy
-        /// It has two sets of credentials: a server may go by the other one.
+        /// The request has more than one set of credentials, and a server might use one that was not checked.
         case unclear
     }
 
-    /// Whether a list of users has those that the request names. `fields` holds its head's.
+    /// Checks the request's credentials against a user list. `fields` must hold the request's header fields.
     mutating func admission(_ slot: ExchangeSlot, to list: Int, _ from: BufferRange) -> Admission {
         var credentials = 0..<0
         var count = 0

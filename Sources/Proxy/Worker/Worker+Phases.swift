@@ -1,34 +1,34 @@
-// Worker+Phases: a request's way from its whole head to its server, whether it came over HTTP/1.1 or on a stream of HTTP/2.
+// Worker+Phases: the steps from a complete request head to a server, for both HTTP/1.1 and HTTP/2.
 //
-// `serveRequest` lists the phases in their order. Each returns whether the request goes on. Otherwise it has its answer (`refuse`, `answer`),
-// or it waits for a password and begins anew. What a phase finds out stands in the `IncomingRequest`, and in the exchange what is needed
-// until its end. Where a request goes from here:
+// `serveRequest` lists the phases in order. Each returns true if the request continues. Otherwise the request has been
+// answered (`refuse`, `answer`), or it waits for a password check and restarts later. A phase stores its results in the
+// `IncomingRequest`, or in the exchange if they are needed until the request ends. The later steps are:
 //
-//   findServer     a server that may have it, or a place in the queue; 502, 503 or 504   Worker+Servers, Worker+Queues
-//   send           a connection that is there, or a new one                              Worker+Servers
-//   pump           the rest of its body upwards                                          Worker+Requests
-//                  its response downwards, rewritten on the way                          Worker+Responses
-//   finishExchange its connections go on, or are closed                                  Worker+Exchanges
+//   findServer      chooses a server or queues the request; else 502, 503 or 504   Worker+Servers, Worker+Queues
+//   send            takes a pooled connection or opens a new one                   Worker+Servers
+//   pump            forwards the rest of the request body                          Worker+Requests
+//                   rewrites and forwards the response                             Worker+Responses
+//   finishExchange  keeps or closes both connections                               Worker+Exchanges
 
 extension Worker {
-    /// A request's head is complete, at the start of `input`.
+    /// Runs the phases for the complete request head at the start of `input`.
     mutating func serveRequest(_ slot: ExchangeSlot, headBytes: Int) {
         guard
-            // What it asks for, and which backend the frontend's routes say.
+            // Parse the head, and choose a backend by the frontend's routes.
             var request = readHead(slot, headBytes),
-            // Who asks, as far as a proxy in front can be believed.
+            // Find the client's address, which a trusted proxy may report.
             findClient(slot, &request),
-            // Whether that client asks too often.
+            // Apply the client's rate limit.
             admitRequest(slot, request),
-            // An authority that looks whether a name leads here gets its answer.
+            // Answer an ACME challenge.
             answerChallenge(slot, request),
-            // What the frontend's rules say; a password, where one wants it.
+            // Evaluate the frontend's rules, and check the password if a rule requires one.
             askRules(slot, &request),
-            // An answer, a redirection, another backend or another path.
+            // Apply the result: a local response, a redirect, another backend or another path.
             applyRules(slot, &request),
-            // The head that the server gets.
+            // Write the head for the server.
             writeHead(slot, &request),
-            // What of the body is here already.
+            // Append the body bytes that have already arrived.
             takeBody(slot, request)
         else { return }
         findServer(slot)
@@ -63,7 +63,7 @@ extension Worker {
         }
     }
 
-    /// The slot of the backend that the frontend's routes say, or its own.
+    /// The slot of the backend of the first matching route, or of the frontend's default backend.
     @inline(__always)
     private func backend(of head: RequestHead, _ frontend: Int, _ from: BufferRange) -> Int32 {
         if frontends[frontend].routeCount == 0 { return frontends[frontend].backend }
@@ -93,7 +93,7 @@ extension Worker {
         return true
     }
 
-    /// Notes whom a trusted proxy names, and which of the fields that say so it wrote itself.
+    /// Takes the client's address from a trusted proxy, and records which forwarding headers that proxy wrote itself.
     private mutating func believeProxy(_ slot: ExchangeSlot, _ request: inout IncomingRequest) {
         let frontend = Int(exchanges[slot].frontend)
         let (head, peer, written) = (request.head, request.peer, frontends[frontend].rules.proxyFields)
@@ -163,20 +163,20 @@ extension Worker {
         findKey(slot, request)
         findStick(slot, request.from)
         guard gatherBody(slot) else { return false }
-        // RFC 9110, 7.6.2: it is for us then. We know no OPTIONS worth telling, and reflect nothing.
+        // RFC 9110, 7.6.2: with Max-Forwards 0, the proxy responds itself. It lists no options and does not echo TRACE.
         guard request.head.maxForwards == 0 else { return true }
         answer(slot, request.head.method == .options ? .ok : .notImplemented, keepingAlive: true)
         return false
     }
 
-    /// The head is understood: what follows it is a body, or the next request.
+    /// Consumes the parsed head. The bytes after it are the body or the next request.
     mutating func finishHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         take(slot, request.head)
         logHead(slot, request.head, request.from)
         connections[exchanges[slot].connection].input.start += Int32(request.from.count)
     }
 
-    /// Notes what the head says, and that a request is being worked on.
+    /// Copies the head's properties into the exchange, and counts the request as in flight.
     private mutating func take(_ slot: ExchangeSlot, _ head: RequestHead) {
         counters.add(.requests)
         counters.add(.inFlight)
@@ -193,7 +193,8 @@ extension Worker {
         exchanges[slot].signsIn = head.signsIn
         exchanges[slot].upgrades = head.upgrades
         exchanges[slot].requestFramer = head.framing
-        // Servers may put trailers with the head's fields: what rules say there would be said again by the client.
+        // Some servers merge trailers into the headers, so a client could use trailers to override headers that rules
+        // set.
         let isRuled = frontends[Int(exchanges[slot].frontend)].requestChanges.count > 0
         exchanges[slot].requestFramer.trailers = isRuled ? .leftOut : .ofRequest
         exchanges[slot].requestFramer.trailerBytesMax = UInt32(limits.headBytesMax)
@@ -202,7 +203,7 @@ extension Worker {
         exchanges[slot].prefersHTML = head.prefersHTML
     }
 
-    /// Answers a request whose head is understood in place of a server.
+    /// Sends a local response to a request whose head has been parsed.
     mutating func answer(
         _ slot: ExchangeSlot, _ answer: LocalAnswer, _ request: IncomingRequest, line: BufferRange = BufferRange(),
         text: AnswerText? = nil

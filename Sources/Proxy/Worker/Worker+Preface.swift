@@ -1,8 +1,8 @@
-// Worker+Preface: the PROXY header before a client's own bytes, and the one before what a server gets.
+// Worker+Preface: reads PROXY protocol headers from clients, and writes them to servers.
 //
-// A frontend names the networks that send it (`acceptProxy`). From there it is required: the connection isn't anybody's
-// before it has been read, and one that is malformed or late closes it. From everywhere else a header isn't looked
-// for: to HTTP it is a malformed request, to a TCP frontend it is data.
+// A frontend's `acceptProxy` lists the networks that must send the header. Until the header has been read, the client's
+// address is unknown. A malformed or late header closes the connection. From other addresses no header is expected: an
+// HTTP frontend treats it as a malformed request, and a TCP frontend as data.
 
 extension Worker {
     mutating func sendsHeader(_ peer: SocketAddress, to frontend: Int) -> Bool {
@@ -13,7 +13,7 @@ extension Worker {
         return false
     }
 
-    /// Starts a client whose first bytes must be a PROXY header. State preface.
+    /// Reads the PROXY header with which the connection must begin. State: preface.
     mutating func readPreface(_ slot: ConnectionSlot) {
         while true {
             if !connections[slot].input.isEmpty, takePreface(slot) { return }
@@ -29,7 +29,7 @@ extension Worker {
         }
     }
 
-    /// True when the connection has moved on.
+    /// Parses the header in `input`. Returns false if more bytes are needed.
     private mutating func takePreface(_ slot: ConnectionSlot) -> Bool {
         switch buffers.bytes(connections[slot].input, ProxyHeader.parse) {
         // The longest header fits into the smallest buffer.
@@ -44,7 +44,7 @@ extension Worker {
                 keepDestination(slot, addresses.destination)
                 connections[slot].hasDestination = true
             }
-            // Who speaks for others is under no limit; those it speaks for are.
+            // Limits per source apply to the client that the header names, not to the proxy that sent it.
             let (frontend, peer) = (Int(connections[slot].frontend), connections[slot].peer)
             var counted: SourceCounts.Connection?
             let isAdmitted = admitConnection(frontend, peer, &counted)
@@ -63,13 +63,14 @@ extension Worker {
         destinations[slot.index] = address
     }
 
-    /// Malformed, late or missing: nobody to answer, since nobody knows what would be understood.
+    /// Closes a connection whose header is malformed, late or missing. No response is sent, because the peer's protocol
+    /// is unknown.
     mutating func refusePreface(_ slot: ConnectionSlot) {
         counters.add(.refused)
         closeConnection(slot)
     }
 
-    /// Who is connected to what, as the client sees it.
+    /// The connection's source and destination addresses, as the client sees them.
     func addresses(of slot: ConnectionSlot) -> ProxyHeader.Addresses {
         let peer = connections[slot].peer
         let destination =
@@ -78,7 +79,7 @@ extension Worker {
         return ProxyHeader.Addresses(source: peer, destination: destination)
     }
 
-    /// Puts the header that the server gets before the client's bytes in `input`.
+    /// Inserts the PROXY header for the server before the client's bytes in `input`.
     mutating func prependHeader(_ slot: ExchangeSlot, _ version: ProxyVersion) {
         let connection = exchanges[slot].connection
         if !connections[connection].input.hasBuffer { takeFirstBuffer(connection) }

@@ -1,12 +1,13 @@
-// Worker+Protection: limits per source, patience with slow clients, and what is counted of them.
+// Worker+Protection: connection and rate limits per source address, the minimum rate for slow clients, and their
+// metrics.
 //
-// A frontend without limits per source costs a look at one flag per connection and request. MinimumRate costs a few numbers
-// per wait. Neither reads a clock.
+// For a frontend without limits per source, the cost is one flag test per connection and request. `MinimumRate` costs a
+// little arithmetic per wait. Neither reads a clock.
 
 extension Worker {
     // MARK: limits per source
 
-    /// Whether a source may open another connection on this frontend, and how it was counted, if it was.
+    /// Whether a source may open another connection to this frontend. Sets `counted` if the connection was counted.
     mutating func admitConnection(
         _ frontend: Int, _ peer: SocketAddress, _ counted: inout SourceCounts.Connection?
     ) -> Bool {
@@ -14,7 +15,7 @@ extension Worker {
         let (maximum, rate) = (sourceLimits[frontend].connections, sourceLimits[frontend].connectionRate)
         guard maximum != nil || rate != nil else { return true }
         let source = source(frontend, peer)
-        // First the connections: who has too many already isn't to lose what rate it has left.
+        // Check the connection limit first, so that a refused connection does not use up the source's rate allowance.
         if let maximum {
             switch sourceCounts.open(source, max: maximum, nowNs: nowMs * 1_000_000) {
             case .refused:
@@ -33,7 +34,7 @@ extension Worker {
         return true
     }
 
-    /// A phase of a request: whether its client may make another one on this frontend.
+    /// Request phase: applies the client's request rate limit on this frontend.
     mutating func admitRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         let (frontend, client) = (Int(exchanges[slot].frontend), exchanges[slot].client)
         guard frontends[frontend].limitsSources, let rate = sourceLimits[frontend].requestRate,
@@ -55,7 +56,7 @@ extension Worker {
         return false
     }
 
-    /// The connection is over.
+    /// Removes a closed connection from its source's count.
     @inline(__always) func forgetSource(_ slot: ConnectionSlot) {
         if let connection = connections[slot].counted { sourceCounts.close(connection) }
     }
@@ -66,19 +67,19 @@ extension Worker {
 
     // MARK: slow clients
 
-    /// For a request that begins.
+    /// The initial minimum-rate state of a new request.
     @inline(__always) var freshPatience: MinimumRate {
         limits.minimumRate > 0 ? MinimumRate(spanMs: Int32(clamping: limits.minimumRateSpanMs)) : .none
     }
 
-    /// The client moved bytes of a body or response.
+    /// Credits the client for sending body bytes or reading response bytes.
     @inline(__always) func clientMoved(_ slot: ExchangeSlot, _ bytes: Int) {
         guard limits.minimumRate > 0 else { return }
         exchanges[slot].patience.moved(
             bytes, rate: limits.minimumRate, spanMs: Int32(clamping: limits.minimumRateSpanMs), nowMs: nowMs)
     }
 
-    /// Starts the span for what the exchange waits for now.
+    /// Starts the inactivity timeout for the client or the server, whichever the exchange is waiting for.
     @inline(__always) mutating func startSilence(_ slot: ExchangeSlot) {
         if exchanges[slot].waitsForClient {
             exchanges[slot].patience.wait(nowMs: nowMs)
@@ -90,7 +91,7 @@ extension Worker {
         }
     }
 
-    /// The client doesn't take what there is: notes how much the kernel holds for it.
+    /// Records the size of the kernel's send queue when a write to the client blocks.
     @inline(__always) func noteBlocked(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         if limits.minimumRate > 0 {
@@ -98,8 +99,9 @@ extension Worker {
         }
     }
 
-    /// A client's time is up. The kernel asks for more only when a good part of its buffer is free, which may take a slow
-    /// client longer than that: true when it took enough meanwhile to be given more time.
+    /// Extends an expired client timeout, and returns true, if the client has read enough in the meantime. The kernel
+    /// reports a socket as writable only when much of its buffer is free, which can take a slow client longer than the
+    /// timeout.
     mutating func hasGoneOn(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
         guard limits.minimumRate > 0, exchanges[slot].owesClient else { return false }
@@ -115,11 +117,11 @@ extension Worker {
 
     // MARK: accepting
 
-    /// Why no more connections are accepted for a moment.
+    /// The reason why the worker briefly stops accepting connections.
     enum PauseReason {
-        /// No descriptor, or no memory.
+        /// The system is out of file descriptors or memory.
         case system
-        /// As many clients as a worker may have.
+        /// The worker has reached its connection limit.
         case full
     }
 

@@ -1,15 +1,16 @@
-// Worker+Queues: limits on connections: places of servers, the queues of requests that wait for one, and frontends that
-// stop accepting when they have all the clients they may have.
+// Worker+Queues: enforces connection limits. Requests queue when all servers are full, and a full frontend stops
+// accepting.
 //
-// A request takes its server's place when the server is chosen and gives it back with the link. When every server it may
-// go to is full it waits in its backend's queue, in this worker. Whose turn it is when a place is freed: the worker's
-// whose first one has waited for longest (`ConcurrencyLimits`). Nobody is served in the middle of another's step: what became due is
-// done at the end of the loop's turn. Where nothing is limited all this costs a look at a flag.
+// A permit is one unit of a server's or frontend's limit, shared by all workers. A request acquires a permit when its
+// server is chosen, and releases it with the link. If every eligible server is full, the request waits in this worker's
+// queue for the backend. A released permit goes to the worker whose first request has waited longest
+// (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
+// Without limits, the cost is one flag test.
 
 extension Worker {
-    // MARK: places of servers
+    // MARK: server permits
 
-    /// Takes a place of the server for the exchange; false when it is full.
+    /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
     @inline(__always) mutating func takePlace(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         guard servers[server].isLimited else { return true }
         guard concurrency.take(.server(server)) else { return false }
@@ -17,7 +18,7 @@ extension Worker {
         return true
     }
 
-    /// The exchange is at its server no more.
+    /// Releases the exchange's server permit, if it has one.
     @inline(__always) mutating func releasePlace(_ slot: ExchangeSlot) {
         if exchanges[slot].place >= 0 { givePlaceBack(slot) }
     }
@@ -30,7 +31,7 @@ extension Worker {
         if backend >= 0, concurrency.isAwaited(.backend(backend)) { serveSoon(backend) }
     }
 
-    /// Counts requests that are under way at servers, and clients of frontends, that are limited from now on.
+    /// Counts existing requests and clients against server and frontend limits that have just been configured.
     mutating func countPresent() {
         for slot in connections.slots where connections.isTaken(slot) && !connections[slot].holdsPlace {
             let frontend = Int(connections[slot].frontend)
@@ -48,7 +49,7 @@ extension Worker {
 
     // MARK: the queue
 
-    /// Puts the exchange into its backend's queue; refuses it when that is full.
+    /// Appends the exchange to its backend's queue, or refuses it if the queue is full.
     mutating func enqueue(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         if connections[connection].channel.peerClosed, !exchanges[slot].isTCP { return abort(slot) }
@@ -58,7 +59,7 @@ extension Worker {
             logCause(slot, .resource, .queue)
             return refuseUnplaced(slot)
         }
-        // Whoever waits already is told of the next place.
+        // If other requests are waiting, the next release of a permit already triggers a wake-up.
         let isFirst = !concurrency.isAwaited(.backend(backend))
         exchanges[slot].state = .queued
         waits.append(slot.index, to: &backends[backend].queue, nowUs: nowUs)
@@ -66,7 +67,7 @@ extension Worker {
         counters.add(.everQueued, backend: backend)
         if backends[backend].queue.count == 1 { announceFirst(backend) }
         timers.set(slot.timer, deadlineMs: nowMs + UInt64(backends[backend].timeouts.queueMs))
-        // A place may have become free before anybody could see that one is waited for.
+        // A permit may have been released before other workers could see that this request is waiting.
         if isFirst { serveSoon(backend) }
         awaitClient(connection)
     }
@@ -81,7 +82,7 @@ extension Worker {
         if wasFirst { announceFirst(backend) }
     }
 
-    /// It goes without having been served: a place that was meant for it is for somebody else.
+    /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.
     mutating func abandonQueue(_ slot: ExchangeSlot) {
         leaveQueue(slot)
         serveSoon(Int(exchanges[slot].backend))
@@ -91,7 +92,7 @@ extension Worker {
         concurrency.announce(.backend(backend), worker: index, sinceUs: waits.since(backends[backend].queue))
     }
 
-    /// It has waited for too long.
+    /// Refuses an exchange whose queue timeout has expired.
     mutating func queueTimedOut(_ slot: ExchangeSlot) {
         abandonQueue(slot)
         counters.add(.queueTimeouts, backend: Int(exchanges[slot].backend))
@@ -104,7 +105,7 @@ extension Worker {
         answer(slot, .noServer, keepingAlive: true)
     }
 
-    // MARK: serving it
+    // MARK: serving the queue
 
     mutating func serveSoon(_ backend: Int) {
         guard !backends[backend].isDue else { return }
@@ -112,7 +113,7 @@ extension Worker {
         dueQueues.append(Int32(backend))
     }
 
-    /// What changed concerns everybody who waits here.
+    /// Schedules all of this worker's queues and paused frontends to be checked at the end of the turn.
     mutating func serveAllSoon() {
         if waits.count > 0 {
             for backend in backends.indices where backends[backend].queue.count > 0 { serveSoon(backend) }
@@ -120,7 +121,7 @@ extension Worker {
         if pausedFrontends > 0 { mustResume = true }
     }
 
-    /// At the end of a turn.
+    /// Serves the scheduled queues. Called at the end of a turn.
     mutating func serveQueues() {
         let count = dueQueues.count
         for place in 0..<count {
@@ -132,7 +133,8 @@ extension Worker {
         if mustResume { resumeFrontends() }
     }
 
-    /// Some while after the last time, whoever's turn it is: a worker that was woken may have nobody left, or hang.
+    /// Periodically serves all queues regardless of the order among workers, because the worker that was woken may have
+    /// an empty queue or may hang.
     mutating func tickQueues() {
         queueTickMs = nowMs + UInt64(limits.queueTickMs)
         for backend in backends.indices where backends[backend].queue.count > 0 { serve(backend, inOrder: false) }
@@ -146,7 +148,8 @@ extension Worker {
         }
     }
 
-    /// Sends on the first that can go. Those that have tried the servers with room are passed over.
+    /// Dispatches the first queued request that can proceed. Requests that have already tried all servers with free
+    /// capacity are skipped.
     private mutating func serveNext(_ backend: Int) -> Bool {
         var slot = ExchangeSlot(Int(backends[backend].queue.first))
         while slot.isThere {
@@ -169,7 +172,7 @@ extension Worker {
 
     // MARK: frontends
 
-    /// A frontend has all the clients it may have: others wait in the kernel's queue.
+    /// Stops accepting for a frontend that is at its connection limit. New clients wait in the kernel's accept queue.
     mutating func pauseFrontend(_ frontend: Int) {
         guard !frontends[frontend].isPaused else { return }
         frontends[frontend].isPaused = true
@@ -178,7 +181,7 @@ extension Worker {
         counters.set(.paused, frontend: frontend, 1)
         counters.add(.pauses, frontend: frontend)
         concurrency.announce(.frontend(frontend), worker: index, sinceUs: nowUs)
-        // One may have gone before anybody could see that its place is waited for.
+        // A client may have left before other workers could see that this worker is waiting.
         if !concurrency.isFull(.frontend(frontend)) { mustResume = true }
     }
 
@@ -200,7 +203,7 @@ extension Worker {
         }
     }
 
-    /// A client is gone, or wasn't there: the worker that has waited for longest may accept one.
+    /// Releases a frontend permit after a close or a failed accept, and wakes the worker that has waited longest.
     mutating func releaseFrontend(_ frontend: Int) {
         concurrency.release(.frontend(frontend))
         guard let first = concurrency.isAwaited(.frontend(frontend)) ? concurrency.first(.frontend(frontend)) : nil

@@ -1,10 +1,10 @@
-// Worker+Requests: forwards a request upwards as far as readiness allows.
+// Worker+Requests: forwards a request to its server as far as the sockets allow.
 //
-// Head and body gather in `request` while they fit, so that they leave in one send and can be sent again to another
-// server. A body that outgrows it is forwarded straight from `input`, and can't be repeated.
+// The head and body are collected in `request` while they fit, so that one send carries both and the request can be
+// retried on another server. A larger body is forwarded directly from `input`, and cannot be retried.
 
 extension Worker {
-    /// Moves body bytes that are here already behind the head, while they fit; false when the request was refused.
+    /// Appends the body bytes already received to the head, if they fit. Returns false if the request was refused.
     mutating func gatherBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
         if !exchanges[slot].requestFramer.isDone, !connections[connection].input.isEmpty {
@@ -15,8 +15,8 @@ extension Worker {
         return true
     }
 
-    /// Finds which bytes of `input` belong to the body; false when it had to be refused: its framing is broken, so
-    /// nothing after it can be understood, or it is too large. The server must not see its end then.
+    /// Determines which bytes of `input` belong to the body. Returns false if the request was refused because its
+    /// framing is broken or its body is too large. In that case the server must not see the end of the body.
     private mutating func frameBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
         var end = buffers.bytes(connections[connection].input) { exchanges[slot].requestFramer.advance($0) }
@@ -37,13 +37,13 @@ extension Worker {
         return false
     }
 
-    /// Puts chunks in `input` into plain form; returns where the body ends, or what there is of it.
+    /// Normalizes the chunk framing in `input`. Returns the end of the body bytes received so far.
     private mutating func sift(_ slot: ExchangeSlot, from: Int) -> Int {
         let connection = exchanges[slot].connection
         let input = connections[connection].input
         var body = input
         let (kept, seen) = exchanges[slot].requestFramer.sift(buffers, &body, from: from, keepsFraming: true)
-        // What follows is the next request's.
+        // The remaining bytes belong to the next request.
         let (end, rest) = (Int(body.start) + kept, input.count - seen)
         buffers.copy(input.buffer, Int(input.start) + seen, to: input.buffer, end, count: rest)
         connections[connection].input = BufferRange(buffer: input.buffer, start: body.start, end: Int32(end + rest))
@@ -69,8 +69,8 @@ extension Worker {
         return true
     }
 
-    /// Gives `request` a large buffer, so that it stays whole for another attempt; false when it isn't worth it, doesn't fit
-    /// there, or none is free.
+    /// Moves `request` to a large buffer, so that the whole request is kept for a retry. Returns false if the request
+    /// is not eligible or does not fit, or if no large buffer is free.
     private mutating func enlarge(_ slot: ExchangeSlot) -> Bool {
         let most = UInt64(backends[Int(exchanges[slot].backend)].rules.replayBytesMax)
         let (request, framer) = (exchanges[slot].request, exchanges[slot].requestFramer)
@@ -91,7 +91,7 @@ extension Worker {
 
     // MARK: forwarding
 
-    /// Moves both directions as far as they go now. State exchanging.
+    /// Forwards in both directions until the sockets would block. State: exchanging.
     mutating func pump(_ slot: ExchangeSlot) {
         let generation = exchanges.generation(slot)
         let request = exchanges[slot].request
@@ -105,7 +105,7 @@ extension Worker {
         pumpResponse(slot)
     }
 
-    /// Sends what there is of the request, reading more of its body while the server takes it.
+    /// Sends the buffered part of the request, and reads more of the body while the server accepts it.
     mutating func pumpRequest(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let link = exchanges[slot].link
@@ -115,7 +115,7 @@ extension Worker {
                 guard sendRequest(slot, link) else { return }
             } else if exchanges[slot].framed > 0 {
                 if gather(slot) { continue }
-                // From here on it can't be repeated.
+                // From here on, the request cannot be retried.
                 buffers.release(&exchanges[slot].request)
                 exchanges[slot].requestSent = 0
                 guard sendBody(slot, link) else { return }
@@ -160,7 +160,8 @@ extension Worker {
         return false
     }
 
-    /// The server doesn't take any more. What it said before is still worth reading: often a refusal of this very body.
+    /// Stops sending after a write to the server failed. Its response is still read, because it often explains why the
+    /// body was refused.
     private mutating func requestFailed(_ slot: ExchangeSlot, _ link: LinkSlot) {
         links[link].channel.isWritable = false
         links[link].channel.isReadable = true
@@ -181,7 +182,7 @@ extension Worker {
             case .moved(let count): clientMoved(slot, count)
             case .wouldBlock: return readBody(slot)
             case .ended, .failed:
-                // The server must not take a part for the whole.
+                // The server must not mistake a partial body for a complete one.
                 abort(slot)
                 return false
             }
@@ -189,7 +190,7 @@ extension Worker {
         return frameBody(slot)
     }
 
-    /// Gives an empty `input` a buffer of the size that its body is worth.
+    /// Gives the empty `input` a small or large buffer, depending on the size of the remaining body.
     private mutating func prepareInput(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let wantsLarge = isLong(exchanges[slot].requestFramer)

@@ -1,11 +1,11 @@
 // Worker+Responses: reads a server's response, rewrites its head, forwards it, and ends the exchange.
 //
-// The head is rewritten in place, right before the first body bytes, so that both leave in one send. The server isn't
-// read while the client doesn't take what there is. A response that isn't completely understood leaves its connection
-// unusable: nothing that follows could be trusted.
+// The head is rewritten in place, directly before the first body bytes, so that one send carries both. The server is
+// not read while the client has unsent bytes (backpressure). After a response that cannot be parsed completely, the
+// server connection is not reused, because the bytes that follow cannot be trusted.
 
 extension Worker {
-    /// Sends what is ready and reads more while both sides go along. State exchanging.
+    /// Sends the ready bytes and reads more until either socket would block. State: exchanging.
     mutating func pumpResponse(_ slot: ExchangeSlot) {
         var budget = ProxyLimits.bytesPerTurn
         while true {
@@ -23,7 +23,8 @@ extension Worker {
             // Bytes behind an interim response may be the next head already.
             if exchanges[slot].responseScan.isBehind(exchanges[slot].response.count) {
                 guard digest(slot) else { return }
-                // A client of HTTP/1.0 gets none of several, and there may be no room to receive behind them.
+                // Interim responses are dropped for an HTTP/1.0 client. Parse all of them first, since the buffer may
+                // be full.
                 let hasMore = exchanges[slot].responseScan.isBehind(exchanges[slot].response.count)
                 if exchanges[slot].ready > 0 || exchanges[slot].responseDone || hasMore { continue }
             }
@@ -50,7 +51,7 @@ extension Worker {
             return false
         }
         let count = Int(exchanges[slot].ready)
-        // The end of the connection follows: let it travel in the same segment.
+        // If the connection closes next, let the FIN travel in the same segment.
         let isLast = exchanges[slot].responseDone && !exchanges[slot].keepsAlive
         switch buffers.send(&connections[connection].channel, exchanges[slot].response, count: count, more: isLast) {
         case .moved(let moved):
@@ -74,7 +75,7 @@ extension Worker {
         log.note(exchanges[slot].logEntry) { $0.bytesOut += UInt64(count) }
     }
 
-    /// The client takes no more now.
+    /// Waits until the client's socket is writable again.
     private mutating func awaitRoom(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         connections[connection].channel.isWritable = false
@@ -85,8 +86,8 @@ extension Worker {
 
     // MARK: receiving
 
-    /// Whether what comes next is so much content that moving it through a pipe costs less than copying it. Then there
-    /// is a pipe.
+    /// Whether enough content follows that splicing costs less than copying. If the result is true, the exchange has a
+    /// pipe.
     @inline(__always) private mutating func mayPipe(_ slot: ExchangeSlot) -> Bool {
         exchanges[slot].responseFramer.plainBytes >= ProxyLimits.pipedBodyBytesMin && exchanges[slot].response.isEmpty
             && !exchanges[slot].decodes && exchanges[slot].piped.isWorthwhile
@@ -98,7 +99,7 @@ extension Worker {
         if exchanges[slot].piped.hasPipe { return true }
         var piped = exchanges[slot].piped
         guard piped.prepare(&pipes, nowMs: nowMs) else { return false }
-        // A connection of requests and answers delays acknowledgements, and a paced sender (BBR) slows down for want of them.
+        // The kernel delays ACKs on request-response connections, which slows down a sender that paces (BBR).
         links[exchanges[slot].link].channel.acknowledgeAtOnce()
         exchanges[slot].piped = piped
         return true
@@ -167,7 +168,7 @@ extension Worker {
         return false
     }
 
-    /// Sees to it that `response` has room: behind what it holds while a head is read, from the start otherwise.
+    /// Ensures that `response` has a buffer. An empty range is reset; a partial head stays where it is.
     private mutating func prepareBuffer(_ slot: ExchangeSlot) {
         if exchanges[slot].response.isEmpty {
             let wantsLarge = exchanges[slot].hasResponseHead && isLong(exchanges[slot].responseFramer)
@@ -185,14 +186,15 @@ extension Worker {
         }
     }
 
-    /// Where a head begins in its buffer: behind the room for what its rewriting adds.
+    /// The offset at which a head is received. The space before it lets the head grow when it is rewritten.
     private mutating func headStart(_ slot: ExchangeSlot) -> Int32 {
         let changes = frontends[Int(exchanges[slot].frontend)].responseChanges
         let growth = Rewrite.responseGrowthMax + (changes.count > 0 ? RequestRule.responseBytesMax : 0)
         return Int32(growth + ProxyLimits.missingEndsMax) + BodyFramer.roomBytes
     }
 
-    /// Whether more of a head can be received. It may begin far behind others, of interim responses: then it moves to the front.
+    /// Whether the buffer has room for more of a head. A head that follows interim responses is moved to the front if
+    /// necessary.
     private mutating func hasRoomForHead(_ slot: ExchangeSlot) -> Bool {
         let response = exchanges[slot].response
         if Int(response.end) < buffers.size(response.buffer) { return true }
@@ -204,7 +206,7 @@ extension Worker {
         return true
     }
 
-    /// Worth a large buffer: so long that the next receive would fill a small one, or of unknown length.
+    /// Whether a body needs a large buffer: the next receive would fill a small one, or the length is unknown.
     func isLong(_ framer: BodyFramer) -> Bool {
         switch framer.kind {
         case .length, .chunked: framer.remaining > UInt64(buffers.smallBytes)
@@ -213,7 +215,7 @@ extension Worker {
         }
     }
 
-    /// The server's side ended or broke.
+    /// Handles EOF (`isClean`) or an error on the server connection.
     private mutating func linkEnded(_ slot: ExchangeSlot, isClean: Bool) {
         let link = exchanges[slot].link
         let server = Int(links[link].server)
@@ -236,22 +238,22 @@ extension Worker {
         cut(slot)
     }
 
-    /// What the server sent is no HTTP response.
+    /// Replaces an invalid response with 502.
     private mutating func badResponse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
         counters.add(.errors, slot: server)
         noteError(server)
-        // Not the server's end (S): it was refused here.
+        // The termination code is P, not S: the proxy refused the response.
         logCause(slot, .proxy, .head)
         dropLink(slot)
         buffers.release(&exchanges[slot].response)
         answer(slot, .badGateway, keepingAlive: true)
     }
 
-    // MARK: understanding
+    // MARK: parsing
 
-    /// Looks at what was received: a head to rewrite, or body bytes to frame. False to stop pumping.
+    /// Parses the received bytes: rewrites a head, or frames body bytes. Returns false to stop pumping.
     private mutating func digest(_ slot: ExchangeSlot) -> Bool {
         if exchanges[slot].hasResponseHead { return digestBody(slot, from: 0) }
         let response = exchanges[slot].response
@@ -286,7 +288,7 @@ extension Worker {
 
     private mutating func takeHead(_ slot: ExchangeSlot, _ head: ResponseHead, _ from: BufferRange) -> Bool {
         exchanges[slot].responseScan = HeadScan()
-        // What is left of the request's body comes first; then this head is looked at again.
+        // Send the rest of the request body first. This head is parsed again afterwards.
         if head.status == 101, exchanges[slot].upgrades, !exchanges[slot].requestDone { return false }
         if !head.isInterim || head.status == 101 { noteAnswer(slot, status: head.status) }
         if head.status == 101 { return switchProtocols(slot, head, from) }
@@ -316,7 +318,7 @@ extension Worker {
         if exchanges[slot].unsentRequest.isEmpty { buffers.release(&exchanges[slot].request) }
         if exchanges[slot].request.hasBuffer == false { exchanges[slot].requestSent = 0 }
         exchanges[slot].decodes = exchanges[slot].isVersion10 && head.framing.kind == .chunked
-        // An answer before the request's end: what the client still sends can't be told from a next request.
+        // After an early response, the rest of the request body could not be told apart from the next request.
         let closes =
             !exchanges[slot].keepsAlive || isEnding(slot) || head.framing.kind == .untilClose || exchanges[slot].decodes
             || !exchanges[slot].requestDone
@@ -327,24 +329,25 @@ extension Worker {
         return digestBody(slot, from: bodyStart)
     }
 
-    /// What the server says of its connection.
+    /// Records what the response says about its connection: connection-based authentication and the keep-alive timeout.
     @inline(__always) private func noteHints(_ slot: ExchangeSlot, _ head: ResponseHead) {
         let link = exchanges[slot].link
         if head.signsIn { links[link].isBound = true }
         guard head.idleSeconds >= 0 else { return }
-        // A second before the server's own time, or half of a shorter one: its end may be on the way by then.
+        // Subtract a second, or half of a timeout under two seconds, so that reuse does not race with the server's FIN.
         let ms = min(head.idleSeconds, 1 << 20) * 1_000
         links[link].idleMaxMs = max(ms - min(1_000, ms / 2), 1)
     }
 
-    /// The server has answered.
+    /// Records the status and latency of the server's response.
     @inline(__always) private mutating func noteAnswer(_ slot: ExchangeSlot, status: Int) {
         let server = Int(links[exchanges[slot].link].server)
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
         noteStatus(server, status)
     }
 
-    /// Replaces the received head by the rewritten one; returns the latter's length, or nil when it was refused for want of room.
+    /// Replaces the received head with the rewritten one. Returns the new length, or nil if the response was refused
+    /// because the head does not fit.
     private mutating func rewrite(
         _ slot: ExchangeSlot, _ head: ResponseHead, _ from: BufferRange, _ persistence: Rewrite.Persistence
     ) -> Int? {
@@ -355,7 +358,7 @@ extension Worker {
             date: date, hstsSeconds: rules.hstsSeconds, cookie: cookieOrder(slot, head))
         Rewrite.response(response, fields, buffers, into: &writer)
         if !head.isInterim { changeResponse(slot, &writer, bytesMax: Int(from.end)) }
-        // Where the received head ended, the rewritten one ends.
+        // The rewritten head ends where the received head ended.
         let start = Int(from.end) - writer.at
         guard start >= 0, !writer.overflowed else {
             badResponse(slot, .headSize)
@@ -367,7 +370,7 @@ extension Worker {
         return writer.at
     }
 
-    /// Frames what was received behind the first `from` bytes: it becomes ready to be sent. False to stop pumping.
+    /// Frames the received bytes after offset `from` and marks them ready to send. Returns false to stop pumping.
     private mutating func digestBody(_ slot: ExchangeSlot, from: Int) -> Bool {
         let response = exchanges[slot].response
         var end = from
@@ -401,7 +404,7 @@ extension Worker {
         return true
     }
 
-    /// Puts chunks into plain form, or takes the whole coding off. Returns the end of what is left.
+    /// Normalizes the chunk framing, or removes it for an HTTP/1.0 client. Returns the end of the remaining bytes.
     private mutating func sift(_ slot: ExchangeSlot, from: Int) -> Int {
         var response = exchanges[slot].response
         let count = response.count
@@ -412,7 +415,7 @@ extension Worker {
         return kept
     }
 
-    /// 101: from now on bytes go both ways as they come.
+    /// Handles 101 Switching Protocols: turns the exchange into a tunnel.
     private mutating func switchProtocols(_ slot: ExchangeSlot, _ head: ResponseHead, _ from: BufferRange) -> Bool {
         guard exchanges[slot].upgrades, head.opensTunnel else {
             badResponse(slot, .protocolSwitch)

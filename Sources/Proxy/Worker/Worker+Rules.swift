@@ -1,8 +1,8 @@
-// Worker+Rules: asks a frontend's rules about each request, and does what they say: answers, sends clients elsewhere, chooses a
-// backend, and changes paths and header fields.
+// Worker+Rules: evaluates a frontend's rules for each request and applies them. Rules can respond, redirect, choose a
+// backend, and rewrite paths and header fields.
 
 extension Worker {
-    /// A phase of a request: finds out what rules say of it, and who it is where one wants a password.
+    /// Request phase: evaluates the rules, and authenticates the client if a rule requires a password.
     mutating func askRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         let frontend = Int(exchanges[slot].frontend)
         if frontends[frontend].ruleCount == 0 { return true }
@@ -35,7 +35,7 @@ extension Worker {
         }
     }
 
-    /// A phase of a request: does what the rules say of it.
+    /// Request phase: applies the result of `askRules`.
     mutating func applyRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         guard let (asked, verdict) = request.ruled else { return true }
         exchanges[slot].fitting = verdict.fitting
@@ -61,7 +61,7 @@ extension Worker {
         refuse(slot, refusal)
     }
 
-    /// Answers as a rule says.
+    /// Sends the response or redirect that a rule specifies.
     private mutating func answer(
         _ slot: ExchangeSlot, _ ruled: RuleTable.Answer, _ asked: RuleRequest, _ request: IncomingRequest
     ) {
@@ -74,7 +74,7 @@ extension Worker {
             tables.rules.writeTarget(ruled, asked, buffers, into: &writer)
             writer.append(buffers, "\r\n")
             line.end = Int32(writer.at)
-            // It has to fit our answer.
+            // The Location line must fit into the buffer of the local response.
             guard !writer.overflowed, writer.at <= buffers.smallBytes / 2 else {
                 buffers.release(&line)
                 return refuseByRule(slot, .targetLength)
@@ -86,7 +86,7 @@ extension Worker {
 
     // MARK: fields
 
-    /// Changes a head for a server as the frontend's rules say. One that has no room then overflows.
+    /// Applies the frontend's header rules to a request head. If the result does not fit, `writer` overflows.
     mutating func changeRequest(_ slot: ExchangeSlot, _ writer: inout HeadWriter, _ asked: RuleRequest) {
         let changes = frontends[Int(exchanges[slot].frontend)].requestChanges
         guard changes.count > 0, exchanges[slot].fitting != 0 else { return }
@@ -94,7 +94,8 @@ extension Worker {
         change(&writer, from: start, changes, of: exchanges[slot].fitting, asked, bytesMax: .max)
     }
 
-    /// Changes a response, ours or a server's; it stays as it is where it would be longer than `bytesMax` otherwise.
+    /// Applies the header rules to a local or forwarded response. The head is left unchanged if the result would exceed
+    /// `bytesMax`.
     @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ writer: inout HeadWriter, bytesMax: Int) {
         let changes = frontends[Int(exchanges[slot].frontend)].responseChanges
         if changes.count > 0 { change(slot, &writer, changes, bytesMax: bytesMax) }
@@ -103,7 +104,7 @@ extension Worker {
     private mutating func change(_ slot: ExchangeSlot, _ writer: inout HeadWriter, _ changes: TablePart, bytesMax: Int)
     {
         let frontend = Int(exchanges[slot].frontend)
-        // A request that was refused, or one that rules of a former file were asked about, has what all responses have.
+        // If the request was refused early, or was matched against an older rule set, only unconditional rules apply.
         let isAsked = exchanges[slot].ruleset == frontends[frontend].ruleset
         let fitting = isAsked ? exchanges[slot].fitting : frontends[frontend].commonRules
         if fitting == 0 { return }
@@ -112,7 +113,8 @@ extension Worker {
         change(&writer, from: 0, changes, of: fitting, request, bytesMax: bytesMax)
     }
 
-    /// Writes the head that begins at `start` anew. One that no longer fits its buffer overflows.
+    /// Rewrites the head that begins at `start`. If the result does not fit, `writer` overflows when `bytesMax` is
+    /// `.max`, and is otherwise left unchanged.
     private mutating func change(
         _ writer: inout HeadWriter, from start: Int, _ changes: TablePart, of fitting: UInt64, _ request: RuleRequest,
         bytesMax: Int

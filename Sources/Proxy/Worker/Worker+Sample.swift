@@ -1,6 +1,7 @@
 // Worker+Sample: offers requests and TCP connections to the traffic sample (Sample/).
 //
-// Every request costs a few hashes and a lookup in the worker's `SampleGate`. Only those that pass the gate are redacted and copied.
+// Every request costs a few hashes and a lookup in the worker's `SampleGate`. Only those that pass the gate are
+// redacted and copied.
 
 extension Worker {
     /// Records the properties of a connection that all its requests share. The handshake, if any, is complete.
@@ -15,7 +16,7 @@ extension Worker {
         connections[slot].sampleTraits = UInt16(truncatingIfNeeded: hash >> 48)
     }
 
-    /// - Parameter status: of Triad's own response; 0 if the request is forwarded.
+    /// - Parameter status: the status of Triad's own response; 0 if the request is forwarded.
     @inline(__always) mutating func sampleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, status: Int) {
         let stream = exchanges[slot].connection
         let connection = connections[stream].trunk.isThere ? connections[stream].trunk : stream
@@ -77,7 +78,8 @@ extension Worker {
         buffers.bytes(text) { table.add(record, $0, keys: keys, weight: Int(weight), nowMs: nowMs) }
     }
 
-    /// Samples the open connections again whose weight has expired, such as those of a database pool. Runs between events.
+    /// Samples the open connections again whose weight has expired, such as those of a database pool. Runs between
+    /// events.
     mutating func sampleOpenConnections() {
         let hour = UInt16(truncatingIfNeeded: nowMs / SampleTable.hourMs)
         var groups: [UInt64: (slot: ConnectionSlot, count: Int)] = [:]

@@ -1,8 +1,9 @@
-// Worker+ServerHTTP2: servers that speak HTTP/2. Requests go over few connections (trunks), each on a stream, which is a link of its own:
-// an exchange uses it like any other.
+// Worker+ServerHTTP2: forwards requests to HTTP/2 servers. Requests share a few parent connections. Each request has a
+// stream, which is a link of its own, so an exchange uses it like any other server connection.
 //
-// A trunk is opened by the first request that needs one, and those that come meanwhile wait with it. Its server is gone, or wants it to
-// end: it is retired, gets no new streams, and closes with its last one.
+// The first request that needs a parent connection opens it, and requests that arrive in the meantime wait for the same
+// one. If the server fails or sends GOAWAY, the connection is retired: it gets no new streams, and closes after its
+// last one.
 
 extension Worker {
     // MARK: opening
@@ -29,7 +30,7 @@ extension Worker {
         return true
     }
 
-    /// A stream of a trunk that has room.
+    /// Opens a stream on an existing connection that has capacity for one.
     private mutating func openStream(to server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard !links.isFull else { return nil }
         var trunk = servers[server].firstTrunk
@@ -44,7 +45,7 @@ extension Worker {
         return nil
     }
 
-    /// Begins a connection, and a stream on it for the first exchange.
+    /// Starts a new connection, and opens a stream on it for the first exchange.
     private mutating func openTrunk(_ slot: ExchangeSlot, _ server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard links.count + 2 <= links.capacity else {
             logCause(slot, .resource, .connect)
@@ -80,7 +81,7 @@ extension Worker {
 
     // MARK: turns
 
-    /// A trunk became ready.
+    /// Handles a readiness event on a parent connection.
     mutating func trunkEvent(_ trunk: LinkSlot, _ readiness: Readiness) {
         if links[trunk].isConnected {
             links[trunk].channel.note(readiness)
@@ -114,7 +115,7 @@ extension Worker {
         links[trunk].channel.isWritable = true
         links[trunk].idleSinceMs = nowMs
         if session.streamCount == 0 { idleLinks += 1 }
-        // From the last one down: one that ends gives its place to the last.
+        // Iterate backwards: when a stream ends, the last stream moves to its index.
         for index in (0..<session.streamCount).reversed() where index < session.streamCount {
             let link = LinkSlot(Token(raw: session.stream(index).owner).slot)
             links[link].isConnected = true
@@ -154,7 +155,7 @@ extension Worker {
             case .ended, .failed: return trunkBroke(trunk, session)
             }
         }
-        // Others get their turn.
+        // Yield to other connections.
         serveLater(trunk)
     }
 
@@ -162,7 +163,7 @@ extension Worker {
         pending.append(Token(kind: TokenKind.server, slot: trunk.index, generation: links.generation(trunk)).raw)
     }
 
-    /// Takes in the frames that are here; false when the trunk is gone.
+    /// Processes the received frames. Returns false if the connection was closed.
     private mutating func readFrames(_ trunk: LinkSlot, _ session: HTTP2Session) -> Bool {
         let generation = links.generation(trunk)
         while !links[trunk].input.isEmpty, !session.isCongested {
@@ -191,14 +192,14 @@ extension Worker {
         while !session.isQuiet, links[trunk].channel.isWritable {
             if case .failed = links[trunk].channel.flush(session) { return trunkBroke(trunk, session) }
         }
-        // What its server sent meanwhile wasn't looked at.
+        // Input was not processed while the session was congested.
         if wasCongested, !session.isCongested { serveLater(trunk) }
         wakeStreams(session)
     }
 
     // MARK: ends
 
-    /// The connection is over, and with it everything that its server hadn't finished.
+    /// Closes a broken connection, and fails the streams that the server had not finished.
     private mutating func trunkBroke(_ trunk: LinkSlot, _ session: HTTP2Session) {
         links[trunk].isRetired = true
         let generation = links.generation(trunk)
@@ -207,7 +208,7 @@ extension Worker {
         if links.isCurrent(trunk, generation) { closeLink(trunk) }
     }
 
-    /// Exchanges whose streams are over learn of it as of a connection that broke.
+    /// Notifies the exchanges whose streams have ended. They handle this like a broken connection.
     private mutating func endLost(_ session: HTTP2Session) {
         for index in (0..<session.streamCount).reversed() where index < session.streamCount {
             let stream = session.stream(index)
@@ -230,7 +231,7 @@ extension Worker {
         idleLinks += 1
     }
 
-    /// `closeLink` for a trunk: gives back all but the connection itself.
+    /// The part of `closeLink` for a parent connection: releases everything except the socket and the slot.
     mutating func closeTrunk(_ trunk: LinkSlot) {
         guard let session = links[trunk].session else { return }
         while let stream = session.anyStream {
@@ -251,13 +252,14 @@ extension Worker {
         if next.isThere { links[next].previous = previous }
     }
 
-    /// A stream's server was silent for too long and may be gone: others get another connection.
+    /// Retires the parent connection of a stream that timed out. The connection may be dead, so later requests use
+    /// another.
     func retireTrunk(of link: LinkSlot) {
         if links[link].trunk.isThere { links[links[link].trunk].isRetired = true }
     }
 
-    /// Closes trunks without streams that were retired, or had none for too long.
-    /// - Parameter retiring: the server gets no new requests over any that it has.
+    /// Closes the server's HTTP/2 connections that have no streams and are retired or have been idle for too long.
+    /// - Parameter retiring: retire all of the server's connections first.
     mutating func closeIdleTrunks(_ server: Int, retiring: Bool = false) {
         var trunk = servers[server].firstTrunk
         while trunk.isThere {

@@ -1,10 +1,10 @@
-// Worker+ServerName: connections of TCP frontends that go to a backend by the host that their TLS asks for. Nothing is answered: the
-// client's first bytes are looked at and then forwarded like all others.
+// Worker+ServerName: routes connections of TCP frontends by their TLS server name (SNI). With TLS passthrough the
+// worker sends no reply: it inspects the ClientHello and then forwards it like any other bytes.
 
 extension Worker {
-    /// Sends a connection to the backend that its frontend's routes say.
+    /// Sends a connection to the backend that the frontend's routes select.
     mutating func routeStream(_ slot: ConnectionSlot) {
-        // Where TLS ends here, the name is known.
+        // If TLS terminates here, the name is already known.
         if let session = connections[slot].channel.session {
             return openStream(
                 slot, backend: backend(forHost: Array((session.serverName ?? "").lowercased().utf8), slot))
@@ -15,7 +15,7 @@ extension Worker {
         readHello(slot)
     }
 
-    /// Reads until the client has said whom it wants. State hello.
+    /// Reads until the ClientHello has given the server name. State: hello.
     mutating func readHello(_ slot: ConnectionSlot) {
         while true {
             let input = connections[slot].input

@@ -1,32 +1,34 @@
-// Worker+ServerTLS: connections to servers that speak TLS. The handshake follows the server's accept and belongs to connecting: a
-// request of which the server got nothing goes elsewhere when it fails.
+// Worker+ServerTLS: TLS connections to servers. The handshake counts as part of connecting. If it fails, the server has
+// received nothing of the request, so the request is retried on another server.
 //
-// A PROXY header stands before it, in clear text, as servers that take both expect.
+// A PROXY header is sent in cleartext before the handshake, as servers that support both expect.
 
-/// A backend's side of TLS.
+/// A backend's TLS client context, with the settings that it was built from.
 struct BackendTLS {
     let settings: TLSClientSettings
     let client: TLSClient
 }
 
 extension Worker {
-    /// Takes over what a backend's settings say of TLS. Connections that are open keep what they have.
+    /// Applies a backend's TLS settings. Open connections keep their old settings.
     mutating func secure(backend: Int, _ settings: TLSClientSettings?) {
         while securedBackends.count <= backend { securedBackends.append(nil) }
         if securedBackends[backend]?.settings == settings { return }
-        // Connections that were made another way aren't for new requests.
+        // Connections made with the old settings must not carry new requests.
         for server in servers.indices where servers[server].backend == backend {
             servers[server].epoch &+= 1
             closeIdleLinks(server)
         }
-        // It was made once when the file was read, so only memory can be missing. Then no server can be reached.
+        // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
+        // no server is reachable.
         securedBackends[backend] = settings.flatMap { settings in
             (try? TLSClient(settings)).map { BackendTLS(settings: settings, client: $0) }
         }
         backends[backend].isSecure = settings != nil
     }
 
-    /// The PROXY header that stands before what a server gets of this exchange; none where TLS begins behind it.
+    /// The version of the PROXY header to prepend to the exchange's bytes. nil for a TLS backend, where `openTLS` sends
+    /// the header.
     @inline(__always) func requestHeader(_ slot: ExchangeSlot) -> ProxyVersion? {
         let backend = Int(exchanges[slot].backend)
         return backends[backend].isSecure ? nil : backends[backend].rules.sendProxy
@@ -40,7 +42,7 @@ extension Worker {
             var writer = HeadWriter(buffers, scratch)
             ProxyHeader.append(version, addresses(of: exchanges[slot].connection), buffers, to: &writer)
             let header = BufferRange(buffer: scratch, start: 0, end: Int32(writer.at))
-            // It fits any socket that has sent nothing yet.
+            // The header always fits into the empty send buffer of a new socket.
             guard buffers.send(&links[link].channel, header, count: writer.at) == .moved(writer.at) else {
                 return connectFailed(link, isLocal: false)
             }
@@ -53,12 +55,13 @@ extension Worker {
         shakeHands(link)
     }
 
-    /// Goes on with a handshake that isn't complete.
+    /// Continues an incomplete handshake.
     mutating func shakeHands(_ link: LinkSlot) {
         switch links[link].channel.shakeHands() {
         case .pending: break
         case .complete:
-            // Tickets follow. A server that collects small pieces (Nagle) holds its response back until they are acknowledged.
+            // Session tickets follow. A server that uses Nagle's algorithm delays its response until they are
+            // acknowledged.
             links[link].channel.acknowledgeAtOnce()
             connected(link)
         case .failed(let failure):

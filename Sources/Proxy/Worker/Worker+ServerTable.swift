@@ -1,8 +1,8 @@
-// Worker+ServerTable: takes over what the control thread says of servers. Runs between requests, so allocation is fine here.
+// Worker+ServerTable: installs server lists from the control thread. Runs between events, so it may allocate.
 
 extension Worker {
-    /// Takes over a whole table.
-    /// Backends that it doesn't name were removed: requests that are still on them may try the servers they had.
+    /// Installs a complete table.
+    /// Backends that are not in the table were removed. Their remaining requests may still try their former servers.
     mutating func install(_ table: [BackendSlots]) {
         serverTable = table
         for index in servers.indices { servers[index].isUsable = false }
@@ -15,7 +15,7 @@ extension Worker {
         if hasNewLimit { countPresent() }
     }
 
-    /// Takes over what is new of one server: cheaper than a table where there are many.
+    /// Installs an update to one server. With many servers, this is cheaper than installing a table.
     mutating func install(_ change: ServerChange) {
         let entry = change.entry
         guard change.slot < backends.count, let index = serverTable.firstIndex(where: { $0.slot == change.slot }) else {
@@ -38,8 +38,8 @@ extension Worker {
         if hasNewLimit { countPresent() }
     }
 
-    /// Ends the exchanges of servers that were found down, where their backends want that. After everything new is installed, so
-    /// that what is ended finds its way to the servers that are left.
+    /// Ends the exchanges of servers that have gone down, if their backend has `resetsWhenDown`. Runs after all updates
+    /// are installed, so that retries go to the remaining servers.
     mutating func noteVerdicts() {
         for backend in serverTable where backend.slot < backends.count {
             for entry in backend.servers where servers[entry.slot].isDown != entry.isDown {
@@ -49,7 +49,7 @@ extension Worker {
         }
     }
 
-    /// - Returns: whether its places have to be counted from now on.
+    /// - Returns: whether the server has just been given a connection limit.
     private mutating func adopt(_ entry: ServerSlot, backend: Int) -> Bool {
         while servers.count <= entry.slot {
             servers.append(ServerState())

@@ -1,8 +1,8 @@
-// Worker+Servers: chooses a server for a request, connects or takes a pooled connection, and tries again elsewhere.
+// Worker+Servers: chooses a server for a request, connects or takes a pooled connection, and retries on other servers.
 //
-// What may be tried again (RFC 9110, 9.2.2; RFC 9112, 9.3.1): a request of which the server got nothing, whatever its
-// method; otherwise an idempotent one that is still whole in `request` and whose response hasn't started. A pooled
-// connection that closed is no failure of its server, so the same server gets a fresh connection first.
+// A request can be retried (RFC 9110, 9.2.2; RFC 9112, 9.3.1) if the server received none of it, whatever its method.
+// Otherwise it must be idempotent and still complete in `request`, and its response must not have started. A closed
+// pooled connection does not count as a server failure, so the first retry uses a new connection to the same server.
 
 import CLinux
 import Glibc
@@ -13,7 +13,7 @@ extension Worker {
     /// Sends the exchange's request to a server of its backend, or answers it when there is none.
     mutating func findServer(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
-        // Nobody overtakes those who wait, but for who has waited already and whose server failed.
+        // New requests don't overtake queued ones. Retries do, and so do clients with a bound link.
         if backends[backend].isLimited, exchanges[slot].tried.isEmpty, concurrency.isAwaited(.backend(backend)),
             ownServer(slot) == nil
         {
@@ -33,7 +33,7 @@ extension Worker {
     }
 
     enum Choice {
-        /// One of its places was taken, if they are limited.
+        /// If the server has a connection limit, the exchange now counts against it.
         case server(Int)
         /// Every server is full.
         case full
@@ -46,7 +46,7 @@ extension Worker {
             takePlaceAnyway(slot, server)
             return .server(server)
         }
-        // Over HTTP/2 a request needs none of its own.
+        // A request to an HTTP/2 server needs no descriptor of its own.
         if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
         let limits = backends[backend].isLimited ? concurrency : nil
         while true {
@@ -54,13 +54,13 @@ extension Worker {
                 nowMs: nowMs, tried: exchanges[slot].tried, key: exchanges[slot].key,
                 preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits)
             if let chosen {
-                // Another worker may have taken the last place since.
+                // Another worker may have filled the server in the meantime.
                 if takePlace(slot, chosen) { return .server(chosen) }
             } else if backends[backend].balancer.isFull {
                 return .full
             } else if exchanges[slot].timedOut, !exchanges[slot].tried.isEmpty {
-                // A first packet that gets lost is repeated after a second (RFC 6298, 2), when `timeouts.connect` is over. So where no other
-                // server is left, a new connection to the same ones is tried.
+                // A lost SYN is retransmitted only after a second (RFC 6298, 2), when `timeouts.connect` has expired.
+                // So if no other server is left, try the same servers again with a new connection.
                 exchanges[slot].tried = TriedServers()
             } else {
                 return .none
@@ -70,7 +70,7 @@ extension Worker {
 
     /// Sends the exchange's request to a server. False when that failed at once and another one may be tried.
     mutating func send(_ slot: ExchangeSlot, to server: Int) -> Bool {
-        // A request that can't be repeated gets a pooled connection only after another look at it.
+        // For a request that cannot be retried, `takeIdle` first checks that the pooled connection is still open.
         if !exchanges[slot].isTCP, !exchanges[slot].sendsHeader,
             let link = takeOwn(slot, server) ?? takeIdle(server, for: slot)
         {
@@ -94,7 +94,7 @@ extension Worker {
         self.answer(slot, answer, keepingAlive: true)
     }
 
-    /// Whether another attempt is allowed after one on `server` failed; counts it.
+    /// Whether a retry is allowed after an attempt on `server` failed. If so, the retry is counted.
     private mutating func spendRetry(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         let made = Int(exchanges[slot].retries)
         let backend = Int(exchanges[slot].backend)
@@ -137,7 +137,7 @@ extension Worker {
         }
     }
 
-    /// A connection for the exchange couldn't even be begun.
+    /// Handles a connection attempt that failed immediately.
     mutating func connectFailedAtOnce(_ slot: ExchangeSlot, _ server: Int, _ error: SystemError) {
         let isLocal = Self.isLocal(error.code)
         logCause(slot, isLocal ? .resource : .server, .connect)
@@ -147,7 +147,8 @@ extension Worker {
         noteFailure(server, isLocal: isLocal)
     }
 
-    /// A socket that is being connected. Idle connections give their descriptors up for it.
+    /// Returns a socket on which a connect has started. If descriptors or ports have run out, evicts an idle link and
+    /// tries once more.
     mutating func connecting(_ address: SocketAddress) throws(SystemError) -> Int32 {
         do throws(SystemError) {
             return try Self.connecting(address)
@@ -172,12 +173,12 @@ extension Worker {
         }
     }
 
-    /// Our own shortage, which says nothing about the server.
+    /// Whether an errno indicates a local resource shortage rather than a server failure.
     private static func isLocal(_ code: Int32) -> Bool {
         [EMFILE, ENFILE, ENOBUFS, ENOMEM, EADDRNOTAVAIL, EAGAIN].contains(code)
     }
 
-    /// A link under way became ready: connected or failed.
+    /// Handles a readiness event on a link that is still connecting.
     mutating func connectionEvent(_ link: LinkSlot, _ readiness: Readiness) {
         if !links[link].channel.isClear { return shakeHands(link) }
         guard let isAccepted = isAccepted(link, readiness) else { return }
@@ -194,7 +195,7 @@ extension Worker {
         return true
     }
 
-    /// A connection was made, and its server is ready for a request.
+    /// Starts forwarding once the connection, including any TLS handshake, is established.
     mutating func connected(_ link: LinkSlot) {
         let slot = links[link].exchange
         links[link].isConnected = true
@@ -205,7 +206,7 @@ extension Worker {
         pump(slot)
     }
 
-    /// A connection wasn't made (refused, unreachable, timed out): nothing was sent, so any request goes elsewhere.
+    /// Handles a failed connect (refused, unreachable, timed out). Nothing was sent, so any request can be retried.
     mutating func connectFailed(_ link: LinkSlot, isLocal: Bool) {
         let slot = links[link].exchange
         let server = Int(links[link].server)
@@ -225,7 +226,7 @@ extension Worker {
         suspect(server)
     }
 
-    /// Asks for a probe of this server, at most ten times a second.
+    /// Requests an immediate health check of this server, at most ten times a second.
     mutating func suspect(_ server: Int) {
         guard nowMs >= servers[server].suspectedMs + 100 else { return }
         servers[server].suspectedMs = nowMs
@@ -239,9 +240,9 @@ extension Worker {
         let wasReused = links[link].isReused
         let isUntouched = links[link].channel.isUntouched
         logCause(slot, .server, .head)
-        // It was reached: silence before that is no reason to try the same servers again.
+        // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
         exchanges[slot].timedOut = false
-        // Kept for another connection to the same server.
+        // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
         let place = exchanges[slot].place
         exchanges[slot].place = -1
         dropLink(slot)
@@ -250,7 +251,8 @@ extension Worker {
             exchanges[slot].request.hasBuffer
             && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
         if wasReused && mayRepeat {
-            // Nobody's failure: it was closed while idle. Outside the budget; a fresh connection can't be stale.
+            // Not a server failure: the link was closed while idle. This retry is exempt from the budget, and cannot
+            // repeat, because a new connection cannot be stale.
             counters.add(.retries, slot: server)
             exchanges[slot].requestSent = 0
             if servers[server].isUsable, connect(slot, server) { return }
@@ -312,7 +314,7 @@ extension Worker {
         detach(slot, link)
         if links[link].trunk.isThere { return closeLink(link) }
         let server = Int(links[link].server)
-        // The last receive may have filled its buffer to the byte, so nothing is known of what follows: look.
+        // If the last receive filled its buffer exactly, more bytes may be waiting. Check the socket.
         if links[link].channel.isReadable, exchanges[slot].linkIsReusable, links[link].channel.isQuiet {
             links[link].channel.isReadable = false
         }
@@ -337,13 +339,13 @@ extension Worker {
         idleLinks += 1
     }
 
-    /// The idle link of a server that was used last; nil when the exchange may use none.
+    /// Takes the server's most recently used idle link; nil if the exchange cannot use any.
     private mutating func takeIdle(_ server: Int, for slot: ExchangeSlot) -> LinkSlot? {
         if backends[Int(exchanges[slot].backend)].rules.isBound { return nil }
         while servers[server].firstIdle.isThere {
             let link = servers[server].firstIdle
             unlinkIdle(link)
-            // Whoever can't be sent again has a look whether the link is still open.
+            // For a request that cannot be retried, check that the link is still open.
             if !isFresh(link) || !exchanges[slot].isIdempotent && !links[link].channel.isQuiet {
                 closeLink(link)
                 continue
@@ -353,8 +355,8 @@ extension Worker {
         return nil
     }
 
-    /// Whether an idle link is far from the end that the server, or the configuration, sets to it. The server's own end may be on
-    /// its way already when a request is sent (RFC 9112, 9.3.1).
+    /// Whether an idle link is safely within both the server's and the configured idle timeout. Otherwise a request
+    /// could race with the server's FIN (RFC 9112, 9.3.1).
     @inline(__always) func isFresh(_ link: LinkSlot) -> Bool {
         let idleMs = nowMs - links[link].idleSinceMs
         if links[link].idleMaxMs > 0, idleMs >= UInt64(links[link].idleMaxMs) { return false }
@@ -374,7 +376,7 @@ extension Worker {
         idleLinks -= 1
     }
 
-    /// An idle link became ready: it was closed, or the server speaks out of turn. Either way it is of no use.
+    /// Handles an event on an idle link. The link is closed if the server has closed it or has sent unexpected bytes.
     mutating func checkIdle(_ link: LinkSlot, _ readiness: Readiness) {
         if readiness.contains(.writable) { links[link].channel.isWritable = true }
         guard readiness != .writable, !links[link].channel.isQuiet else { return }

@@ -1,9 +1,9 @@
-// Worker+Settings: takes over new settings while clients are served.
+// Worker+Settings: applies new settings while clients are being served.
 //
-// What stays keeps its slot, its socket and its connections. A frontend that is gone goes on for a while: the kernel
-// takes no new connections for it (its socket was told so), those whose handshake is under way or done are accepted and
-// served, each response says close; after `ProxyLimits.leaveMs` what is queued is accepted a last time, the socket closes,
-// and idle clients with it. Nothing is cut.
+// Frontends and backends that remain keep their slots, sockets and connections. A removed frontend is drained. A socket
+// filter drops new connection attempts, connections whose TCP handshake has begun are still accepted and served, and
+// each response says `Connection: close`. After `ProxyLimits.leaveMs` the worker empties the accept queue, then closes
+// the socket and the idle clients. No request is interrupted.
 
 extension Worker {
     /// Runs between events, so allocation is fine here.
@@ -14,7 +14,7 @@ extension Worker {
         log.keepsQuery = settings.accessLog?.keepsQuery ?? true
         for entry in settings.backends { install(entry, settings.timeouts) }
         for slot in frontends.indices where !settings.frontends.contains(where: { $0.slot == slot }) {
-            // Its socket may have gone to the frontend that has the address now.
+            // The socket may have moved to another frontend that now has this address.
             let moved = listeners[slot].map { own in settings.frontends.contains { $0.socket === own } } ?? false
             if moved { stopListening(slot) }
             leave(slot)
@@ -63,7 +63,7 @@ extension Worker {
         }
     }
 
-    /// What another thread told before it was taken in: sockets that came and went without this worker seeing them.
+    /// Drains a frontend that was added and removed again before this worker read its mailbox.
     mutating func installLeaving(_ entry: FrontendEntry) {
         install(entry, entry.settings.timeouts ?? ProxyTimeouts())
         tables.rebuild(&frontends, buffers)
@@ -94,7 +94,7 @@ extension Worker {
                 nextLeaveMs = min(nextLeaveMs, frontends[slot].leaveMs)
                 continue
             }
-            // Out of places or descriptors: those in the queue have to wait, and the socket with them.
+            // At a connection limit or out of descriptors: keep the socket open until its accept queue can be emptied.
             guard acceptQueued(slot) else {
                 frontends[slot].leaveMs = nowMs + ProxyLimits.acceptPauseMs
                 nextLeaveMs = min(nextLeaveMs, frontends[slot].leaveMs)
@@ -106,7 +106,7 @@ extension Worker {
         }
     }
 
-    /// Accepts all that wait; false when that isn't possible now.
+    /// Empties the frontend's accept queue. Returns false if that is not possible now.
     private mutating func acceptQueued(_ slot: Int) -> Bool {
         guard frontends[slot].listener >= 0 else { return true }
         for _ in 0..<(Int(ProxyLimits.backlog) / ProxyLimits.acceptsPerTurnMax + 1) where !listenersPaused {

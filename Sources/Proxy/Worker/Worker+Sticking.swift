@@ -1,11 +1,12 @@
-// Worker+Sticking: keeps a client with the server that its cookie names, and gives it a cookie when another one answered.
+// Worker+Sticking: sticky sessions. Sends a client to the server that its cookie names, and sets a new cookie if
+// another server responds.
 //
-// A cookie counts while its server gets requests at all: one that is down, drained, in maintenance, removed, full, failing
-// just now, or a backup that isn't needed, is as good as none, and the request is balanced like a new client's. Whoever
-// answers, the client has that server's cookie afterwards. Where the backend has no cookie all this is a look at a number.
+// A cookie is honoured only while its server receives requests. If the server is down, drained, in maintenance,
+// removed, full, currently failing or an inactive backup, the request is balanced as if it had no cookie. The client
+// then gets the cookie of the server that responded. For a backend without a cookie, the cost is one comparison.
 
 extension Worker {
-    /// Which server has which fingerprint, from what a routing table says. Runs between requests.
+    /// Rebuilds the mapping between cookie fingerprints and servers. Runs between events.
     mutating func updateStick(_ backend: BackendSlots) {
         guard backends[backend.slot].stickName.hasBuffer else { return }
         var members: ContiguousArray<StickTable.Member> = []
@@ -14,7 +15,8 @@ extension Worker {
         backends[backend.slot].stick.update(backends[backend.slot].stickKeys, members)
     }
 
-    /// Notes which server the cookie of a request, whose head is in `from` and in `fields`, names.
+    /// Records the server that the request's cookie selects. The head is in `from`, and its parsed fields are in
+    /// `fields`.
     @inline(__always) mutating func findStick(_ slot: ExchangeSlot, _ from: BufferRange) {
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].stickName.hasBuffer else { return }
@@ -23,7 +25,8 @@ extension Worker {
         exchanges[slot].isStickFresh = meaning?.isFresh ?? false
     }
 
-    /// Of the first cookie of that name whose server gets requests. (A browser sends two when one was set for a narrower path.)
+    /// Decodes the first sticky cookie whose server receives requests. A browser sends two if one was set for a
+    /// narrower path.
     private mutating func stickMeaning(_ backend: Int, _ from: BufferRange) -> StickTable.Meaning? {
         for index in 0..<fields.count where fields[index].name == .cookie {
             let field = fields[index]
@@ -44,10 +47,10 @@ extension Worker {
         return nil
     }
 
-    /// What the response of the exchange's server says of the backend's cookie.
+    /// Decides whether the response sets the sticky cookie, and to which value.
     @inline(__always) mutating func cookieOrder(_ slot: ExchangeSlot, _ head: ResponseHead) -> CookieOrder {
         let backend = Int(exchanges[slot].backend)
-        // 100 and 103 are nobody's answer yet.
+        // Interim responses such as 100 and 103 get no cookie.
         guard backends[backend].stickName.hasBuffer, !head.isInterim || head.status == 101 else { return CookieOrder() }
         let server = Int(links[exchanges[slot].link].server)
         var order = CookieOrder(
@@ -59,7 +62,7 @@ extension Worker {
         return order
     }
 
-    /// Another one for each cookie, and nobody sees in it which worker of which node made it.
+    /// A new nonce for each cookie. It does not reveal which worker or node generated it.
     private mutating func cookieNonce() -> UInt64 {
         cookieCount += 1
         return sourceHash.hash(cookieCount, UInt64(index), .max)

@@ -1,29 +1,30 @@
-// Worker+TLS: clients that come over TLS. Their handshake comes before everything else that they say, but for that nothing of a
-// connection knows of it: `Channel` moves clear text.
+// Worker+TLS: TLS handshakes with clients. After the handshake, TLS is transparent to the rest of the worker, because
+// `Channel` reads and writes cleartext.
 //
-// A handshake takes up to a millisecond and a half. So a turn of the loop has time for few, the others queue, and clients that are served
-// already don't wait behind many that arrive.
+// A handshake takes up to 1.5 ms. Each turn of the loop therefore has a time budget for handshakes, and the others are
+// queued. So a burst of new clients does not delay established ones.
 
-/// A frontend's side of TLS. Each worker has one of its own, since threads that share a key wait for each other.
+/// A frontend's TLS server context. Each worker has its own, because threads that share a key contend for its lock.
 struct FrontendTLS {
     let settings: TLSServerSettings
     let server: TLSServer
 }
 
 extension Worker {
-    /// Takes over what a frontend's settings say of TLS. Connections that are open keep what they have.
+    /// Applies a frontend's TLS settings. Open connections keep their old settings.
     mutating func secure(_ frontend: Int, _ settings: TLSServerSettings?) {
         while secured.count <= frontend { secured.append(nil) }
         frontends[frontend].isSecure = settings != nil
         frontends[frontend].asksForCertificates = settings.map { $0.clientCertificates != .ignored } ?? false
         if secured[frontend]?.settings == settings { return }
-        // It was made once when the file was read, so only memory can be missing. Then clients are refused.
+        // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
+        // clients are refused.
         secured[frontend] = settings.flatMap { settings in
             (try? TLSServer(settings)).map { FrontendTLS(settings: settings, server: $0) }
         }
     }
 
-    /// Begins the handshake of a client that has sent nothing of its own yet.
+    /// Begins the TLS handshake of a new client.
     mutating func openTLS(_ slot: ConnectionSlot) {
         let frontend = Int(connections[slot].frontend)
         guard let session = secured[frontend]?.server.open(connections[slot].channel.descriptor) else {
@@ -31,7 +32,7 @@ extension Worker {
         }
         connections[slot].channel.secure(by: session)
         if !connections[slot].input.isEmpty {
-            // What came with a PROXY header.
+            // These bytes arrived together with the PROXY header.
             let isTaken = buffers.bytes(connections[slot].input, session.begin)
             guard isTaken else { return closeConnection(slot) }
         }
@@ -42,7 +43,7 @@ extension Worker {
         shakeHands(slot)
     }
 
-    /// Goes on with a handshake, behind those that wait already. State handshake.
+    /// Continues a handshake, or queues it if others are waiting or the turn's budget is used up. State: handshake.
     mutating func shakeHands(_ slot: ConnectionSlot) {
         if handshakes.isEmpty, handshakeNs < ProxyLimits.handshakeNsPerTurn { return goOnShaking(slot) }
         guard !connections[slot].isPending else { return }
@@ -50,7 +51,7 @@ extension Worker {
         handshakes.append(token(slot))
     }
 
-    /// The longest waiting first, while there is time for them in this turn.
+    /// Continues queued handshakes, oldest first, until the turn's time budget is used up.
     mutating func serveHandshakes() {
         while handshakeNs < ProxyLimits.handshakeNsPerTurn, let token = handshakes.popFirst() {
             let slot = ConnectionSlot(token.slot)
@@ -62,7 +63,7 @@ extension Worker {
 
     private mutating func goOnShaking(_ slot: ConnectionSlot) {
         let begunNs = System.bootNanoseconds()
-        // Whoever has left while he waited costs nothing more.
+        // Skip the handshake if the client disconnected while it was queued.
         let hasLeft = connections[slot].channel.peerClosed && connections[slot].channel.session?.hasBegun == false
         let outcome = hasLeft ? .failed(.closed) : connections[slot].channel.shakeHands()
         handshakeNs += System.bootNanoseconds() - begunNs
@@ -80,7 +81,7 @@ extension Worker {
             counters.add(.failedTLS, frontend: Int(connections[slot].frontend))
             counters.add(failure.figure, frontend: Int(connections[slot].frontend))
             notice(slot, failure)
-            // The client was told why, and is to read it: what it sends is thrown away for a while, as after a last answer.
+            // Use a lingering close, so that the client can read the TLS alert.
             connections[slot].channel.forgetTLS()
             closeAfterResponse(slot, isMidBody: false)
         }
@@ -108,9 +109,10 @@ extension Worker {
 }
 
 extension TLSPeer {
-    /// What servers are told. Clients' own fields of these names are removed (`FieldTable`).
+    /// The header fields that describe the certificate to servers. `FieldTable` removes fields with these names that
+    /// the client sent.
     fileprivate var fields: ContiguousArray<UInt8> {
-        // A subject is escaped already (RFC 4514); nothing that ends a line may ever get here.
+        // The subject is already escaped (RFC 4514). This also guarantees that no line break reaches the header.
         let subject = subject.utf8.map { 0x20...0x7e ~= $0 ? $0 : UInt8(ascii: "?") }
         return ContiguousArray("X-Client-Cert-Subject: ".utf8) + subject
             + "\r\nX-Client-Cert-Fingerprint: \(fingerprint)\r\n".utf8

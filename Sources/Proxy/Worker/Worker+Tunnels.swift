@@ -1,11 +1,11 @@
-// Worker+Tunnels: connections whose bytes are forwarded as they come: those of TCP frontends, and upgraded ones.
+// Worker+Tunnels: forwards bytes without parsing, for TCP frontends and upgraded connections.
 //
-// An exchange is a tunnel from the server's accept (TCP) or from its 101 (upgrade) on, and can't be tried again then: the
-// server may have spoken, or have heard. Each direction is a `Flow`. How the ends are told:
-//   end of one direction   passed on behind its last byte; the other direction goes on (half-closed)
-//   both ended             both sockets are closed
-//   a side is reset        what it sent before is passed on, what is on its way to it is dropped, the other side is reset
-//   timeout, stop          a side that wasn't told the end of its stream is reset, so that it can't take the cut for one
+// An exchange becomes a tunnel when the server accepts (TCP) or responds with 101 (upgrade). From then on it cannot be
+// retried, because the server may have sent or received data. Each direction is a `Flow`. A tunnel ends as follows:
+//   EOF from one side   forwarded after the last byte; the other direction continues (half-closed)
+//   EOF from both       both sockets are closed
+//   reset by one side   its earlier bytes are forwarded, bytes for it are dropped, and the other side is reset
+//   timeout or stop     a side that has not been sent EOF is reset, so that it sees the stream as incomplete
 
 /// Both directions of a tunnel.
 struct Tunnel: BitwiseCopyable {
@@ -14,16 +14,16 @@ struct Tunnel: BitwiseCopyable {
     var down = Flow()
     var clientBroke = false
     var serverBroke = false
-    /// When something moved, or ended, last.
+    /// The time of the last data or EOF.
     var movedMs: UInt64 = 0
-    /// The kernel asks both ends from time to time whether they are there.
+    /// TCP keepalive is enabled on both sockets.
     var isProbed = false
 
     var isHalfClosed: Bool { up.isEnded || down.isEnded }
 }
 
 extension Worker {
-    /// A connection of a TCP frontend: connects it to a server.
+    /// Connects a client of a TCP frontend to a server.
     /// - Parameter chosen: the slot of a backend; nil: the frontend's own.
     /// - Parameter serverName: from the ClientHello, if TLS passes through and the frontend has read it.
     mutating func openStream(_ slot: ConnectionSlot, backend chosen: Int32? = nil, serverName: [UInt8]? = nil) {
@@ -44,8 +44,8 @@ extension Worker {
         findServer(exchange)
     }
 
-    /// Ends a TCP connection that gets no server, in order: clients take a reset for a broken network. What they sent is read, since it
-    /// would make the close a reset.
+    /// Gracefully closes a TCP connection for which no server is available, because clients interpret a reset as a
+    /// network failure. The client's bytes are read first: unread bytes would turn the close into a reset.
     mutating func refuseStream(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         counters.add(.errors)
@@ -54,7 +54,7 @@ extension Worker {
         closeAfterResponse(connection, isMidBody: false)
     }
 
-    /// From now on bytes go both ways as they come. Those that are here already go first.
+    /// Turns the exchange into a tunnel. Bytes that are already buffered are forwarded first.
     mutating func openTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         if exchanges[slot].isTCP, let header = requestHeader(slot) {
@@ -73,7 +73,7 @@ extension Worker {
         if exchanges.isCurrent(slot, generation) { pumpTunnel(slot) }
     }
 
-    /// Moves bytes both ways as far as they go now, and passes ends on.
+    /// Moves bytes in both directions until the sockets would block, and forwards EOF.
     mutating func pumpTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let link = exchanges[slot].link
@@ -81,7 +81,7 @@ extension Worker {
         if tunnels[place].clientBroke { breakClient(slot, place) }
         if tunnels[place].serverBroke { breakServer(link, place) }
         var isUnfinished = false
-        // A broken side may be found out by writing to it: what it said before is then read here, too.
+        // A write may reveal that a side is broken. The bytes that it sent earlier are then still read here.
         if !tunnels[place].down.isPassedOn { isUnfinished = moveDown(slot, link, place) }
         if !tunnels[place].up.isPassedOn, moveUp(slot, link, place) { isUnfinished = true }
         if tunnels[place].serverBroke, !tunnels[place].down.isEnded, moveDown(slot, link, place) {
@@ -93,18 +93,18 @@ extension Worker {
         if isUnfinished { serveLater(slot) }
     }
 
-    // MARK: silence
+    // MARK: inactivity
 
     private mutating func tunnelEndMs(_ slot: ExchangeSlot, _ place: Slot<Tunnel>) -> UInt64 {
         let timeouts = backends[Int(exchanges[slot].backend)].timeouts
         return tunnels[place].movedMs + UInt64(tunnels[place].isHalfClosed ? timeouts.halfClosedMs : timeouts.tunnelMs)
     }
 
-    /// Nothing has moved for a while: whether that was too long, or one of the two ends is gone without a word (a machine that
-    /// lost its power or its cable). Otherwise it is looked at again.
+    /// Closes an inactive tunnel if its timeout has expired or a peer has vanished, for example after a power or cable
+    /// failure. Otherwise schedules another check.
     ///
-    /// WHY not TCP_USER_TIMEOUT: it also ends connections whose reader is alive and pauses. Of a silent end the kernel asks
-    /// (SO_KEEPALIVE) whether it is there; one that was sent something has to acknowledge it.
+    /// WHY not TCP_USER_TIMEOUT: it also closes connections whose reader is alive but has paused. Instead, the kernel
+    /// probes an idle peer (SO_KEEPALIVE), and a peer that was sent data must acknowledge it.
     mutating func endSilentTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let place = exchanges[slot].tunnel
@@ -124,7 +124,7 @@ extension Worker {
         timers.set(slot.timer, deadlineMs: isSettled ? endMs : min(endMs, nowMs + ProxyLimits.tunnelRecheckMs))
     }
 
-    /// - Parameter server: which is gone; nil: the client is, or both were silent for too long.
+    /// - Parameter server: the server that has vanished; nil if the client has vanished or the tunnel timed out.
     private mutating func lose(_ slot: ExchangeSlot, server: Int? = nil) {
         let connection = exchanges[slot].connection
         if let server {
@@ -137,7 +137,8 @@ extension Worker {
         closeConnection(connection)
     }
 
-    /// Ends whatever a server has under way, which the nodes agree is down: requests that can go elsewhere do.
+    /// Ends all exchanges of a server that the nodes agree is down. Requests are retried on other servers where
+    /// possible.
     mutating func resetExchanges(of server: Int) {
         for link in links.slots where links.isTaken(link) && Int(links[link].server) == server {
             let slot = links[link].exchange
@@ -156,7 +157,7 @@ extension Worker {
         }
     }
 
-    /// True when it had its share of this turn and isn't through.
+    /// Moves bytes from the client to the server. Returns true if the turn's budget ran out and more could move.
     private mutating func moveUp(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
         var ends = FlowEnds(source: connections[connection].channel, sink: links[link].channel)
@@ -179,7 +180,7 @@ extension Worker {
         return false
     }
 
-    /// The same for the other direction.
+    /// Like `moveUp`, from the server to the client.
     private mutating func moveDown(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
         var ends = FlowEnds(source: links[link].channel, sink: connections[connection].channel)
@@ -205,7 +206,7 @@ extension Worker {
 
     // MARK: ends
 
-    /// The client takes nothing any more; what it sent before is still read, and then there is its end.
+    /// Marks the client as broken. Bytes for it are dropped, but its earlier bytes are still read up to EOF.
     private mutating func breakClient(_ slot: ExchangeSlot, _ place: Slot<Tunnel>) {
         let connection = exchanges[slot].connection
         tunnels[place].clientBroke = true
@@ -219,7 +220,7 @@ extension Worker {
         links[link].channel.isReadable = true
     }
 
-    /// A flow whose bytes nobody wants any more.
+    /// Discards a flow's bytes and marks it as ended.
     private mutating func drop(_ flow: Flow) -> Flow {
         var flow = flow
         flow.release(buffers, &pipes)
@@ -227,7 +228,7 @@ extension Worker {
         return flow
     }
 
-    /// Tells each side the end of its stream when it has got everything before; true when there is nothing left to do.
+    /// Sends EOF to each side that has received all of its bytes. Returns true if the tunnel is finished.
     private mutating func passEndsOn(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
         let (upIsOver, downIsOver) = (tunnels[place].up.isOver, tunnels[place].down.isOver)
@@ -260,7 +261,7 @@ extension Worker {
         return upIsOver && downIsOver
     }
 
-    /// Gives back what a tunnel has, and makes the coming close a reset for a side that wasn't told its stream's end.
+    /// Releases the tunnel's resources. A side that has not been sent EOF is reset when its socket closes.
     mutating func closeTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let place = exchanges[slot].tunnel

@@ -1,48 +1,50 @@
-// Worker: one data-plane thread: its reactor, listeners, clients' connections, exchanges, links to servers, pools and timers.
+// Worker: one data-plane thread with its reactor, listeners, client connections, exchanges (requests), links (server
+// connections), pools and timers.
 //
-// Shares nothing with other workers; hears from the control thread through its mailbox and speaks through counters and
-// suspicions. One clock read per turn of the loop. The request path allocates nothing, touches no reference and takes
-// no lock (except for the few requests that are sampled): everything it uses is a slot in a flat table or a number. What requests need is
-// `mutating` also where it only reads: Swift hands other methods a copy of the whole worker. The verbs are in the extensions:
-//   Worker+Phases    a request's way from its head to its server, step by step
-//   Worker+Clients   accept connections, close them
-//   Worker+Heads     read request heads, answer by ourselves
-//   Worker+Servers   choose, connect, retry, pool
-//   Worker+Descriptors  who gives up a connection when there are too many
-//   Worker+ServerTable  which servers there are
-//   Worker+Keys      what a request's server is chosen by
-//   Worker+Sticking  the cookie that keeps a client with its server
-//   Worker+TLS       handshakes with clients
-//   Worker+ServerTLS handshakes with servers
-//   Worker+HTTP2     clients that speak HTTP/2
-//   Worker+ServerHTTP2  servers that speak it
-//   Worker+ServerName  which backend a TLS connection is for
-//   Worker+Rules     what a frontend's rules say of a request
-//   Worker+Passwords requests that are asked for a password
-//   Worker+Requests  forward a request upwards
-//   Worker+Responses forward a response downwards, finish the exchange
-//   Worker+Preface   PROXY headers
-//   Worker+Tunnels   TCP and upgraded connections
-//   Worker+Events    readiness, deadlines, mail
-//   Worker+Protection limits per source, slow clients
-//   Worker+Log       what the access log is told
-//   Worker+Sample    the traffic sample
-//   Worker+Queues    limits on connections, requests that wait for a server
-//   Worker+Outliers  servers that fail again and again
-//   Worker+Settings  new settings while it runs
-//   Worker+BoundLinks  connections to servers that one client has to itself
-//   Worker+Notices   why messages are refused
+// A worker receives commands from the control thread through its mailbox, and reports back through counters and
+// suspicions (servers that failed). It reads the clock once per turn of its event loop. The request path does not
+// allocate, count references or lock (except for the few sampled requests): it uses only numbers and slots in flat
+// tables. Methods on the request path are `mutating` even if they only read, because Swift passes other methods a copy
+// of the whole worker. The methods are in these extensions:
+//   Worker+Phases       the steps from a request's head to its server
+//   Worker+Clients      accepting and closing client connections
+//   Worker+Heads        reading request heads, sending local responses
+//   Worker+Servers      server selection, connecting, retries, pooling
+//   Worker+Descriptors  evicting idle connections when file descriptors run out
+//   Worker+ServerTable  installing server lists
+//   Worker+Keys         keys for hash balancing
+//   Worker+Sticking     sticky sessions by cookie
+//   Worker+TLS          handshakes with clients
+//   Worker+ServerTLS    handshakes with servers
+//   Worker+HTTP2        HTTP/2 clients
+//   Worker+ServerHTTP2  HTTP/2 servers
+//   Worker+ServerName   routing TCP connections by SNI
+//   Worker+Rules        applying a frontend's rules to a request
+//   Worker+Passwords    basic authentication
+//   Worker+Requests     forwarding a request to its server
+//   Worker+Responses    forwarding a response to its client
+//   Worker+Preface      PROXY headers
+//   Worker+Tunnels      TCP and upgraded connections
+//   Worker+Events       readiness, deadlines, mail
+//   Worker+Protection   limits per source address, slow clients
+//   Worker+Log          access log records
+//   Worker+Sample       the traffic sample
+//   Worker+Queues       connection limits, and requests that wait for a server
+//   Worker+Outliers     outlier detection
+//   Worker+Settings     applying new settings at run time
+//   Worker+BoundLinks   server connections that are bound to one client
+//   Worker+Notices      reporting why messages are refused
 
 import CLinux
 
 struct Worker: ~Copyable {
-    /// What a reactor's token means here.
+    /// The values of `Token.kind` that a worker uses.
     enum TokenKind {
         static let mailbox: UInt8 = 0
         static let listener: UInt8 = 1
         static let client: UInt8 = 2
         static let server: UInt8 = 3
-        /// Only in the worker's own list of those that have more to do.
+        /// Used only in `pending`; never registered with the reactor.
         static let exchange: UInt8 = 4
     }
 
@@ -55,56 +57,57 @@ struct Worker: ~Copyable {
     let reactor: Reactor
     let mailbox: Mailbox
     let suspicions: SuspicionBox
-    /// Where refused messages and shortages are told, and which were in this second.
+    /// Reports refused messages and resource shortages. `noticed` holds the causes already reported in this second.
     let notices: NoticeBox
     var noticed = NoticedCauses()
-    /// Keeps the words that `counters` writes.
+    /// Owns the memory that `counters` writes.
     let counterBlock: Counters
     let counters: CounterWriter
 
     var frontends: ContiguousArray<FrontendState> = []
-    /// Of `frontends`, by slot; looked at only where `limitsSources`.
+    /// Indexed by frontend slot. Read only if the frontend has `limitsSources`.
     var sourceLimits: ContiguousArray<SourceLimits> = []
-    /// Keeps the words that `sourceCounts` changes, for all workers.
+    /// Owns the memory behind `sourceCounts`, which all workers share.
     let sourceTable: SourceTable
     let sourceCounts: SourceCounts
     let sourceHash: SourceHash
-    /// Cookies that were made here.
+    /// The number of sticky cookies that this worker has generated.
     var cookieCount: UInt64 = 0
-    /// Ids that requests got here, what they begin with, and what makes the rest of numbers.
+    /// State for generating request IDs: a counter, a random first half, and the hash that turns the counter into the
+    /// second half.
     var idCount: UInt64 = 0
     let idStart: UInt64
     let idHash: SipHash
-    /// What is known of credentials, and who looks at others.
+    /// The cache of password check results, and the thread that checks credentials that are not cached.
     var passwords = PasswordMemory()
     let passwordThread: Passwords
-    /// Keeps the words that `concurrency` changes, for all workers.
+    /// Owns the memory behind `concurrency`, which all workers share.
     let concurrencyTable: ConcurrencyTable
     let concurrency: ConcurrencyLimits
-    /// Its number among the workers, and what wakes each of them.
+    /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
     var waits = WaitTable()
-    /// Backends, by slot, whose queue is to be looked at in this turn.
+    /// The slots of the backends whose queues must be served in this turn.
     var dueQueues: ContiguousArray<Int32> = []
     var queueTickMs: UInt64 = 0
-    /// Frontends that have as many clients as they may have, and whether to look if they still do.
+    /// The number of frontends paused at their connection limit, and whether to check if they can resume.
     var pausedFrontends = 0
     var mustResume = false
-    /// Of `frontends`, by slot; nil for those in clear text.
+    /// TLS contexts by frontend slot; nil for cleartext frontends.
     var secured: ContiguousArray<FrontendTLS?> = []
-    /// Of `backends`, by slot; nil for those in clear text.
+    /// TLS contexts by backend slot; nil for cleartext backends.
     var securedBackends: ContiguousArray<BackendTLS?> = []
-    /// By connection: what servers are told of its client's certificate.
+    /// By connection slot: the header fields that describe the client's certificate to servers.
     var certificates: ContiguousArray<ContiguousArray<UInt8>> = []
-    /// Authorities' questions whether a name leads here; as a rule none.
+    /// Pending ACME http-01 challenges; usually empty.
     var challenges: [HTTPChallenge] = []
-    /// Clients whose TLS handshake waits for its turn, and how long handshakes have taken in this turn of the loop.
+    /// Clients whose TLS handshake is queued, and the time spent on handshakes in this turn of the loop.
     var handshakes = FIFO<Token>()
     var handshakeNs: UInt64 = 0
     /// Keeps the sockets of `frontends` open, by slot.
     var listeners: ContiguousArray<ListenerSocket?> = []
-    /// When the next frontend that was removed stops listening; `.max` when none was.
+    /// The time at which the next removed frontend stops listening; `.max` if there is none.
     var nextLeaveMs = UInt64.max
     var listenersPaused = false
     var resumeAcceptMs: UInt64 = 0
@@ -114,38 +117,39 @@ struct Worker: ~Copyable {
     var links: Slab<ServerLink>
     var tunnels: Slab<Tunnel>
     var pipes: PipePool
-    /// Of all sessions of HTTP/2.
+    /// State that all of this worker's HTTP/2 sessions share.
     let http2: HTTP2Shared
-    /// Until when answers over HTTP/2 gather before they leave, in microseconds; 0: they don't. And whether it rested for them last.
+    /// The end of the period in which HTTP/2 output is batched, in microseconds (0: not batching), and whether the
+    /// worker has already slept to wait for more output.
     var gatherUntilUs: UInt64 = 0
     var hasRested = false
-    /// By connection: what its client connected to, for those whose PROXY header said it.
+    /// By connection slot: the destination address from the PROXY header, if it had one.
     var destinations: ContiguousArray<SocketAddress> = []
     var servers: ContiguousArray<ServerState> = []
-    /// Of `servers`.
+    /// Indexed like `servers`.
     var serverNames: ContiguousArray<ServerNames> = []
     var backends: ContiguousArray<BackendState> = []
-    /// What the control thread said last.
+    /// The latest server lists from the control thread.
     var serverTable: [BackendSlots] = []
     let buffers: BufferPool
     /// A buffer for rewriting response heads.
     let scratch: Int32
     var fields: FieldTable
     var timers: TimerWheel
-    /// Keeps the memory that `sample` changes, for all workers.
+    /// Owns the memory behind `sample`, which all workers share.
     let sampleStore: SampleStore
     let sample: SampleTable
     var sampleGate: SampleGate
     var log: RequestLog
-    /// Wakes the log's thread.
+    /// The eventfd that wakes the access log thread.
     let logWake: Int32
-    /// What `frontends` point into.
+    /// The tables that the entries of `frontends` index into.
     var tables = FrontendTables()
-    /// The time of day as HTTP writes it, not older than a second while something happens.
+    /// The current time as an HTTP date. At most a second old while the worker has events.
     let date: BufferRange
     var dateDueMs: UInt64 = 0
 
-    /// Connections and exchanges that have more to do without waiting for an event, by token; each gets a turn in the next round.
+    /// The tokens of connections and exchanges that can continue without an event. Each is served in the next round.
     var pending: ContiguousArray<UInt64> = []
 
     /// Clients that aren't registered with the reactor.
@@ -154,18 +158,19 @@ struct Worker: ~Copyable {
     /// The time of this turn of the loop.
     var nowMs: UInt64
     var nowUs: UInt64
-    /// What had happened by then is looked at, and deadlines are held against it.
+    /// The time up to which all events have been handled. Deadlines are compared with this time.
     var seen: SeenTime
     var idleLinks = 0
-    /// Where the next client without a request is looked for.
+    /// The slot at which the search for an idle client continues.
     var idleLook = 0
     var purgeMs: UInt64 = 0
     var isDraining = false
     var isStopping = false
 
     /// - Parameters:
-    ///   - index: its place among the workers.
-    ///   - settings: those that a worker has for life: how much memory it may come to use. The rest comes by mail.
+    ///   - index: the worker's index among all workers.
+    ///   - settings: provide the memory limits, which are fixed for the worker's lifetime. All other settings arrive
+    ///     through the mailbox.
     ///   - reactor: has the mailbox registered as `Token(kind: 0, slot: 0)`.
     init(
         _ settings: ProxySettings, reactor: consuming Reactor, mailbox: Mailbox, counters: Counters,
@@ -200,7 +205,7 @@ struct Worker: ~Copyable {
         let connections = settings.limits.connectionPlaces
         self.connections = Slab(capacity: connections)
         exchanges = Slab(capacity: connections)
-        // As many in use as there are exchanges, and as many idle.
+        // One active link per exchange, and as many idle links.
         links = Slab(capacity: 2 * connections)
         tunnels = Slab(capacity: connections)
         pipes = PipePool(max: settings.limits.workerPipesMax)
@@ -218,7 +223,7 @@ struct Worker: ~Copyable {
         unwatched.reserveCapacity(ProxyLimits.unwatchedMax)
     }
 
-    /// Turns the loop until told to stop.
+    /// Runs the event loop until the control thread stops it.
     mutating func run() {
         while !isStopping {
             clinux_leave_request()
@@ -231,11 +236,11 @@ struct Worker: ~Copyable {
         http2.free()
     }
 
-    /// Reacts to what the reactor's last wait brought, and to the time.
+    /// Runs one turn of the loop: handles the events of the reactor's last wait, then expired deadlines.
     /// - Parameters:
-    ///   - count: the reactor's events.
-    ///   - most: that it was asked for; nil: as many as it takes.
-    ///   - timeUs: of the boot clock; a test has one of its own.
+    ///   - count: the number of events that the wait returned.
+    ///   - most: the number of events that was requested; nil: the reactor's maximum.
+    ///   - timeUs: the boot clock, or a test's simulated clock.
     @inline(__always) mutating func turn(_ count: Int, of most: Int? = nil, atUs timeUs: UInt64) {
         let askedMs = nowMs
         handshakeNs = 0
@@ -257,7 +262,7 @@ struct Worker: ~Copyable {
         if log.hasNews, log.mustWake() { System.signal(logWake) }
     }
 
-    /// What requests need not do themselves; while something happens, once a second.
+    /// Does housekeeping off the request path, once a second while the worker has events.
     private mutating func eachSecond() {
         noticed = NoticedCauses()
         buffers.trim()

@@ -1,11 +1,12 @@
-// WorkerSettings: what a worker runs by, as one snapshot that replaces the one before, and what it makes of it.
+// WorkerSettings: a snapshot of a worker's settings, and the frontend and backend state that the worker derives from
+// it.
 //
-// The control thread makes the snapshot and never changes it again. A worker takes it over between two events
-// (Worker+Settings) and turns it into flat tables: what the request path asks is a number in a slot.
+// The control thread creates each snapshot and never modifies it. A worker applies it between two events
+// (Worker+Settings) and converts it to flat tables, so the request path only reads numbers by slot.
 
-/// Everything a worker is told of the file.
+/// The part of the configuration that a worker needs.
 struct WorkerSettings: Sendable {
-    /// Counts up; the worker says which one it runs by.
+    /// Increases with each snapshot. The worker reports the generation that it uses.
     let generation: Int
     let frontends: [FrontendEntry]
     let backends: [BackendEntry]
@@ -14,7 +15,7 @@ struct WorkerSettings: Sendable {
     let accessLog: AccessLogSettings?
 }
 
-/// What all workers share.
+/// The objects that all workers share.
 struct WorkerShares: Sendable {
     let suspicions: SuspicionBox
     let notices: NoticeBox
@@ -24,16 +25,16 @@ struct WorkerShares: Sendable {
     let concurrency: ConcurrencyTable
     let passwords: Passwords
     let sample: SampleStore
-    /// Of the workers' mailboxes.
+    /// The eventfds of the workers' mailboxes.
     let wakes: [Int32]
 }
 
 struct FrontendEntry: Sendable {
     let slot: Int
     let settings: FrontendSettings
-    /// The slot of its backend.
+    /// The slot of the default backend.
     let backend: Int
-    /// The slots of the backends of its routes and of its rules, in their order; -1 for a rule that names none.
+    /// The backend slot of each route and of each rule, in order; -1 for a rule without a backend.
     let routes: [Int]
     let ruled: [Int]
     let socket: ListenerSocket
@@ -44,7 +45,7 @@ struct BackendEntry: Sendable {
     let settings: BackendSettings
 }
 
-/// Some of the elements of a table.
+/// A range of a table's elements.
 struct TablePart: BitwiseCopyable {
     var first: Int32 = 0
     var count: Int32 = 0
@@ -56,52 +57,53 @@ struct TablePart: BitwiseCopyable {
     var range: Range<Int> { Int(first)..<Int(first + count) }
 }
 
-/// What a worker keeps for a frontend. Connections name it by its slot; it outlives its place in the settings until
+/// A worker's state for one frontend. Connections refer to it by slot, so the state of a removed frontend is kept until
 /// they have ended.
 struct FrontendState: BitwiseCopyable {
-    /// The listening socket, -1 when there is none (any more).
+    /// The listening socket; -1 if there is none.
     var listener: Int32 = -1
     /// The slot of the backend that gets the requests.
     var backend: Int32 = 0
     var rules = FrontendRules()
-    /// Its clients come over TLS: `Worker.secured`; and are asked for certificates.
+    /// Whether clients use TLS (see `Worker.secured`), and whether they are asked for certificates.
     var isSecure = false
     var asksForCertificates = false
-    /// It is no longer in the settings: each response tells its client to close.
+    /// The frontend has been removed from the settings, so each response closes its connection.
     var isLeaving = true
-    /// Its clients are under limits: `Worker.sourceLimits`.
+    /// The frontend has limits per source address: see `Worker.sourceLimits`.
     var limitsSources = false
-    /// Its clients are counted, all workers together; it has all it may have, and doesn't accept.
+    /// Whether the frontend has a connection limit across all workers, and whether it has stopped accepting at that
+    /// limit.
     var isLimited = false
     var isPaused = false
-    /// When it stops listening, if it is leaving and still listens.
+    /// The time at which a removed frontend stops listening; otherwise `.max`.
     var leaveMs = UInt64.max
-    /// What its clients may take.
+    /// The timeouts that apply to clients.
     var timeouts = ProxyTimeouts()
-    /// Its trusted proxies, in the worker's `tables.networks`.
+    /// The trusted proxies, as a range of the worker's `tables.networks`.
     var firstNetwork: Int32 = 0
     var networkCount: Int32 = 0
-    /// Behind them, the networks whose clients begin with a PROXY header.
+    /// The number of networks that must send a PROXY header. They follow the trusted proxies in the table.
     var proxyCount: Int32 = 0
-    /// Behind them, those that are under no limit.
+    /// The number of networks that are exempt from limits per source. They come last.
     var exemptCount: Int32 = 0
-    /// Which requests go to other backends, in `tables.routes`.
+    /// The frontend's routes, as a range of `tables.routes`.
     var firstRoute: Int32 = 0
     var routeCount: Int32 = 0
-    /// What is done with which requests, in `tables.rules`, and what that may change.
+    /// The frontend's rules and their header changes, as ranges in `tables.rules`.
     var firstRule: Int32 = 0
     var ruleCount: Int32 = 0
     var requestChanges = TablePart()
     var responseChanges = TablePart()
-    /// The bits of those rules that fit every request.
+    /// The bits of the rules that match every request.
     var commonRules: UInt64 = 0
-    /// Another number for each other set of rules; 0 is none's.
+    /// The version of the rule set. Starts at 1, because 0 marks an exchange for which no rules were evaluated.
     var ruleset: Int32 = 1
-    /// Its first answer, in `tables.answers`.
+    /// The index of the frontend's first local response in `tables.answers`.
     var firstAnswer: Int32 = 0
 
-    /// Takes over what the settings say; connections that are open go by it from their next request.
-    /// - Parameter common: for a frontend that has no timeouts of its own.
+    /// Applies new settings. Open connections use them from their next request on.
+    /// - Parameter common: the timeouts to use if the frontend has none of its own.
     mutating func adopt(_ entry: FrontendEntry, _ common: ProxyTimeouts) {
         backend = Int32(entry.backend)
         rules = entry.settings.rules
@@ -114,39 +116,39 @@ struct FrontendState: BitwiseCopyable {
 }
 
 extension BackendRules {
-    /// Connections to its servers serve the client they were made for, and no other.
+    /// Each server connection serves only the client that it was opened for.
     @inline(__always) var isBound: Bool { reuse == .never }
-    /// So many errors in a row set a server aside, 0: none do.
+    /// The number of consecutive errors that makes a server an outlier; 0: outlier detection is off.
     @inline(__always) var outlierErrors: Int { outlier?.errors ?? 0 }
 }
 
-/// What a worker keeps for a backend. Removed ones stay until their requests have ended.
+/// A worker's state for one backend. A removed backend's state is kept until its requests have ended.
 struct BackendState {
     private(set) var rules: BackendRules
     var balancer: Balancer
-    /// Host for HTTP/1.0 requests that name none: the backend's name, in a buffer that is never given back.
+    /// The Host for HTTP/1.0 requests that have none: the backend's name, in a buffer that is never released.
     var host = BufferRange()
-    /// What a request's key is.
+    /// The part of a request that hash balancing uses.
     var keyKind = RequestKey.none
-    /// The name of the field or cookie that has it, in `host`'s buffer.
+    /// The name of the header field or cookie to hash, stored in `host`'s buffer.
     var keyName = BufferRange()
-    /// The name of the cookie that keeps clients with their servers, in `host`'s buffer; no buffer: there is none.
+    /// The name of the sticky cookie, stored in `host`'s buffer. Has no buffer if the backend has no sticky cookie.
     var stickName = BufferRange()
     var isStickSecure = false
     var stickSite = SameSite.lax
-    /// Its servers speak TLS: `Worker.securedBackends`.
+    /// The servers use TLS: see `Worker.securedBackends`.
     var isSecure = false
     var stickKeys: ContiguousArray<StickKey> = []
     var stick = StickTable()
-    /// One of its servers has a limit.
+    /// At least one server has a connection limit.
     var isLimited = false
-    /// Requests that wait for a place at one of its servers.
+    /// Requests that wait for a server to drop below its connection limit.
     var queue = WaitQueue()
-    /// It stands in the worker's list of queues to be looked at.
+    /// The backend is in `Worker.dueQueues`.
     var isDue = false
 
     var budget: RetryBudget
-    /// What its servers may take.
+    /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
 
     init(_ settings: BackendSettings, nowMs: UInt64) {
@@ -155,14 +157,14 @@ struct BackendState {
         budget = RetryBudget(settings.retries, nowMs: nowMs)
     }
 
-    /// Each with a seed of its own: workers that draw alike would choose alike.
+    /// Creates a balancer with a random seed. With equal seeds, all workers would choose the same servers.
     private static func balancer(_ settings: BackendSettings) -> Balancer {
         var generator = SystemRandomNumberGenerator()
         return Balancer(settings.balance, seed: generator.next())
     }
 
-    /// Takes over what the settings say; requests go by it from the next one on. The servers follow with their table.
-    /// - Parameter common: for a backend that has no timeouts of its own.
+    /// Applies new settings, starting with the next request. The server list is installed separately.
+    /// - Parameter common: the timeouts to use if the backend has none of its own.
     mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts) {
         rules = settings.rules
         if balancer.balance != settings.balance { balancer = Self.balancer(settings) }

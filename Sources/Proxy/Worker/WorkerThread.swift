@@ -4,11 +4,11 @@
 import CLinux
 import Glibc
 
-/// Owns a worker. Made and started on one thread; from then on only the started thread touches the worker. A test may turn its loop
-/// in place of starting it.
+/// Owns a worker. One thread creates and starts it; after that only the new thread accesses the worker. A test may call
+/// `Worker.turn` instead of starting the thread.
 final class WorkerThread: @unchecked Sendable {
-    // WHY: cache lines in which nothing changes, before and behind what the worker changes with each request: what stands next to
-    // this object may be another worker.
+    // WHY: padding against false sharing. The worker's fields change with each request, and the adjacent object in
+    // memory may be another worker.
     private let before = SIMD64<UInt8>()
     var worker: Worker
     private let behind = SIMD64<UInt8>()
@@ -20,7 +20,7 @@ final class WorkerThread: @unchecked Sendable {
         self.index = index
     }
 
-    /// - Throws: when the system has no room for another thread.
+    /// - Throws: if the system cannot create another thread.
     func start() throws(SystemError) {
         var thread = pthread_t()
         let reference = Unmanaged.passRetained(self)
