@@ -45,67 +45,67 @@ final class Counters: @unchecked Sendable {
     /// The writing thread's handle. Valid for as long as this object lives.
     var writer: CounterWriter { CounterWriter(words: words) }
 
-    fileprivate static func index(_ figure: ServerMetric, _ slot: Int) -> Int {
-        serversAt + slot * perServer + figure.rawValue
+    fileprivate static func index(_ metric: ServerMetric, _ slot: Int) -> Int {
+        serversAt + slot * perServer + metric.rawValue
     }
 
     /// The index of a server's latency sum, which its buckets follow.
     fileprivate static func latency(ofServer slot: Int) -> Int { serversAt + slot * perServer + latencyAt }
 
-    fileprivate static func index(_ figure: FrontendMetric, _ slot: Int) -> Int {
-        frontendsAt + slot * FrontendMetric.allCases.count + figure.rawValue
+    fileprivate static func index(_ metric: FrontendMetric, _ slot: Int) -> Int {
+        frontendsAt + slot * FrontendMetric.allCases.count + metric.rawValue
     }
 
-    fileprivate static func index(_ figure: BackendMetric, _ slot: Int) -> Int {
-        backendsAt + slot * BackendMetric.allCases.count + figure.rawValue
+    fileprivate static func index(_ metric: BackendMetric, _ slot: Int) -> Int {
+        backendsAt + slot * BackendMetric.allCases.count + metric.rawValue
     }
 
     // WHY acquire and release: a reader that sees a new `generation` must also see everything that the worker counted
     // before.
-    func read(_ figure: WorkerMetric) -> Int { words[figure.rawValue].load(ordering: .acquiring) }
+    func read(_ metric: WorkerMetric) -> Int { words[metric.rawValue].load(ordering: .acquiring) }
 
-    func read(_ figure: ServerMetric, slot: Int) -> Int {
+    func read(_ metric: ServerMetric, slot: Int) -> Int {
         precondition(slot < ProxyLimits.serversMax)
-        return words[Self.index(figure, slot)].load(ordering: .relaxed)
+        return words[Self.index(metric, slot)].load(ordering: .relaxed)
     }
 
-    func read(_ figure: FrontendMetric, frontend slot: Int) -> Int {
+    func read(_ metric: FrontendMetric, frontend slot: Int) -> Int {
         precondition(slot < ProxyLimits.frontendsMax)
-        return words[Self.index(figure, slot)].load(ordering: .relaxed)
+        return words[Self.index(metric, slot)].load(ordering: .relaxed)
     }
 
-    func read(_ figure: BackendMetric, backend slot: Int) -> Int {
+    func read(_ metric: BackendMetric, backend slot: Int) -> Int {
         precondition(slot < ProxyLimits.backendsMax)
-        return words[Self.index(figure, slot)].load(ordering: .relaxed)
+        return words[Self.index(metric, slot)].load(ordering: .relaxed)
     }
 
     /// Adds this block's own metrics to `totals`.
     func add(to totals: inout Tally<WorkerMetric>) {
-        for figure in WorkerMetric.allCases { totals[figure] += read(figure) }
+        for metric in WorkerMetric.allCases { totals[metric] += read(metric) }
     }
 
     /// Adds a frontend's metrics to `counted`.
     func add(to counted: inout Tally<FrontendMetric>, frontend slot: Int) {
-        for figure in FrontendMetric.allCases { counted[figure] += read(figure, frontend: slot) }
+        for metric in FrontendMetric.allCases { counted[metric] += read(metric, frontend: slot) }
     }
 
     /// Adds a backend's metrics to `counted`.
     func add(to counted: inout Tally<BackendMetric>, backend slot: Int) {
-        for figure in BackendMetric.allCases { counted[figure] += read(figure, backend: slot) }
+        for metric in BackendMetric.allCases { counted[metric] += read(metric, backend: slot) }
     }
 
     /// Adds a server's metrics to `counted`.
     func add(to counted: inout Tally<ServerMetric>, slot: Int) {
-        for figure in ServerMetric.allCases { counted[figure] += read(figure, slot: slot) }
+        for metric in ServerMetric.allCases { counted[metric] += read(metric, slot: slot) }
     }
 
     /// Adds a server's latency histogram to `metrics`.
     func add(to metrics: inout LatencyMetrics, slot: Int) {
         precondition(slot < ProxyLimits.serversMax)
-        let place = Self.latency(ofServer: slot)
-        metrics.sumUs += UInt64(words[place].load(ordering: .relaxed))
+        let start = Self.latency(ofServer: slot)
+        metrics.sumUs += UInt64(words[start].load(ordering: .relaxed))
         for bucket in 0..<LatencyMetrics.bucketCount {
-            metrics.counts[bucket] += UInt64(words[place + 1 + bucket].load(ordering: .relaxed))
+            metrics.counts[bucket] += UInt64(words[start + 1 + bucket].load(ordering: .relaxed))
         }
     }
 }
@@ -119,36 +119,36 @@ struct CounterWriter {
         words[index].store(value &+ amount, ordering: .relaxed)
     }
 
-    @inline(__always) func add(_ figure: WorkerMetric, _ amount: Int = 1) { add(figure.rawValue, amount) }
+    @inline(__always) func add(_ metric: WorkerMetric, _ amount: Int = 1) { add(metric.rawValue, amount) }
 
     /// - Parameter slot: below `ProxyLimits.serversMax`.
-    @inline(__always) func add(_ figure: ServerMetric, slot: Int, _ amount: Int = 1) {
-        add(Counters.index(figure, slot), amount)
+    @inline(__always) func add(_ metric: ServerMetric, slot: Int, _ amount: Int = 1) {
+        add(Counters.index(metric, slot), amount)
     }
 
     /// - Parameter frontend: a slot below `ProxyLimits.frontendsMax`.
-    @inline(__always) func add(_ figure: FrontendMetric, frontend: Int, _ amount: Int = 1) {
-        add(Counters.index(figure, frontend), amount)
+    @inline(__always) func add(_ metric: FrontendMetric, frontend: Int, _ amount: Int = 1) {
+        add(Counters.index(metric, frontend), amount)
     }
 
     /// - Parameter backend: a slot below `ProxyLimits.backendsMax`.
-    @inline(__always) func add(_ figure: BackendMetric, backend: Int, _ amount: Int = 1) {
-        add(Counters.index(figure, backend), amount)
+    @inline(__always) func add(_ metric: BackendMetric, backend: Int, _ amount: Int = 1) {
+        add(Counters.index(metric, backend), amount)
     }
 
-    @inline(__always) func set(_ figure: FrontendMetric, frontend: Int, _ value: Int) {
-        words[Counters.index(figure, frontend)].store(value, ordering: .relaxed)
+    @inline(__always) func set(_ metric: FrontendMetric, frontend: Int, _ value: Int) {
+        words[Counters.index(metric, frontend)].store(value, ordering: .relaxed)
     }
 
     /// Counts a server's response by status class and latency.
     @inline(__always) func answered(slot: Int, status: Int, us: UInt64) {
-        let place = Counters.latency(ofServer: slot)
-        add(place, Int(us))
-        add(place + 1 + LatencyMetrics.bucket(us: us), 1)
+        let start = Counters.latency(ofServer: slot)
+        add(start, Int(us))
+        add(start + 1 + LatencyMetrics.bucket(us: us), 1)
         add(Counters.index(ServerMetric.responses1, slot) + Self.kind(of: status) - 1, 1)
     }
 
-    func set(_ figure: WorkerMetric, _ value: Int) { words[figure.rawValue].store(value, ordering: .releasing) }
+    func set(_ metric: WorkerMetric, _ value: Int) { words[metric.rawValue].store(value, ordering: .releasing) }
 
     /// Counts a response to a frontend's client by its status.
     @inline(__always) func response(status: Int, frontend: Int32) {

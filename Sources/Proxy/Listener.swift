@@ -134,20 +134,22 @@ enum Listener {
     }
 
     private static func explain(_ error: SystemError, _ frontend: FrontendSettings) -> String {
-        let place = "frontend \(frontend.name) (\(frontend.address))"
+        let subject = "frontend \(frontend.name) (\(frontend.address))"
         switch error.code {
         case EADDRINUSE:
-            return "\(place): port \(frontend.address.port) is in use; stop the process that listens on it (ss -ltnp) "
+            return
+                "\(subject): port \(frontend.address.port) is in use; stop the process that listens on it (ss -ltnp) "
                 + "or give the frontend another port"
         case EACCES, EPERM:
-            return "\(place): no permission for port \(frontend.address.port); run as root, grant CAP_NET_BIND_SERVICE "
+            return
+                "\(subject): no permission for port \(frontend.address.port); run as root, grant CAP_NET_BIND_SERVICE "
                 + "or use a port above 1023"
         case EAFNOSUPPORT:
-            return "\(place): this machine has no IPv6; give the frontend an IPv4 address"
+            return "\(subject): this machine has no IPv6; give the frontend an IPv4 address"
         case EMFILE, ENFILE:
-            return "\(place): out of file descriptors; raise the limit (ulimit -n)"
+            return "\(subject): out of file descriptors; raise the limit (ulimit -n)"
         default:
-            return "\(place): \(error)"
+            return "\(subject): \(error)"
         }
     }
 }

@@ -125,9 +125,9 @@ public struct Tally<Metric: RawRepresentable<Int> & CaseIterable & Sendable>: Se
 
     public init() {}
 
-    public subscript(figure: Metric) -> Int {
-        get { values[figure.rawValue] }
-        set { values[figure.rawValue] = newValue }
+    public subscript(metric: Metric) -> Int {
+        get { values[metric.rawValue] }
+        set { values[metric.rawValue] = newValue }
     }
 }
 
@@ -143,7 +143,7 @@ public struct Metrics: Sendable, Equatable {
 
     public init() {}
 
-    public subscript(figure: WorkerMetric) -> Int { totals[figure] }
+    public subscript(metric: WorkerMetric) -> Int { totals[metric] }
 }
 
 /// A backend's counters and the age of its queue.
@@ -154,7 +154,7 @@ public struct BackendMetrics: Sendable, Equatable {
 
     public init() {}
 
-    public subscript(figure: BackendMetric) -> Int { counted[figure] }
+    public subscript(metric: BackendMetric) -> Int { counted[metric] }
 }
 
 /// A server's counters, consecutive errors and latency.
@@ -167,5 +167,5 @@ public struct ServerMetrics: Sendable, Equatable {
 
     public init() {}
 
-    public subscript(figure: ServerMetric) -> Int { counted[figure] }
+    public subscript(metric: ServerMetric) -> Int { counted[metric] }
 }

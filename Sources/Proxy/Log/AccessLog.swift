@@ -239,16 +239,17 @@ final class AccessLog: Sendable {
             return
         }
         let known = work.orders
-        let patience = LogOutput.Wait(wake: wake, ms: work.isStopping ? Self.lastLinesMs / 4 : -1) { [self] in
+        let timeout = LogOutput.Wait(wake: wake, ms: work.isStopping ? Self.lastLinesMs / 4 : -1) { [self] in
             orders.load(ordering: .sequentiallyConsistent) == known
         }
-        let outcome = work.output.write(work.format.bytes, patience: patience)
+        let outcome = work.output.write(work.format.bytes, timeout: timeout)
         work.written += outcome.written
         work.lost += outcome.lost
         if let code = outcome.code, let target = work.settings?.target {
             work.problem =
                 code == 0
-                ? "\(Self.name(target)) isn't being read" : "\(Self.name(target)) can't be written: \(System.explain(code))"
+                ? "\(Self.name(target)) isn't being read"
+                : "\(Self.name(target)) can't be written: \(System.explain(code))"
         } else {
             work.problem = nil
         }

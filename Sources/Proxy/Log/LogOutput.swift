@@ -130,12 +130,12 @@ struct LogOutput: ~Copyable {
 
     /// Writes whole lines.
     /// - Parameters:
-    ///   - patience: how long to wait for a reader.
+    ///   - timeout: how long to wait for a reader.
     ///   - severity, name: the syslog severity and message ID.
     mutating func write(
-        _ bytes: [UInt8], patience: Wait, _ severity: SyslogSeverity = .info, name: String = "access"
+        _ bytes: [UInt8], timeout: Wait, _ severity: SyslogSeverity = .info, name: String = "access"
     ) -> Outcome {
-        if let syslog { return write(bytes, patience, syslog, severity, name) }
+        if let syslog { return write(bytes, timeout, syslog, severity, name) }
         var outcome = Outcome()
         bytes.withUnsafeBytes { all in
             var at = 0
@@ -143,7 +143,7 @@ struct LogOutput: ~Copyable {
                 let end = pieceEnd(all, from: at)
                 let piece = UnsafeRawBufferPointer(rebasing: all[at..<end])
                 let lines = Self.lines(piece)
-                let taken = write(piece, patience, &outcome.code)
+                let taken = write(piece, timeout, &outcome.code)
                 let whole = taken == piece.count ? lines : Self.lines(UnsafeRawBufferPointer(rebasing: piece[..<taken]))
                 outcome.written += whole
                 outcome.lost += lines - whole
@@ -160,7 +160,7 @@ struct LogOutput: ~Copyable {
 
     /// Sends each line as a message.
     private mutating func write(
-        _ bytes: [UInt8], _ patience: Wait, _ syslog: SyslogWriter, _ severity: SyslogSeverity, _ name: String
+        _ bytes: [UInt8], _ timeout: Wait, _ syslog: SyslogWriter, _ severity: SyslogSeverity, _ name: String
     ) -> Outcome {
         var outcome = Outcome()
         let time = Int(System.wallMilliseconds() / 1_000)
@@ -171,7 +171,7 @@ struct LogOutput: ~Copyable {
             }
             let message = syslog.message(line, severity, name: name, time: time)
             var code: Int32?
-            let count = message.withUnsafeBytes { send($0, patience, &code) }
+            let count = message.withUnsafeBytes { send($0, timeout, &code) }
             if count == message.count {
                 outcome.written += 1
                 outcome.code = nil
@@ -200,17 +200,17 @@ struct LogOutput: ~Copyable {
 
     /// Writes one batch, waiting for the reader if necessary. Returns the bytes that remain written, which are always
     /// whole lines.
-    private func write(_ piece: UnsafeRawBufferPointer, _ patience: Wait, _ code: inout Int32?) -> Int {
-        let count = send(piece, patience, &code)
+    private func write(_ piece: UnsafeRawBufferPointer, _ timeout: Wait, _ code: inout Int32?) -> Int {
+        let count = send(piece, timeout, &code)
         return count == piece.count ? count : cutBack(piece, count)
     }
 
     /// Writes as much as the descriptor takes in time.
-    private func send(_ piece: UnsafeRawBufferPointer, _ patience: Wait, _ code: inout Int32?) -> Int {
+    private func send(_ piece: UnsafeRawBufferPointer, _ timeout: Wait, _ code: inout Int32?) -> Int {
         var at = 0
         while at < piece.count {
             // An inherited descriptor may be blocking. Polling first keeps the write from blocking.
-            if !isRegular, !Self.isWritable(descriptor, patience) {
+            if !isRegular, !Self.isWritable(descriptor, timeout) {
                 code = 0
                 return at
             }
@@ -229,16 +229,16 @@ struct LogOutput: ~Copyable {
     }
 
     /// Waits until the descriptor is writable. Returns false if the wait times out or is cancelled.
-    private static func isWritable(_ descriptor: Int32, _ patience: Wait) -> Bool {
+    private static func isWritable(_ descriptor: Int32, _ timeout: Wait) -> Bool {
         while true {
             var polls = [
                 pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0),
-                pollfd(fd: patience.wake, events: Int16(POLLIN), revents: 0),
+                pollfd(fd: timeout.wake, events: Int16(POLLIN), revents: 0),
             ]
-            if poll(&polls, 2, patience.ms) == 0 { return false }
+            if poll(&polls, 2, timeout.ms) == 0 { return false }
             // An error or the reader's end shows in the write that follows.
             if polls[0].revents != 0 { return true }
-            if polls[1].revents != 0, !patience.goesOn() { return false }
+            if polls[1].revents != 0, !timeout.goesOn() { return false }
         }
     }
 

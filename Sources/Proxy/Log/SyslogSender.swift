@@ -81,9 +81,9 @@ public final class SyslogSender: Sendable {
                     lost += 1
                     continue
                 }
-                let patience = LogOutput.Wait(wake: -1, ms: Self.retryMs) { true }
+                let timeout = LogOutput.Wait(wake: -1, ms: Self.retryMs) { true }
                 lost +=
-                    output.write(Array("\(line.text)\n".utf8), patience: patience, line.severity, name: line.name).lost
+                    output.write(Array("\(line.text)\n".utf8), timeout: timeout, line.severity, name: line.name).lost
             }
             if lost > 0 { shared.withLock { $0.dropped += lost } }
             if stops { return }

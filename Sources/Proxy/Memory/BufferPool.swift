@@ -28,7 +28,7 @@ struct BufferRange: BitwiseCopyable {
 
 struct BufferPool: ~Copyable {
     let smallBytes: Int
-    private let places: Int
+    private let capacity: Int
     private let memory: UnsafeMutablePointer<UnsafeMutableRawPointer?>
     /// Stacks of free small buffers: `free` holds those that have memory, and `bare` those whose memory was released.
     private let free: UnsafeMutablePointer<Int32>
@@ -57,18 +57,18 @@ struct BufferPool: ~Copyable {
     init(smallBytes: Int, smallMax: Int) {
         precondition(ProxyLimits.largeBuffersMax < 64)
         self.smallBytes = smallBytes
-        places = smallMax + ProxyLimits.largeBuffersMax
-        memory = .allocate(capacity: places)
-        free = .allocate(capacity: places)
-        bare = .allocate(capacity: places)
+        capacity = smallMax + ProxyLimits.largeBuffersMax
+        memory = .allocate(capacity: capacity)
+        free = .allocate(capacity: capacity)
+        bare = .allocate(capacity: capacity)
         counts = UnsafeMutableRawPointer.allocate(byteCount: Self.countsBytes, alignment: Self.countsBytes)
             .bindMemory(to: Counts.self, capacity: 1)
         counts.initialize(to: Counts())
-        for place in 0..<ProxyLimits.largeBuffersMax { (memory + place).initialize(to: nil) }
+        for slot in 0..<ProxyLimits.largeBuffersMax { (memory + slot).initialize(to: nil) }
     }
 
     deinit {
-        for place in 0..<counts.pointee.made { memory[place]?.deallocate() }
+        for slot in 0..<counts.pointee.made { memory[slot]?.deallocate() }
         memory.deallocate()
         free.deallocate()
         bare.deallocate()
@@ -86,7 +86,7 @@ struct BufferPool: ~Copyable {
     // MARK: taking and giving
 
     func take() -> Int32 {
-        let place: Int
+        let slot: Int
         if counts.pointee.free > 0 {
             counts.pointee.free -= 1
             counts.pointee.leastFree = min(counts.pointee.leastFree, counts.pointee.free)
@@ -94,15 +94,15 @@ struct BufferPool: ~Copyable {
         }
         if counts.pointee.bare > 0 {
             counts.pointee.bare -= 1
-            place = Int(bare[counts.pointee.bare])
+            slot = Int(bare[counts.pointee.bare])
         } else {
-            precondition(counts.pointee.made < places)
-            place = counts.pointee.made
+            precondition(counts.pointee.made < capacity)
+            slot = counts.pointee.made
             counts.pointee.made += 1
-            (memory + place).initialize(to: nil)
+            (memory + slot).initialize(to: nil)
         }
-        memory[place] = .allocate(byteCount: smallBytes, alignment: 64)
-        return Int32(place)
+        memory[slot] = .allocate(byteCount: smallBytes, alignment: 64)
+        return Int32(slot)
     }
 
     /// Frees half of the buffers that have been unused since the last call, least recently used first.
@@ -112,10 +112,10 @@ struct BufferPool: ~Copyable {
         counts.pointee.leastFree = counts.pointee.free
         guard count > 0 else { return }
         for index in 0..<count {
-            let place = free[index]
-            memory[Int(place)]?.deallocate()
-            memory[Int(place)] = nil
-            (bare + counts.pointee.bare).initialize(to: place)
+            let slot = free[index]
+            memory[Int(slot)]?.deallocate()
+            memory[Int(slot)] = nil
+            (bare + counts.pointee.bare).initialize(to: slot)
             counts.pointee.bare += 1
         }
         counts.pointee.free -= count
@@ -126,18 +126,18 @@ struct BufferPool: ~Copyable {
     /// A large buffer; nil when all are taken.
     func takeLarge() -> Int32? {
         guard counts.pointee.freeLarge != 0 else { return nil }
-        let place = counts.pointee.freeLarge.trailingZeroBitCount
-        counts.pointee.freeLarge &= ~(1 << UInt64(place))
-        if memory[place] == nil {
-            memory[place] = .allocate(byteCount: ProxyLimits.largeBufferBytes, alignment: 4096)
+        let slot = counts.pointee.freeLarge.trailingZeroBitCount
+        counts.pointee.freeLarge &= ~(1 << UInt64(slot))
+        if memory[slot] == nil {
+            memory[slot] = .allocate(byteCount: ProxyLimits.largeBufferBytes, alignment: 4096)
         }
-        return Int32(place)
+        return Int32(slot)
     }
 
     func give(_ buffer: Int32) {
-        let place = Int(buffer)
+        let slot = Int(buffer)
         if isLarge(buffer) {
-            counts.pointee.freeLarge |= 1 << UInt64(place)
+            counts.pointee.freeLarge |= 1 << UInt64(slot)
             return
         }
         (free + counts.pointee.free).initialize(to: buffer)

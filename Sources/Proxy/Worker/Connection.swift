@@ -50,14 +50,14 @@ struct Connection: BitwiseCopyable {
     /// The client presented a certificate. The header fields for servers are in `Worker.certificates`.
     var hasCertificate = false
     /// The connection counts against its frontend's connection limit.
-    var holdsPlace = false
+    var holdsPermit = false
     /// The entry in which the connection counts against its source address's limit, if any.
     var counted: SourceCounts.Connection?
 
     /// The HTTP/2 session; nil for HTTP/1.1 and TCP connections.
     var session: HTTP2Session?
     /// For an HTTP/2 stream: the connection that carries it.
-    var trunk = ConnectionSlot.missing
+    var parent = ConnectionSlot.missing
     /// The first bytes must still be checked for the HTTP/2 connection preface.
     var mayShare = false
     /// The connection began with a PROXY header.

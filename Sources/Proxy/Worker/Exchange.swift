@@ -99,7 +99,7 @@ struct Exchange: BitwiseCopyable {
     /// The link can carry another request.
     var linkIsReusable = false
     /// The slot of the server whose connection limit this exchange counts against; -1 for none.
-    var place: Int32 = -1
+    var permitServer: Int32 = -1
     var tried = TriedServers()
     /// The key for `Balance.hash`; 0 for none.
     var key: UInt64 = 0
@@ -118,7 +118,7 @@ struct Exchange: BitwiseCopyable {
     /// The exchange's access log record.
     var logEntry = Slot<LogRecord>.missing
     /// The time left for a client that stays below the minimum transfer rate.
-    var patience = MinimumRate.none
+    var minimumRate = MinimumRate.none
     /// The bytes in the kernel's send queue when a write to the client last blocked.
     var unsent: Int32 = 0
 

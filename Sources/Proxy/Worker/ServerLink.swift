@@ -14,7 +14,7 @@ struct ServerLink: BitwiseCopyable {
     /// The session of an HTTP/2 parent connection, which has no exchange of its own.
     var session: HTTP2Session?
     /// For an HTTP/2 stream: the link that carries it.
-    var trunk = LinkSlot.missing
+    var parent = LinkSlot.missing
     /// The HTTP/2 connection gets no new streams, and closes after its last one.
     var isRetired = false
     /// Bytes received from an HTTP/2 server and not yet consumed.
@@ -60,7 +60,7 @@ struct ServerState: BitwiseCopyable {
     var lastIdle = LinkSlot.missing
     var idleCount: Int32 = 0
     /// The head of the list of HTTP/2 connections to the server.
-    var firstTrunk = LinkSlot.missing
+    var firstParent = LinkSlot.missing
     /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
     var suspectedMs: UInt64 = 0
 }

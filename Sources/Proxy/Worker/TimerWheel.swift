@@ -100,22 +100,22 @@ struct TimerWheel: ~Copyable {
 
     private mutating func link(_ slot: Int, _ wanted: UInt64) {
         let tick = min(max(wanted, current), current + UInt64(Self.ticks) - 1)
-        let place = Int(tick % UInt64(Self.ticks))
-        let head = heads[place]
+        let bucket = Int(tick % UInt64(Self.ticks))
+        let head = heads[bucket]
         entries[slot].tick = max(tick, 1)
         entries[slot].previous = Self.none
         entries[slot].next = head
         if head != Self.none { entries[Int(head)].previous = Int32(slot) }
-        heads[place] = Int32(slot)
-        occupied[place / 64] |= 1 << UInt64(place % 64)
+        heads[bucket] = Int32(slot)
+        occupied[bucket / 64] |= 1 << UInt64(bucket % 64)
     }
 
     private mutating func unlink(_ slot: Int) {
         let entry = entries[slot]
-        let place = Int(entry.tick % UInt64(Self.ticks))
+        let bucket = Int(entry.tick % UInt64(Self.ticks))
         if entry.previous == Self.none {
-            heads[place] = entry.next
-            if entry.next == Self.none { occupied[place / 64] &= ~(1 << UInt64(place % 64)) }
+            heads[bucket] = entry.next
+            if entry.next == Self.none { occupied[bucket / 64] &= ~(1 << UInt64(bucket % 64)) }
         } else {
             entries[Int(entry.previous)].next = entry.next
         }
@@ -127,13 +127,13 @@ struct TimerWheel: ~Copyable {
     private func nextOccupied(after tick: UInt64) -> UInt64? {
         var offset: UInt64 = 1
         while offset < UInt64(Self.ticks) {
-            let place = Int((tick + offset) % UInt64(Self.ticks))
-            let word = occupied[place / 64] >> UInt64(place % 64)
+            let bucket = Int((tick + offset) % UInt64(Self.ticks))
+            let word = occupied[bucket / 64] >> UInt64(bucket % 64)
             if word != 0 {
                 let found = offset + UInt64(word.trailingZeroBitCount)
                 return found < UInt64(Self.ticks) ? tick + found : nil
             }
-            offset += UInt64(64 - place % 64)
+            offset += UInt64(64 - bucket % 64)
         }
         return nil
     }

@@ -10,21 +10,21 @@ struct WaitQueue: BitwiseCopyable {
 }
 
 struct WaitTable {
-    private struct Place: BitwiseCopyable {
+    private struct Entry: BitwiseCopyable {
         var next: Int32 = -1
         var previous: Int32 = -1
         var sinceUs: UInt64 = 0
     }
 
     /// Indexed by exchange slot. Grows to the highest slot that has ever waited.
-    private var places: ContiguousArray<Place> = []
+    private var entries: ContiguousArray<Entry> = []
     /// Exchanges that wait, in all queues.
     private(set) var count = 0
 
     mutating func append(_ slot: Int, to queue: inout WaitQueue, nowUs: UInt64) {
-        while places.count <= slot { places.append(Place()) }
-        places[slot] = Place(previous: queue.last, sinceUs: nowUs)
-        if queue.last >= 0 { places[Int(queue.last)].next = Int32(slot) } else { queue.first = Int32(slot) }
+        while entries.count <= slot { entries.append(Entry()) }
+        entries[slot] = Entry(previous: queue.last, sinceUs: nowUs)
+        if queue.last >= 0 { entries[Int(queue.last)].next = Int32(slot) } else { queue.first = Int32(slot) }
         queue.last = Int32(slot)
         queue.count += 1
         count += 1
@@ -32,16 +32,16 @@ struct WaitTable {
 
     /// - Precondition: the exchange is in this queue.
     mutating func remove(_ slot: Int, from queue: inout WaitQueue) {
-        let place = places[slot]
-        if place.previous >= 0 { places[Int(place.previous)].next = place.next } else { queue.first = place.next }
-        if place.next >= 0 { places[Int(place.next)].previous = place.previous } else { queue.last = place.previous }
+        let entry = entries[slot]
+        if entry.previous >= 0 { entries[Int(entry.previous)].next = entry.next } else { queue.first = entry.next }
+        if entry.next >= 0 { entries[Int(entry.next)].previous = entry.previous } else { queue.last = entry.previous }
         queue.count -= 1
         count -= 1
     }
 
     /// The exchange that follows `slot` in its queue; -1 for the last.
-    func next(after slot: Int) -> Int { Int(places[slot].next) }
+    func next(after slot: Int) -> Int { Int(entries[slot].next) }
 
     /// The time at which the queue's first exchange was enqueued, in microseconds; 0 if the queue is empty.
-    func since(_ queue: WaitQueue) -> UInt64 { queue.first < 0 ? 0 : places[Int(queue.first)].sinceUs }
+    func since(_ queue: WaitQueue) -> UInt64 { queue.first < 0 ? 0 : entries[Int(queue.first)].sinceUs }
 }

@@ -27,10 +27,10 @@ extension Worker {
     }
 
     /// Counts the exchange against the server's connection limit, even if the limit has been reached.
-    mutating func takePlaceAnyway(_ slot: ExchangeSlot, _ server: Int) {
+    mutating func acquirePermitOverLimit(_ slot: ExchangeSlot, _ server: Int) {
         guard servers[server].isLimited else { return }
         concurrency.add(.server(server))
-        exchanges[slot].place = Int32(server)
+        exchanges[slot].permitServer = Int32(server)
     }
 
     /// Returns the client's bound link if it goes to this server and is still open.

@@ -24,7 +24,7 @@ extension Worker {
             let (accepted, code) = System.accept(frontends[frontend].listener, &peer)
             if let descriptor = accepted {
                 if lacksDescriptor { _ = evictIdle() }
-                openConnection(Channel(descriptor, isReady: true), frontend, peer, holdsPlace: isLimited)
+                openConnection(Channel(descriptor, isReady: true), frontend, peer, holdsPermit: isLimited)
                 continue
             }
             if isLimited { releaseFrontend(frontend) }
@@ -82,20 +82,20 @@ extension Worker {
         reactor.unregister(frontends[frontend].listener)
     }
 
-    /// - Parameter holdsPlace: the connection has been counted against the frontend's connection limit.
+    /// - Parameter holdsPermit: the connection has been counted against the frontend's connection limit.
     private mutating func openConnection(
-        _ channel: Channel, _ frontend: Int, _ peer: SocketAddress, holdsPlace: Bool
+        _ channel: Channel, _ frontend: Int, _ peer: SocketAddress, holdsPermit: Bool
     ) {
         var counted: SourceCounts.Connection?
         let namesClient = sendsHeader(peer, to: frontend)
         if !namesClient, !admitConnection(frontend, peer, &counted) {
-            if holdsPlace { releaseFrontend(frontend) }
+            if holdsPermit { releaseFrontend(frontend) }
             return channel.close()
         }
         let slot = connections.insert(
             Connection(channel, frontend: frontend, peer: peer, isTCP: frontends[frontend].rules.mode == .tcp))
         connections[slot].counted = counted
-        connections[slot].holdsPlace = holdsPlace
+        connections[slot].holdsPermit = holdsPermit
         counters.add(.connections, frontend: frontend)
         counters.add(.accepted, frontend: frontend)
         counters.add(.accepted)
@@ -176,11 +176,11 @@ extension Worker {
     mutating func closeConnection(_ slot: ConnectionSlot) {
         let exchange = connections[slot].exchange
         if exchange.isThere { closeExchange(exchange) }
-        if connections[slot].trunk.isThere { return closeStream(slot) }
+        if connections[slot].parent.isThere { return closeStream(slot) }
         if connections[slot].session != nil { closeSession(slot) }
         forgetSource(slot)
         closeOwn(slot)
-        if connections[slot].holdsPlace { releaseFrontend(Int(connections[slot].frontend)) }
+        if connections[slot].holdsPermit { releaseFrontend(Int(connections[slot].frontend)) }
         if connections[slot].state == .idle {
             counters.add(.idle, -1)
             connections[slot].channel.announceEnd()
@@ -199,7 +199,7 @@ extension Worker {
     /// middle of a body gets more time, because many clients read the response only after they have sent everything.
     mutating func closeAfterResponse(_ slot: ConnectionSlot, isMidBody: Bool) {
         // A stream needs no lingering. On a socket, bytes may have arrived that the reactor has not reported.
-        let isStream = connections[slot].trunk.isThere
+        let isStream = connections[slot].parent.isThere
         let mayTalk =
             isMidBody || connections[slot].channel.isReadable || !connections[slot].input.isEmpty
             || !isStream && !connections[slot].channel.isQuiet

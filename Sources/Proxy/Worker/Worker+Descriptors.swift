@@ -58,6 +58,6 @@ extension Worker {
 
     private func hasNoRequest(_ slot: ConnectionSlot) -> Bool {
         if let session = connections[slot].session { return session.streamCount == 0 && session.isQuiet }
-        return connections[slot].state == .idle && !connections[slot].trunk.isThere
+        return connections[slot].state == .idle && !connections[slot].parent.isThere
     }
 }

@@ -15,7 +15,7 @@ extension Worker {
         case TokenKind.listener:
             _ = acceptClients(token.slot)
         default:
-            takeMail()
+            readMail()
         }
     }
 
@@ -35,7 +35,7 @@ extension Worker {
         }
         let connection = exchanges[slot].connection
         if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot) }
-        if connections[connection].channel.peerClosed, isWaitingInVain(slot) { return abort(slot) }
+        if connections[connection].channel.peerClosed, isAbandoned(slot) { return abort(slot) }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
         case .queued, .connecting: break
@@ -47,7 +47,7 @@ extension Worker {
     /// Whether to abort the exchange now that its client has sent EOF. The client may still want the response, so a
     /// forwarded request continues unless the backend has `abortsOnClose`. A queued request is always aborted. TCP
     /// connections never are, because their protocols may half-close at any time.
-    private mutating func isWaitingInVain(_ slot: ExchangeSlot) -> Bool {
+    private mutating func isAbandoned(_ slot: ExchangeSlot) -> Bool {
         switch exchanges[slot].state {
         case .queued: return !exchanges[slot].isTCP
         case .connecting, .exchanging:
@@ -60,7 +60,7 @@ extension Worker {
     private mutating func serverEvent(_ link: LinkSlot, _ readiness: Readiness) {
         let exchange = links[link].exchange
         guard exchange.isThere else {
-            if links[link].session != nil { return trunkEvent(link, readiness) }
+            if links[link].session != nil { return parentEvent(link, readiness) }
             return links[link].owner.isThere ? checkOwn(link, readiness) : checkIdle(link, readiness)
         }
         if !links[link].isConnected { return connectionEvent(link, readiness) }
@@ -99,7 +99,7 @@ extension Worker {
                 connections[slot].isPending = false
                 goOn(slot)
             } else if token.kind == TokenKind.server {
-                if links.isCurrent(LinkSlot(token.slot), token.generation) { serveTrunk(LinkSlot(token.slot)) }
+                if links.isCurrent(LinkSlot(token.slot), token.generation) { serveParent(LinkSlot(token.slot)) }
             } else {
                 let slot = ExchangeSlot(token.slot)
                 guard exchanges.isCurrent(slot, token.generation) else { continue }
@@ -175,7 +175,7 @@ extension Worker {
             queueTimedOut(slot)
         case .connecting:
             exchanges[slot].timedOut = true
-            retireTrunk(of: exchanges[slot].link)
+            retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, isLocal: false)
         case .exchanging:
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
@@ -194,7 +194,7 @@ extension Worker {
     private mutating func serverTimedOut(_ slot: ExchangeSlot) {
         let link = exchanges[slot].link
         let server = Int(links[link].server)
-        retireTrunk(of: link)
+        retireParent(of: link)
         counters.add(.errors, slot: server)
         noteError(server)
         suspect(server)
@@ -209,7 +209,7 @@ extension Worker {
 
     // MARK: mail
 
-    private mutating func takeMail() {
+    private mutating func readMail() {
         // Another worker that frees capacity under a connection limit wakes this worker without posting mail.
         defer { serveAllSoon() }
         guard let mail = mailbox.take() else { return }
@@ -223,9 +223,9 @@ extension Worker {
         if let servers = mail.servers { install(servers) }
         for change in mail.changes { install(change) }
         if mail.servers != nil || mail.changes.contains(where: { $0.entry.isDown != servers[$0.entry.slot].isDown }) {
-            noteVerdicts()
+            applyAgreedHealth()
         }
-        if !mail.passwords.isEmpty { takePasswords(mail.passwords) }
+        if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
         if mail.wantsSample { sampleOpenConnections() }
         if !mail.abandoned.isEmpty { abandonClients(of: mail.abandoned) }

@@ -104,7 +104,7 @@ extension Worker {
         while let session = http2.takeUnsent() {
             let token = Token(raw: session.owner)
             if token.kind == TokenKind.server {
-                flushTrunk(LinkSlot(token.slot), session)
+                flushParent(LinkSlot(token.slot), session)
                 continue
             }
             let slot = ConnectionSlot(token.slot)
@@ -143,16 +143,16 @@ extension Worker {
     // MARK: streams
 
     /// Creates a `Connection` for a new stream and reads its request.
-    private mutating func openStream(_ trunk: ConnectionSlot, _ stream: HTTP2Stream) {
+    private mutating func openStream(_ parent: ConnectionSlot, _ stream: HTTP2Stream) {
         // Streams may exceed the connection limit by as much again, so that accepted clients can still be served.
         guard !connections.isFull, connections.count < 2 * limits.connectionsMax else {
-            noteFault(trunk, .places)
+            noteFault(parent, .places)
             return stream.refuse()
         }
-        let from = connections[trunk]
+        let from = connections[parent]
         var connection = Connection(
             Channel(stream, on: from.channel), frontend: Int(from.frontend), peer: from.peer, isTCP: false)
-        connection.trunk = trunk
+        connection.parent = parent
         // The end of an oversized head is not marked, so the head is refused as it is over HTTP/1.1.
         if stream.headBytes <= min(limits.headBytesMax, buffers.smallBytes) {
             connection.requestScan = HeadScan(known: stream.headBytes)
@@ -163,11 +163,11 @@ extension Worker {
         connection.trustsSender = from.trustsSender
         connection.hasDestination = from.hasDestination
         connection.hasCertificate = from.hasCertificate
-        if connections[trunk].session?.usedCount == 1 { counters.add(.idle, -1) }
-        timers.rest(trunk.timer)
+        if connections[parent].session?.usedCount == 1 { counters.add(.idle, -1) }
+        timers.rest(parent.timer)
         let slot = connections.insert(connection)
-        if from.hasDestination { keepDestination(slot, destinations[trunk.index]) }
-        if from.hasCertificate { keepCertificate(slot, certificates[trunk.index]) }
+        if from.hasDestination { keepDestination(slot, destinations[parent.index]) }
+        if from.hasCertificate { keepCertificate(slot, certificates[parent.index]) }
         stream.owner = token(slot).raw
         counters.add(.idle)
         timers.set(slot.timer, deadlineMs: nowMs + UInt64(clientTimeouts(slot).requestMs))
@@ -176,7 +176,7 @@ extension Worker {
 
     /// The rest of `closeConnection` for a stream.
     mutating func closeStream(_ slot: ConnectionSlot) {
-        let trunk = connections[slot].trunk
+        let parent = connections[slot].parent
         if connections[slot].state == .idle { counters.add(.idle, -1) }
         closeOwn(slot)
         buffers.release(&connections[slot].input)
@@ -184,10 +184,10 @@ extension Worker {
         timers.clear(slot.timer)
         connections[slot].channel.close()
         connections.remove(slot)
-        guard let session = connections[trunk].session, session.usedCount == 0 else { return }
+        guard let session = connections[parent].session, session.usedCount == 0 else { return }
         counters.add(.idle)
-        if isDraining || frontends[Int(connections[trunk].frontend)].isLeaving { session.leave() }
-        awaitStreams(trunk, session)
+        if isDraining || frontends[Int(connections[parent].frontend)].isLeaving { session.leave() }
+        awaitStreams(parent, session)
     }
 
     /// Sets the deadline of a session that has no streams. After GOAWAY, the client gets a short time for requests that

@@ -22,7 +22,7 @@ extension Worker {
         log.note(entry) {
             $0.headMs = $0.lap(nowMs)
             $0.isVersion10 = head.minorVersion == 0
-            $0.isVersion2 = connections[exchanges[slot].connection].trunk.isThere
+            $0.isVersion2 = connections[exchanges[slot].connection].parent.isThere
             $0.bytesIn = UInt64(from.count)
             $0.backend = exchanges[slot].backend
             $0.client = exchanges[slot].client

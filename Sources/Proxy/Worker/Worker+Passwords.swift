@@ -43,12 +43,12 @@ extension Worker {
         case nil: break
         }
         let text = buffers.bytes(from) { bytes in credentials.map { bytes[$0] } }
-        let (place, generation) = (slot.index, exchanges.generation(slot))
+        let (exchange, generation) = (slot.index, exchanges.generation(slot))
         // An IPv6 client has a whole /64 of addresses.
         let question = PasswordQuestion(
             users: tables.userLists[list], credentials: text, source: exchanges[slot].client.high
         ) { [mailbox] outcome in
-            let answer = PasswordAnswer(key: key, outcome: outcome, slot: place, generation: generation)
+            let answer = PasswordAnswer(key: key, outcome: outcome, slot: exchange, generation: generation)
             mailbox.post { $0.passwords.append(answer) }
         }
         guard passwordThread.ask(question) else { return .busy }
@@ -60,18 +60,18 @@ extension Worker {
         buffers.bytes(from) { bytes in
             var key = CredentialsKey(first: list, second: ~list)
             var word: UInt64 = 0
-            for (place, at) in range.enumerated() {
+            for (offset, at) in range.enumerated() {
                 word = word << 8 | UInt64(bytes[at])
-                guard place % 8 == 7 || at == range.upperBound - 1 else { continue }
-                key.first = idHash.hash(key.first, word, UInt64(place))
-                key.second = idHash.hash(key.second, UInt64(place), word)
+                guard offset % 8 == 7 || at == range.upperBound - 1 else { continue }
+                key.first = idHash.hash(key.first, word, UInt64(offset))
+                key.second = idHash.hash(key.second, UInt64(offset), word)
                 word = 0
             }
             return key
         }
     }
 
-    mutating func takePasswords(_ answers: [PasswordAnswer]) {
+    mutating func applyPasswordResults(_ answers: [PasswordAnswer]) {
         for answer in answers {
             passwords.note(answer.key, answer.outcome, nowMs: nowMs)
             let slot = ExchangeSlot(answer.slot)

@@ -29,7 +29,7 @@ extension Worker {
             // Write the head for the server.
             writeHead(slot, &request),
             // Append the body bytes that have already arrived.
-            takeBody(slot, request)
+            beginBody(slot, request)
         else { return }
         findServer(slot)
     }
@@ -157,7 +157,7 @@ extension Worker {
         return false
     }
 
-    private mutating func takeBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    private mutating func beginBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         sampleRequest(slot, request, status: 0)
         finishHead(slot, request)
         findKey(slot, request)
@@ -171,13 +171,13 @@ extension Worker {
 
     /// Consumes the parsed head. The bytes after it are the body or the next request.
     mutating func finishHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
-        take(slot, request.head)
+        adoptHead(slot, request.head)
         logHead(slot, request.head, request.from)
         connections[exchanges[slot].connection].input.start += Int32(request.from.count)
     }
 
     /// Copies the head's properties into the exchange, and counts the request as in flight.
-    private mutating func take(_ slot: ExchangeSlot, _ head: RequestHead) {
+    private mutating func adoptHead(_ slot: ExchangeSlot, _ head: RequestHead) {
         counters.add(.requests)
         counters.add(.inFlight)
         counters.add(.inFlight, backend: Int(exchanges[slot].backend))
@@ -186,7 +186,7 @@ extension Worker {
         exchanges[slot].isBusy = true
         exchanges[slot].isWaiting = true
         // A stream has one request.
-        exchanges[slot].keepsAlive = head.keepsAlive && !connections[exchanges[slot].connection].trunk.isThere
+        exchanges[slot].keepsAlive = head.keepsAlive && !connections[exchanges[slot].connection].parent.isThere
         exchanges[slot].isVersion10 = head.minorVersion == 0
         exchanges[slot].isHeadMethod = head.method == .head
         exchanges[slot].isIdempotent = head.method.isIdempotent
@@ -199,7 +199,7 @@ extension Worker {
         exchanges[slot].requestFramer.trailers = isRuled ? .leftOut : .ofRequest
         exchanges[slot].requestFramer.trailerBytesMax = UInt32(limits.headBytesMax)
         exchanges[slot].awaitsContinue = head.expectsContinue && !head.framing.isDone
-        exchanges[slot].patience = freshPatience
+        exchanges[slot].minimumRate = initialMinimumRate
         exchanges[slot].prefersHTML = head.prefersHTML
     }
 

@@ -16,7 +16,7 @@ extension Worker {
     /// Reads the PROXY header with which the connection must begin. State: preface.
     mutating func readPreface(_ slot: ConnectionSlot) {
         while true {
-            if !connections[slot].input.isEmpty, takePreface(slot) { return }
+            if !connections[slot].input.isEmpty, parsePreface(slot) { return }
             guard connections[slot].channel.isReadable else {
                 if connections[slot].input.isEmpty { buffers.release(&connections[slot].input) }
                 return awaitClient(slot)
@@ -30,7 +30,7 @@ extension Worker {
     }
 
     /// Parses the header in `input`. Returns false if more bytes are needed.
-    private mutating func takePreface(_ slot: ConnectionSlot) -> Bool {
+    private mutating func parsePreface(_ slot: ConnectionSlot) -> Bool {
         switch buffers.bytes(connections[slot].input, ProxyHeader.parse) {
         // The longest header fits into the smallest buffer.
         case .needMore: return false

@@ -68,25 +68,25 @@ extension Worker {
     // MARK: slow clients
 
     /// The initial minimum-rate state of a new request.
-    @inline(__always) var freshPatience: MinimumRate {
+    @inline(__always) var initialMinimumRate: MinimumRate {
         limits.minimumRate > 0 ? MinimumRate(spanMs: Int32(clamping: limits.minimumRateSpanMs)) : .none
     }
 
     /// Credits the client for sending body bytes or reading response bytes.
     @inline(__always) func clientMoved(_ slot: ExchangeSlot, _ bytes: Int) {
         guard limits.minimumRate > 0 else { return }
-        exchanges[slot].patience.moved(
+        exchanges[slot].minimumRate.moved(
             bytes, rate: limits.minimumRate, spanMs: Int32(clamping: limits.minimumRateSpanMs), nowMs: nowMs)
     }
 
     /// Starts the inactivity timeout for the client or the server, whichever the exchange is waiting for.
-    @inline(__always) mutating func startSilence(_ slot: ExchangeSlot) {
+    @inline(__always) mutating func startInactivityTimeout(_ slot: ExchangeSlot) {
         if exchanges[slot].waitsForClient {
-            exchanges[slot].patience.wait(nowMs: nowMs)
-            let span = min(clientTimeouts(slot).clientMs, Int(exchanges[slot].patience.leftMs))
+            exchanges[slot].minimumRate.wait(nowMs: nowMs)
+            let span = min(clientTimeouts(slot).clientMs, Int(exchanges[slot].minimumRate.leftMs))
             timers.set(slot.timer, deadlineMs: nowMs + UInt64(span))
         } else {
-            exchanges[slot].patience.rest(nowMs: nowMs)
+            exchanges[slot].minimumRate.rest(nowMs: nowMs)
             timers.set(slot.timer, deadlineMs: nowMs + UInt64(backends[Int(exchanges[slot].backend)].timeouts.serverMs))
         }
     }
@@ -110,8 +110,8 @@ extension Worker {
         guard moved > 0 else { return false }
         exchanges[slot].unsent = unsent
         clientMoved(slot, Int(moved))
-        guard exchanges[slot].patience.leftMs > 0 else { return false }
-        startSilence(slot)
+        guard exchanges[slot].minimumRate.leftMs > 0 else { return false }
+        startInactivityTimeout(slot)
         return true
     }
 

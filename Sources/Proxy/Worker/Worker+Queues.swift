@@ -11,21 +11,21 @@ extension Worker {
     // MARK: server permits
 
     /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
-    @inline(__always) mutating func takePlace(_ slot: ExchangeSlot, _ server: Int) -> Bool {
+    @inline(__always) mutating func acquirePermit(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         guard servers[server].isLimited else { return true }
         guard concurrency.take(.server(server)) else { return false }
-        exchanges[slot].place = Int32(server)
+        exchanges[slot].permitServer = Int32(server)
         return true
     }
 
     /// Releases the exchange's server permit, if it has one.
-    @inline(__always) mutating func releasePlace(_ slot: ExchangeSlot) {
-        if exchanges[slot].place >= 0 { givePlaceBack(slot) }
+    @inline(__always) mutating func releasePermit(_ slot: ExchangeSlot) {
+        if exchanges[slot].permitServer >= 0 { returnPermit(slot) }
     }
 
-    private mutating func givePlaceBack(_ slot: ExchangeSlot) {
-        let server = Int(exchanges[slot].place)
-        exchanges[slot].place = -1
+    private mutating func returnPermit(_ slot: ExchangeSlot) {
+        let server = Int(exchanges[slot].permitServer)
+        exchanges[slot].permitServer = -1
         concurrency.release(.server(server))
         let backend = Int(servers[server].backend)
         if backend >= 0, concurrency.isAwaited(.backend(backend)) { serveSoon(backend) }
@@ -33,17 +33,17 @@ extension Worker {
 
     /// Counts existing requests and clients against server and frontend limits that have just been configured.
     mutating func countPresent() {
-        for slot in connections.slots where connections.isTaken(slot) && !connections[slot].holdsPlace {
+        for slot in connections.slots where connections.isTaken(slot) && !connections[slot].holdsPermit {
             let frontend = Int(connections[slot].frontend)
             guard frontends[frontend].isLimited else { continue }
             concurrency.add(.frontend(frontend))
-            connections[slot].holdsPlace = true
+            connections[slot].holdsPermit = true
         }
         for link in links.slots where links.isTaken(link) && links[link].exchange.isThere {
             let (slot, server) = (links[link].exchange, Int(links[link].server))
-            guard exchanges[slot].place < 0, servers[server].isLimited else { continue }
+            guard exchanges[slot].permitServer < 0, servers[server].isLimited else { continue }
             concurrency.add(.server(server))
-            exchanges[slot].place = Int32(server)
+            exchanges[slot].permitServer = Int32(server)
         }
     }
 
@@ -57,7 +57,7 @@ extension Worker {
         guard backends[backend].queue.count < backends[backend].rules.queueMax else {
             counters.add(.queueFull, backend: backend)
             logCause(slot, .resource, .queue)
-            return refuseUnplaced(slot)
+            return refuseWithoutServer(slot)
         }
         // If other requests are waiting, the next release of a permit already triggers a wake-up.
         let isFirst = !concurrency.isAwaited(.backend(backend))
@@ -97,10 +97,10 @@ extension Worker {
         abandonQueue(slot)
         counters.add(.queueTimeouts, backend: Int(exchanges[slot].backend))
         logCause(slot, .serverTimeout, .queue)
-        refuseUnplaced(slot)
+        refuseWithoutServer(slot)
     }
 
-    private mutating func refuseUnplaced(_ slot: ExchangeSlot) {
+    private mutating func refuseWithoutServer(_ slot: ExchangeSlot) {
         if exchanges[slot].isTCP { return refuseStream(slot) }
         answer(slot, .noServer, keepingAlive: true)
     }
@@ -124,8 +124,8 @@ extension Worker {
     /// Serves the scheduled queues. Called at the end of a turn.
     mutating func serveQueues() {
         let count = dueQueues.count
-        for place in 0..<count {
-            let backend = Int(dueQueues[place])
+        for position in 0..<count {
+            let backend = Int(dueQueues[position])
             backends[backend].isDue = false
             serve(backend, inOrder: true)
         }

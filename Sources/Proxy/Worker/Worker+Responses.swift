@@ -22,7 +22,7 @@ extension Worker {
             guard link.isThere, links[link].isConnected else { return }
             // Bytes behind an interim response may be the next head already.
             if exchanges[slot].responseScan.isBehind(exchanges[slot].response.count) {
-                guard digest(slot) else { return }
+                guard parseResponse(slot) else { return }
                 // Interim responses are dropped for an HTTP/1.0 client. Parse all of them first, since the buffer may
                 // be full.
                 let hasMore = exchanges[slot].responseScan.isBehind(exchanges[slot].response.count)
@@ -31,7 +31,7 @@ extension Worker {
             guard links[link].channel.isReadable else {
                 if exchanges[slot].response.isEmpty { buffers.release(&exchanges[slot].response) }
                 releasePipe(slot)
-                startSilence(slot)
+                startInactivityTimeout(slot)
                 return
             }
             if budget <= 0 { return serveLater(slot) }
@@ -39,7 +39,7 @@ extension Worker {
                 guard fillPipe(slot, link) else { return }
                 continue
             }
-            guard receiveResponse(slot, link), digest(slot) else { return }
+            guard receiveResponse(slot, link), parseResponse(slot) else { return }
         }
     }
 
@@ -80,7 +80,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         connections[connection].channel.isWritable = false
         noteBlocked(slot)
-        startSilence(slot)
+        startInactivityTimeout(slot)
         awaitClient(connection)
     }
 
@@ -254,8 +254,8 @@ extension Worker {
     // MARK: parsing
 
     /// Parses the received bytes: rewrites a head, or frames body bytes. Returns false to stop pumping.
-    private mutating func digest(_ slot: ExchangeSlot) -> Bool {
-        if exchanges[slot].hasResponseHead { return digestBody(slot, from: 0) }
+    private mutating func parseResponse(_ slot: ExchangeSlot) -> Bool {
+        if exchanges[slot].hasResponseHead { return frameResponseBody(slot, from: 0) }
         let response = exchanges[slot].response
         if response.isEmpty { return true }
         let refusal: Refusal
@@ -278,7 +278,7 @@ extension Worker {
                 }
             }
             switch outcome {
-            case .success(let head): return takeHead(slot, head, from)
+            case .success(let head): return handleResponseHead(slot, head, from)
             case .failure(let broken): refusal = broken
             }
         }
@@ -286,7 +286,7 @@ extension Worker {
         return false
     }
 
-    private mutating func takeHead(_ slot: ExchangeSlot, _ head: ResponseHead, _ from: BufferRange) -> Bool {
+    private mutating func handleResponseHead(_ slot: ExchangeSlot, _ head: ResponseHead, _ from: BufferRange) -> Bool {
         exchanges[slot].responseScan = HeadScan()
         // Send the rest of the request body first. This head is parsed again afterwards.
         if head.status == 101, exchanges[slot].upgrades, !exchanges[slot].requestDone { return false }
@@ -326,7 +326,7 @@ extension Worker {
         let persistence: Rewrite.Persistence =
             closes ? .closes : exchanges[slot].isVersion10 ? .staysAloud : .stays
         guard let bodyStart = rewrite(slot, head, from, persistence) else { return false }
-        return digestBody(slot, from: bodyStart)
+        return frameResponseBody(slot, from: bodyStart)
     }
 
     /// Records what the response says about its connection: connection-based authentication and the keep-alive timeout.
@@ -371,7 +371,7 @@ extension Worker {
     }
 
     /// Frames the received bytes after offset `from` and marks them ready to send. Returns false to stop pumping.
-    private mutating func digestBody(_ slot: ExchangeSlot, from: Int) -> Bool {
+    private mutating func frameResponseBody(_ slot: ExchangeSlot, from: Int) -> Bool {
         let response = exchanges[slot].response
         var end = from
         if exchanges[slot].decodes {

@@ -19,7 +19,7 @@ extension Worker {
     /// - Parameter status: the status of Triad's own response; 0 if the request is forwarded.
     @inline(__always) mutating func sampleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, status: Int) {
         let stream = exchanges[slot].connection
-        let connection = connections[stream].trunk.isThere ? connections[stream].trunk : stream
+        let connection = connections[stream].parent.isThere ? connections[stream].parent : stream
         // Rules may have changed `head.path`, and the sample needs the path that the client sent.
         var head = request.head
         if let ruled = request.ruled { head.path = ruled.asked.target.lowerBound..<head.path.upperBound }

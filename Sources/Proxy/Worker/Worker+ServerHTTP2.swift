@@ -10,15 +10,15 @@ extension Worker {
 
     /// Gives the exchange a stream to the server; false when that failed at once.
     mutating func connectStream(_ slot: ExchangeSlot, _ server: Int) -> Bool {
-        guard let (trunk, stream) = openStream(to: server) ?? openTrunk(slot, server) else { return false }
+        guard let (parent, stream) = openStream(to: server) ?? openParent(slot, server) else { return false }
         let link = links.insert(
-            ServerLink(Channel(stream, on: links[trunk].channel), server: server, epoch: links[trunk].epoch))
-        links[link].trunk = trunk
-        links[link].isReused = links[trunk].isReused
+            ServerLink(Channel(stream, on: links[parent].channel), server: server, epoch: links[parent].epoch))
+        links[link].parent = parent
+        links[link].isReused = links[parent].isReused
         if exchanges[slot].upgrades { stream.mayUpgrade() }
         stream.owner = Token(kind: TokenKind.server, slot: link.index, generation: links.generation(link)).raw
         attach(slot, link, server)
-        if links[trunk].isConnected {
+        if links[parent].isConnected {
             links[link].isConnected = true
             exchanges[slot].state = .exchanging
             pump(slot)
@@ -33,46 +33,46 @@ extension Worker {
     /// Opens a stream on an existing connection that has capacity for one.
     private mutating func openStream(to server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard !links.isFull else { return nil }
-        var trunk = servers[server].firstTrunk
-        while trunk.isThere {
-            let isFit = !links[trunk].isRetired && links[trunk].epoch == servers[server].epoch
-            if isFit, let session = links[trunk].session, let stream = session.open() {
-                if session.streamCount == 1, links[trunk].isConnected { idleLinks -= 1 }
-                return (trunk, stream)
+        var parent = servers[server].firstParent
+        while parent.isThere {
+            let isFit = !links[parent].isRetired && links[parent].epoch == servers[server].epoch
+            if isFit, let session = links[parent].session, let stream = session.open() {
+                if session.streamCount == 1, links[parent].isConnected { idleLinks -= 1 }
+                return (parent, stream)
             }
-            trunk = links[trunk].next
+            parent = links[parent].next
         }
         return nil
     }
 
     /// Starts a new connection, and opens a stream on it for the first exchange.
-    private mutating func openTrunk(_ slot: ExchangeSlot, _ server: Int) -> (LinkSlot, HTTP2Stream)? {
+    private mutating func openParent(_ slot: ExchangeSlot, _ server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard links.count + 2 <= links.capacity else {
             logCause(slot, .resource, .connect)
-            releasePlace(slot)
+            releasePermit(slot)
             return nil
         }
         do throws(SystemError) {
             let channel = Channel(try connecting(servers[server].address))
-            let trunk = links.insert(ServerLink(channel, server: server, epoch: servers[server].epoch))
+            let parent = links.insert(ServerLink(channel, server: server, epoch: servers[server].epoch))
             counters.add(.connections, slot: server)
-            let token = Token(kind: TokenKind.server, slot: trunk.index, generation: links.generation(trunk))
+            let token = Token(kind: TokenKind.server, slot: parent.index, generation: links.generation(parent))
             let isSecure = backends[Int(exchanges[slot].backend)].isSecure
             let session = HTTP2Session(http2, isServer: false, isSecure: isSecure, owner: token.raw)
-            links[trunk].session = session
-            let first = servers[server].firstTrunk
-            links[trunk].next = first
-            if first.isThere { links[first].previous = trunk }
-            servers[server].firstTrunk = trunk
+            links[parent].session = session
+            let first = servers[server].firstParent
+            links[parent].next = first
+            if first.isThere { links[first].previous = parent }
+            servers[server].firstParent = parent
             guard let stream = session.open() else { preconditionFailure("a new session has room") }
             do throws(SystemError) {
                 try reactor.register(channel.descriptor, token)
             } catch {
                 stream.free()
-                closeLink(trunk)
+                closeLink(parent)
                 throw error
             }
-            return (trunk, stream)
+            return (parent, stream)
         } catch {
             connectFailedAtOnce(slot, server, error)
             return nil
@@ -82,38 +82,38 @@ extension Worker {
     // MARK: turns
 
     /// Handles a readiness event on a parent connection.
-    mutating func trunkEvent(_ trunk: LinkSlot, _ readiness: Readiness) {
-        if links[trunk].isConnected {
-            links[trunk].channel.note(readiness)
-            return serveTrunk(trunk)
+    mutating func parentEvent(_ parent: LinkSlot, _ readiness: Readiness) {
+        if links[parent].isConnected {
+            links[parent].channel.note(readiness)
+            return serveParent(parent)
         }
-        let backend = Int(servers[Int(links[trunk].server)].backend)
-        if links[trunk].channel.isClear {
-            guard let isAccepted = isAccepted(trunk, readiness) else { return }
-            guard isAccepted else { return trunkFailed(trunk) }
-            guard backend >= 0, backends[backend].isSecure else { return trunkConnected(trunk) }
-            let server = Int(links[trunk].server)
+        let backend = Int(servers[Int(links[parent].server)].backend)
+        if links[parent].channel.isClear {
+            guard let isAccepted = isAccepted(parent, readiness) else { return }
+            guard isAccepted else { return parentFailed(parent) }
+            guard backend >= 0, backends[backend].isSecure else { return parentConnected(parent) }
+            let server = Int(links[parent].server)
             let session = securedBackends[backend]?.client.open(
-                links[trunk].channel.descriptor, server: server, address: servers[server].address,
+                links[parent].channel.descriptor, server: server, address: servers[server].address,
                 names: serverNames[server])
-            guard let session else { return trunkFailed(trunk) }
-            links[trunk].channel.secure(by: session)
+            guard let session else { return parentFailed(parent) }
+            links[parent].channel.secure(by: session)
         }
-        switch links[trunk].channel.shakeHands() {
+        switch links[parent].channel.shakeHands() {
         case .pending: break
         case .complete:
-            links[trunk].channel.acknowledgeAtOnce()
-            guard links[trunk].channel.session?.isHTTP2 == true else { return trunkFailed(trunk, .noCommonProtocol) }
-            trunkConnected(trunk)
-        case .failed(let failure): trunkFailed(trunk, failure)
+            links[parent].channel.acknowledgeAtOnce()
+            guard links[parent].channel.session?.isHTTP2 == true else { return parentFailed(parent, .noCommonProtocol) }
+            parentConnected(parent)
+        case .failed(let failure): parentFailed(parent, failure)
         }
     }
 
-    private mutating func trunkConnected(_ trunk: LinkSlot) {
-        guard let session = links[trunk].session else { return }
-        links[trunk].isConnected = true
-        links[trunk].channel.isWritable = true
-        links[trunk].idleSinceMs = nowMs
+    private mutating func parentConnected(_ parent: LinkSlot) {
+        guard let session = links[parent].session else { return }
+        links[parent].isConnected = true
+        links[parent].channel.isWritable = true
+        links[parent].idleSinceMs = nowMs
         if session.streamCount == 0 { idleLinks += 1 }
         // Iterate backwards: when a stream ends, the last stream moves to its index.
         for index in (0..<session.streamCount).reversed() where index < session.streamCount {
@@ -123,89 +123,89 @@ extension Worker {
         }
     }
 
-    private mutating func trunkFailed(_ trunk: LinkSlot, _ failure: TLSFailure? = nil) {
-        guard let session = links[trunk].session else { return }
-        links[trunk].isRetired = true
-        let server = Int(links[trunk].server)
+    private mutating func parentFailed(_ parent: LinkSlot, _ failure: TLSFailure? = nil) {
+        guard let session = links[parent].session else { return }
+        links[parent].isRetired = true
+        let server = Int(links[parent].server)
         if let failure, let stream = session.anyStream {
             notice(links[LinkSlot(Token(raw: stream.owner).slot)].exchange, .handshake(failure), server: server)
         }
-        let generation = links.generation(trunk)
-        while links.isCurrent(trunk, generation), let stream = session.anyStream {
+        let generation = links.generation(parent)
+        while links.isCurrent(parent, generation), let stream = session.anyStream {
             connectFailed(LinkSlot(Token(raw: stream.owner).slot), isLocal: false)
         }
-        if links.isCurrent(trunk, generation) { closeLink(trunk) }
+        if links.isCurrent(parent, generation) { closeLink(parent) }
     }
 
-    mutating func serveTrunk(_ trunk: LinkSlot) {
-        guard let session = links[trunk].session else { return }
-        let generation = links.generation(trunk)
-        flushTrunk(trunk, session)
+    mutating func serveParent(_ parent: LinkSlot) {
+        guard let session = links[parent].session else { return }
+        let generation = links.generation(parent)
+        flushParent(parent, session)
         for _ in 0..<ProxyLimits.flowRoundsMax {
-            guard links.isCurrent(trunk, generation), readFrames(trunk, session) else { return }
-            guard !session.isCongested, links[trunk].channel.isReadable else {
-                if links[trunk].input.isEmpty { buffers.release(&links[trunk].input) }
+            guard links.isCurrent(parent, generation), readFrames(parent, session) else { return }
+            guard !session.isCongested, links[parent].channel.isReadable else {
+                if links[parent].input.isEmpty { buffers.release(&links[parent].input) }
                 return
             }
-            if !links[trunk].input.hasBuffer { links[trunk].input.buffer = buffers.takeLarge() ?? buffers.take() }
-            buffers.makeRoom(&links[trunk].input)
-            switch buffers.receive(&links[trunk].channel, links[trunk].input) {
-            case .moved(let count): links[trunk].input.end += Int32(count)
+            if !links[parent].input.hasBuffer { links[parent].input.buffer = buffers.takeLarge() ?? buffers.take() }
+            buffers.makeRoom(&links[parent].input)
+            switch buffers.receive(&links[parent].channel, links[parent].input) {
+            case .moved(let count): links[parent].input.end += Int32(count)
             case .wouldBlock: continue
-            case .ended, .failed: return trunkBroke(trunk, session)
+            case .ended, .failed: return parentBroke(parent, session)
             }
         }
         // Yield to other connections.
-        serveLater(trunk)
+        serveLater(parent)
     }
 
-    private mutating func serveLater(_ trunk: LinkSlot) {
-        pending.append(Token(kind: TokenKind.server, slot: trunk.index, generation: links.generation(trunk)).raw)
+    private mutating func serveLater(_ parent: LinkSlot) {
+        pending.append(Token(kind: TokenKind.server, slot: parent.index, generation: links.generation(parent)).raw)
     }
 
     /// Processes the received frames. Returns false if the connection was closed.
-    private mutating func readFrames(_ trunk: LinkSlot, _ session: HTTP2Session) -> Bool {
-        let generation = links.generation(trunk)
-        while !links[trunk].input.isEmpty, !session.isCongested {
-            let (count, event) = buffers.bytes(links[trunk].input) { session.read($0, nowMs: nowMs) }
-            links[trunk].input.start += Int32(count)
+    private mutating func readFrames(_ parent: LinkSlot, _ session: HTTP2Session) -> Bool {
+        let generation = links.generation(parent)
+        while !links[parent].input.isEmpty, !session.isCongested {
+            let (count, event) = buffers.bytes(links[parent].input) { session.read($0, nowMs: nowMs) }
+            links[parent].input.start += Int32(count)
             switch event {
             case .none: return true
             case .opened, .refused: break
             case .readable(let stream), .broken(let stream): dispatch(Token(raw: stream.owner), .readable)
             case .writable: wakeStreams(session)
             case .left:
-                links[trunk].isRetired = true
+                links[parent].isRetired = true
                 endLost(session)
-                if links.isCurrent(trunk, generation), session.streamCount == 0 { closeLink(trunk) }
+                if links.isCurrent(parent, generation), session.streamCount == 0 { closeLink(parent) }
             case .failed:
-                trunkBroke(trunk, session)
+                parentBroke(parent, session)
             }
-            guard links.isCurrent(trunk, generation) else { return false }
+            guard links.isCurrent(parent, generation) else { return false }
         }
         return true
     }
 
-    mutating func flushTrunk(_ trunk: LinkSlot, _ session: HTTP2Session) {
-        guard links[trunk].isConnected else { return }
+    mutating func flushParent(_ parent: LinkSlot, _ session: HTTP2Session) {
+        guard links[parent].isConnected else { return }
         let wasCongested = session.isCongested
-        while !session.isQuiet, links[trunk].channel.isWritable {
-            if case .failed = links[trunk].channel.flush(session) { return trunkBroke(trunk, session) }
+        while !session.isQuiet, links[parent].channel.isWritable {
+            if case .failed = links[parent].channel.flush(session) { return parentBroke(parent, session) }
         }
         // Input was not processed while the session was congested.
-        if wasCongested, !session.isCongested { serveLater(trunk) }
+        if wasCongested, !session.isCongested { serveLater(parent) }
         wakeStreams(session)
     }
 
     // MARK: ends
 
     /// Closes a broken connection, and fails the streams that the server had not finished.
-    private mutating func trunkBroke(_ trunk: LinkSlot, _ session: HTTP2Session) {
-        links[trunk].isRetired = true
-        let generation = links.generation(trunk)
+    private mutating func parentBroke(_ parent: LinkSlot, _ session: HTTP2Session) {
+        links[parent].isRetired = true
+        let generation = links.generation(parent)
         session.lose()
         endLost(session)
-        if links.isCurrent(trunk, generation) { closeLink(trunk) }
+        if links.isCurrent(parent, generation) { closeLink(parent) }
     }
 
     /// Notifies the exchanges whose streams have ended. They handle this like a broken connection.
@@ -218,56 +218,56 @@ extension Worker {
 
     /// `closeLink` for a stream.
     mutating func closeStreamLink(_ link: LinkSlot) {
-        let trunk = links[link].trunk
+        let parent = links[link].parent
         links[link].channel.close()
         links.remove(link)
-        links[trunk].isReused = true
-        guard let session = links[trunk].session, session.streamCount == 0 else { return }
-        guard links[trunk].isConnected else {
-            if links[trunk].isRetired { closeLink(trunk) }
+        links[parent].isReused = true
+        guard let session = links[parent].session, session.streamCount == 0 else { return }
+        guard links[parent].isConnected else {
+            if links[parent].isRetired { closeLink(parent) }
             return
         }
-        links[trunk].idleSinceMs = nowMs
+        links[parent].idleSinceMs = nowMs
         idleLinks += 1
     }
 
     /// The part of `closeLink` for a parent connection: releases everything except the socket and the slot.
-    mutating func closeTrunk(_ trunk: LinkSlot) {
-        guard let session = links[trunk].session else { return }
+    mutating func closeParent(_ parent: LinkSlot) {
+        guard let session = links[parent].session else { return }
         while let stream = session.anyStream {
             let slot = links[LinkSlot(Token(raw: stream.owner).slot)].exchange
             if slot.isThere { dropLink(slot) } else { closeLink(LinkSlot(Token(raw: stream.owner).slot)) }
         }
-        if links[trunk].isConnected {
+        if links[parent].isConnected {
             idleLinks -= 1
             session.sayGoodbye()
-            if !links[trunk].channel.peerClosed { _ = links[trunk].channel.flush(session) }
+            if !links[parent].channel.peerClosed { _ = links[parent].channel.flush(session) }
         }
         session.free()
-        links[trunk].session = nil
-        buffers.release(&links[trunk].input)
-        let server = Int(links[trunk].server)
-        let (previous, next) = (links[trunk].previous, links[trunk].next)
-        if previous.isThere { links[previous].next = next } else { servers[server].firstTrunk = next }
+        links[parent].session = nil
+        buffers.release(&links[parent].input)
+        let server = Int(links[parent].server)
+        let (previous, next) = (links[parent].previous, links[parent].next)
+        if previous.isThere { links[previous].next = next } else { servers[server].firstParent = next }
         if next.isThere { links[next].previous = previous }
     }
 
     /// Retires the parent connection of a stream that timed out. The connection may be dead, so later requests use
     /// another.
-    func retireTrunk(of link: LinkSlot) {
-        if links[link].trunk.isThere { links[links[link].trunk].isRetired = true }
+    func retireParent(of link: LinkSlot) {
+        if links[link].parent.isThere { links[links[link].parent].isRetired = true }
     }
 
     /// Closes the server's HTTP/2 connections that have no streams and are retired or have been idle for too long.
     /// - Parameter retiring: retire all of the server's connections first.
-    mutating func closeIdleTrunks(_ server: Int, retiring: Bool = false) {
-        var trunk = servers[server].firstTrunk
-        while trunk.isThere {
-            let next = links[trunk].next
-            if retiring { links[trunk].isRetired = true }
-            let isIdle = links[trunk].session?.streamCount == 0 && links[trunk].isConnected
-            if isIdle, links[trunk].isRetired || !isFresh(trunk) { closeLink(trunk) }
-            trunk = next
+    mutating func closeIdleParents(_ server: Int, retiring: Bool = false) {
+        var parent = servers[server].firstParent
+        while parent.isThere {
+            let next = links[parent].next
+            if retiring { links[parent].isRetired = true }
+            let isIdle = links[parent].session?.streamCount == 0 && links[parent].isConnected
+            if isIdle, links[parent].isRetired || !isFresh(parent) { closeLink(parent) }
+            parent = next
         }
     }
 }

@@ -10,8 +10,8 @@ extension Worker {
                 slot, backend: backend(forHost: Array((session.serverName ?? "").lowercased().utf8), slot))
         }
         connections[slot].state = .hello
-        let patienceMs = min(clientTimeouts(slot).requestMs, ProxyLimits.helloMs)
-        timers.set(slot.timer, deadlineMs: nowMs + UInt64(patienceMs))
+        let timeoutMs = min(clientTimeouts(slot).requestMs, ProxyLimits.helloMs)
+        timers.set(slot.timer, deadlineMs: nowMs + UInt64(timeoutMs))
         readHello(slot)
     }
 

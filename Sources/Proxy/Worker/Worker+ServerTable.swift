@@ -40,7 +40,7 @@ extension Worker {
 
     /// Ends the exchanges of servers that have gone down, if their backend has `resetsWhenDown`. Runs after all updates
     /// are installed, so that retries go to the remaining servers.
-    mutating func noteVerdicts() {
+    mutating func applyAgreedHealth() {
         for backend in serverTable where backend.slot < backends.count {
             for entry in backend.servers where servers[entry.slot].isDown != entry.isDown {
                 servers[entry.slot].isDown = entry.isDown

@@ -43,7 +43,7 @@ extension Worker {
     @inline(__always) mutating func choose(_ slot: ExchangeSlot) -> Choice {
         let backend = Int(exchanges[slot].backend)
         if let server = ownServer(slot) {
-            takePlaceAnyway(slot, server)
+            acquirePermitOverLimit(slot, server)
             return .server(server)
         }
         // A request to an HTTP/2 server needs no descriptor of its own.
@@ -55,7 +55,7 @@ extension Worker {
                 preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits)
             if let chosen {
                 // Another worker may have filled the server in the meantime.
-                if takePlace(slot, chosen) { return .server(chosen) }
+                if acquirePermit(slot, chosen) { return .server(chosen) }
             } else if backends[backend].balancer.isFull {
                 return .full
             } else if exchanges[slot].timedOut, !exchanges[slot].tried.isEmpty {
@@ -143,7 +143,7 @@ extension Worker {
         logCause(slot, isLocal ? .resource : .server, .connect)
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
-        releasePlace(slot)
+        releasePermit(slot)
         noteFailure(server, isLocal: isLocal)
     }
 
@@ -243,10 +243,10 @@ extension Worker {
         // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
         exchanges[slot].timedOut = false
         // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
-        let place = exchanges[slot].place
-        exchanges[slot].place = -1
+        let permitServer = exchanges[slot].permitServer
+        exchanges[slot].permitServer = -1
         dropLink(slot)
-        exchanges[slot].place = place
+        exchanges[slot].permitServer = permitServer
         let mayRepeat =
             exchanges[slot].request.hasBuffer
             && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
@@ -259,7 +259,7 @@ extension Worker {
         } else {
             noteFailure(server, isLocal: false)
         }
-        releasePlace(slot)
+        releasePermit(slot)
         exchanges[slot].tried.insert(Int32(server))
         exchanges[slot].requestSent = 0
         if mayRepeat, spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
@@ -293,7 +293,7 @@ extension Worker {
         exchanges[slot].link = .missing
         links[link].exchange = .missing
         servers[server].inFlight -= 1
-        releasePlace(slot)
+        releasePermit(slot)
         backends[Int(servers[server].backend)].balancer.count(server, -1)
         counters.add(.sessions, slot: server, -1)
     }
@@ -312,7 +312,7 @@ extension Worker {
         let link = exchanges[slot].link
         guard link.isThere else { return }
         detach(slot, link)
-        if links[link].trunk.isThere { return closeLink(link) }
+        if links[link].parent.isThere { return closeLink(link) }
         let server = Int(links[link].server)
         // If the last receive filled its buffer exactly, more bytes may be waiting. Check the socket.
         if links[link].channel.isReadable, exchanges[slot].linkIsReusable, links[link].channel.isQuiet {
@@ -386,15 +386,15 @@ extension Worker {
 
     /// - Precondition: not in a pool, not in use.
     mutating func closeLink(_ link: LinkSlot) {
-        if links[link].trunk.isThere { return closeStreamLink(link) }
-        if links[link].session != nil { closeTrunk(link) }
+        if links[link].parent.isThere { return closeStreamLink(link) }
+        if links[link].session != nil { closeParent(link) }
         counters.add(.connections, slot: Int(links[link].server), -1)
         links[link].channel.close()
         links.remove(link)
     }
 
     mutating func closeIdleLinks(_ server: Int) {
-        closeIdleTrunks(server, retiring: true)
+        closeIdleParents(server, retiring: true)
         while servers[server].firstIdle.isThere {
             let link = servers[server].firstIdle
             unlinkIdle(link)
@@ -406,7 +406,7 @@ extension Worker {
     mutating func purgeIdle() {
         purgeMs = nowMs + 1_000
         for server in servers.indices {
-            closeIdleTrunks(server)
+            closeIdleParents(server)
             while servers[server].lastIdle.isThere {
                 let link = servers[server].lastIdle
                 guard !isFresh(link) else { break }

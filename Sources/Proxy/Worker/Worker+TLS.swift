@@ -45,7 +45,7 @@ extension Worker {
 
     /// Continues a handshake, or queues it if others are waiting or the turn's budget is used up. State: handshake.
     mutating func shakeHands(_ slot: ConnectionSlot) {
-        if handshakes.isEmpty, handshakeNs < ProxyLimits.handshakeNsPerTurn { return goOnShaking(slot) }
+        if handshakes.isEmpty, handshakeNs < ProxyLimits.handshakeNsPerTurn { return continueHandshake(slot) }
         guard !connections[slot].isPending else { return }
         connections[slot].isPending = true
         handshakes.append(token(slot))
@@ -57,11 +57,11 @@ extension Worker {
             let slot = ConnectionSlot(token.slot)
             guard connections.isCurrent(slot, token.generation) else { continue }
             connections[slot].isPending = false
-            goOnShaking(slot)
+            continueHandshake(slot)
         }
     }
 
-    private mutating func goOnShaking(_ slot: ConnectionSlot) {
+    private mutating func continueHandshake(_ slot: ConnectionSlot) {
         let begunNs = System.bootNanoseconds()
         // Skip the handshake if the client disconnected while it was queued.
         let hasLeft = connections[slot].channel.peerClosed && connections[slot].channel.session?.hasBegun == false
@@ -89,14 +89,14 @@ extension Worker {
 
     private mutating func noteHandshake(_ slot: ConnectionSlot) {
         guard let session = connections[slot].channel.session else { return }
-        let figure: FrontendMetric =
+        let metric: FrontendMetric =
             switch (session.version, session.isResumed) {
             case (.v12, false): .newTLS12
             case (.v12, true): .resumedTLS12
             case (.v13, false): .newTLS13
             case (.v13, true): .resumedTLS13
             }
-        counters.add(figure, frontend: Int(connections[slot].frontend))
+        counters.add(metric, frontend: Int(connections[slot].frontend))
         guard frontends[Int(connections[slot].frontend)].asksForCertificates, let peer = session.peer else { return }
         keepCertificate(slot, peer.fields)
         connections[slot].hasCertificate = true

@@ -77,27 +77,28 @@ extension Worker {
     mutating func pumpTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         let link = exchanges[slot].link
-        let place = exchanges[slot].tunnel
-        if tunnels[place].clientBroke { breakClient(slot, place) }
-        if tunnels[place].serverBroke { breakServer(link, place) }
+        let tunnel = exchanges[slot].tunnel
+        if tunnels[tunnel].clientBroke { breakClient(slot, tunnel) }
+        if tunnels[tunnel].serverBroke { breakServer(link, tunnel) }
         var isUnfinished = false
         // A write may reveal that a side is broken. The bytes that it sent earlier are then still read here.
-        if !tunnels[place].down.isPassedOn { isUnfinished = moveDown(slot, link, place) }
-        if !tunnels[place].up.isPassedOn, moveUp(slot, link, place) { isUnfinished = true }
-        if tunnels[place].serverBroke, !tunnels[place].down.isEnded, moveDown(slot, link, place) {
+        if !tunnels[tunnel].down.isPassedOn { isUnfinished = moveDown(slot, link, tunnel) }
+        if !tunnels[tunnel].up.isPassedOn, moveUp(slot, link, tunnel) { isUnfinished = true }
+        if tunnels[tunnel].serverBroke, !tunnels[tunnel].down.isEnded, moveDown(slot, link, tunnel) {
             isUnfinished = true
         }
-        if passEndsOn(slot, link, place) { return closeConnection(connection) }
-        tunnels[place].movedMs = nowMs
-        timers.set(slot.timer, deadlineMs: min(tunnelEndMs(slot, place), nowMs + ProxyLimits.tunnelCheckMs))
+        if passEndsOn(slot, link, tunnel) { return closeConnection(connection) }
+        tunnels[tunnel].movedMs = nowMs
+        timers.set(slot.timer, deadlineMs: min(tunnelEndMs(slot, tunnel), nowMs + ProxyLimits.tunnelCheckMs))
         if isUnfinished { serveLater(slot) }
     }
 
     // MARK: inactivity
 
-    private mutating func tunnelEndMs(_ slot: ExchangeSlot, _ place: Slot<Tunnel>) -> UInt64 {
+    private mutating func tunnelEndMs(_ slot: ExchangeSlot, _ tunnel: Slot<Tunnel>) -> UInt64 {
         let timeouts = backends[Int(exchanges[slot].backend)].timeouts
-        return tunnels[place].movedMs + UInt64(tunnels[place].isHalfClosed ? timeouts.halfClosedMs : timeouts.tunnelMs)
+        return tunnels[tunnel].movedMs
+            + UInt64(tunnels[tunnel].isHalfClosed ? timeouts.halfClosedMs : timeouts.tunnelMs)
     }
 
     /// Closes an inactive tunnel if its timeout has expired or a peer has vanished, for example after a power or cable
@@ -107,12 +108,12 @@ extension Worker {
     /// probes an idle peer (SO_KEEPALIVE), and a peer that was sent data must acknowledge it.
     mutating func endSilentTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
-        let place = exchanges[slot].tunnel
+        let tunnel = exchanges[slot].tunnel
         let link = exchanges[slot].link
-        let endMs = tunnelEndMs(slot, place)
+        let endMs = tunnelEndMs(slot, tunnel)
         guard nowMs < endMs else { return lose(slot) }
-        if !tunnels[place].isProbed {
-            tunnels[place].isProbed = true
+        if !tunnels[tunnel].isProbed {
+            tunnels[tunnel].isProbed = true
             connections[connection].channel.probeWhenIdle()
             links[link].channel.probeWhenIdle()
         }
@@ -158,12 +159,12 @@ extension Worker {
     }
 
     /// Moves bytes from the client to the server. Returns true if the turn's budget ran out and more could move.
-    private mutating func moveUp(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
+    private mutating func moveUp(_ slot: ExchangeSlot, _ link: LinkSlot, _ tunnel: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
         var ends = FlowEnds(source: connections[connection].channel, sink: links[link].channel)
-        var flow = tunnels[place].up
+        var flow = tunnels[tunnel].up
         let stop = flow.advance(&ends, buffers, &pipes, nowMs: nowMs)
-        tunnels[place].up = flow
+        tunnels[tunnel].up = flow
         connections[connection].channel = ends.source
         links[link].channel = ends.sink
         counters.add(.bytesIn, ends.received)
@@ -172,21 +173,21 @@ extension Worker {
         case .waits: return false
         case .unfinished: return true
         case .sourceBroke:
-            tunnels[place].up.isEnded = true
-            breakClient(slot, place)
+            tunnels[tunnel].up.isEnded = true
+            breakClient(slot, tunnel)
         case .sinkBroke:
-            breakServer(link, place)
+            breakServer(link, tunnel)
         }
         return false
     }
 
     /// Like `moveUp`, from the server to the client.
-    private mutating func moveDown(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
+    private mutating func moveDown(_ slot: ExchangeSlot, _ link: LinkSlot, _ tunnel: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
         var ends = FlowEnds(source: links[link].channel, sink: connections[connection].channel)
-        var flow = tunnels[place].down
+        var flow = tunnels[tunnel].down
         let stop = flow.advance(&ends, buffers, &pipes, nowMs: nowMs)
-        tunnels[place].down = flow
+        tunnels[tunnel].down = flow
         links[link].channel = ends.source
         connections[connection].channel = ends.sink
         counters.add(.bytesOut, ends.sent)
@@ -196,10 +197,10 @@ extension Worker {
         case .waits: return false
         case .unfinished: return true
         case .sourceBroke:
-            tunnels[place].down.isEnded = true
-            breakServer(link, place)
+            tunnels[tunnel].down.isEnded = true
+            breakServer(link, tunnel)
         case .sinkBroke:
-            breakClient(slot, place)
+            breakClient(slot, tunnel)
         }
         return false
     }
@@ -207,16 +208,16 @@ extension Worker {
     // MARK: ends
 
     /// Marks the client as broken. Bytes for it are dropped, but its earlier bytes are still read up to EOF.
-    private mutating func breakClient(_ slot: ExchangeSlot, _ place: Slot<Tunnel>) {
+    private mutating func breakClient(_ slot: ExchangeSlot, _ tunnel: Slot<Tunnel>) {
         let connection = exchanges[slot].connection
-        tunnels[place].clientBroke = true
-        tunnels[place].down = drop(tunnels[place].down)
+        tunnels[tunnel].clientBroke = true
+        tunnels[tunnel].down = drop(tunnels[tunnel].down)
         connections[connection].channel.isReadable = true
     }
 
-    private mutating func breakServer(_ link: LinkSlot, _ place: Slot<Tunnel>) {
-        tunnels[place].serverBroke = true
-        tunnels[place].up = drop(tunnels[place].up)
+    private mutating func breakServer(_ link: LinkSlot, _ tunnel: Slot<Tunnel>) {
+        tunnels[tunnel].serverBroke = true
+        tunnels[tunnel].up = drop(tunnels[tunnel].up)
         links[link].channel.isReadable = true
     }
 
@@ -229,10 +230,10 @@ extension Worker {
     }
 
     /// Sends EOF to each side that has received all of its bytes. Returns true if the tunnel is finished.
-    private mutating func passEndsOn(_ slot: ExchangeSlot, _ link: LinkSlot, _ place: Slot<Tunnel>) -> Bool {
+    private mutating func passEndsOn(_ slot: ExchangeSlot, _ link: LinkSlot, _ tunnel: Slot<Tunnel>) -> Bool {
         let connection = exchanges[slot].connection
-        let (upIsOver, downIsOver) = (tunnels[place].up.isOver, tunnels[place].down.isOver)
-        let (clientBroke, serverBroke) = (tunnels[place].clientBroke, tunnels[place].serverBroke)
+        let (upIsOver, downIsOver) = (tunnels[tunnel].up.isOver, tunnels[tunnel].down.isOver)
+        let (clientBroke, serverBroke) = (tunnels[tunnel].clientBroke, tunnels[tunnel].serverBroke)
         if clientBroke || serverBroke {
             guard upIsOver && downIsOver else { return false }
             if serverBroke {
@@ -249,12 +250,12 @@ extension Worker {
             endLog(slot)
             return true
         }
-        if upIsOver, !tunnels[place].up.isPassedOn {
-            tunnels[place].up.isPassedOn = true
+        if upIsOver, !tunnels[tunnel].up.isPassedOn {
+            tunnels[tunnel].up.isPassedOn = true
             links[link].channel.endSending()
         }
-        if downIsOver, !tunnels[place].down.isPassedOn {
-            tunnels[place].down.isPassedOn = true
+        if downIsOver, !tunnels[tunnel].down.isPassedOn {
+            tunnels[tunnel].down.isPassedOn = true
             connections[connection].channel.endSending()
         }
         if upIsOver && downIsOver { endLog(slot) }
@@ -264,12 +265,12 @@ extension Worker {
     /// Releases the tunnel's resources. A side that has not been sent EOF is reset when its socket closes.
     mutating func closeTunnel(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
-        let place = exchanges[slot].tunnel
-        if !tunnels[place].down.isPassedOn { connections[connection].channel.resetOnClose() }
-        if !tunnels[place].up.isPassedOn { links[exchanges[slot].link].channel.resetOnClose() }
-        _ = drop(tunnels[place].up)
-        _ = drop(tunnels[place].down)
-        tunnels.remove(place)
+        let tunnel = exchanges[slot].tunnel
+        if !tunnels[tunnel].down.isPassedOn { connections[connection].channel.resetOnClose() }
+        if !tunnels[tunnel].up.isPassedOn { links[exchanges[slot].link].channel.resetOnClose() }
+        _ = drop(tunnels[tunnel].up)
+        _ = drop(tunnels[tunnel].down)
+        tunnels.remove(tunnel)
         exchanges[slot].tunnel = .missing
     }
 }
