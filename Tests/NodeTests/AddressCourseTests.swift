@@ -87,11 +87,11 @@ import Testing
         var course = AddressCourse()
         let now = Instant(nanoseconds: 0)
         course.enter(.owns, now: now)
-        #expect(course.begin(now: now)?.patience == AddressCourse.Limit.firstLook)
+        #expect(course.begin(now: now)?.timeout == AddressCourse.Limit.firstLook)
         course.hear(Self.busy, to: .look, now: now)
-        #expect(course.begin(now: now)?.patience == AddressCourse.Limit.call)
+        #expect(course.begin(now: now)?.timeout == AddressCourse.Limit.call)
         course.hear(.accepted, to: .take, now: now)
-        #expect(course.begin(now: now)?.patience == AddressCourse.Limit.call)
+        #expect(course.begin(now: now)?.timeout == AddressCourse.Limit.call)
     }
 
     @Test func aLateCallOfAFormerOwnerIsTakenBack() {

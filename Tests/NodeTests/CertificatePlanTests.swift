@@ -105,7 +105,7 @@ import Testing
 
     @Test("pauses keep to Let's Encrypt's five failures an hour, and to what the authority asks") func patience() {
         func seconds(_ problem: ACMEProblem, _ failures: Int) -> Double {
-            OrderPatience.after(problem, refusals: failures, silences: failures).milliseconds / 1_000
+            OrderBackoff.after(problem, refusals: failures, silences: failures).milliseconds / 1_000
         }
         let refused = ACMEProblem(description: "")
         let pauses = (1...9).map { seconds(refused, $0) }

@@ -35,7 +35,7 @@ private func vip(_ text: String, routes: [FenceRoute] = []) throws -> FenceAddre
     @Test func aVLANsPacketsAreNotSentOnFromItsParent() throws {
         let parent = FenceAddress(address: try address("10.0.0.100"), prefix: 32, interface: "bond0")
         let vlan = FenceAddress(address: try address("10.0.20.100"), prefix: 32, interface: "bond0.20")
-        let table = GateTable(name: "triad_a", places: [.init(vip: parent), .init(vip: vlan, below: ["bond0"])])
+        let table = GateTable(name: "triad_a", guarded: [.init(vip: parent), .init(vip: vlan, below: ["bond0"])])
         let text = table.install(line: 1, over: [])
         #expect(text.contains("in ip daddr 10.0.0.100 jump move; "))
         #expect(text.contains("in ip daddr 10.0.20.100 iifname != \"bond0\" jump move; "))

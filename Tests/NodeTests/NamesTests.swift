@@ -61,15 +61,15 @@ import Testing
     @Test("without an answer the last addresses stay; one that is left out stays for a while") func memory() throws {
         let all = try (1...3).map { try Self.address($0) }
         var memory = NameMemory()
-        memory.take(.failure(LookupProblem(description: "no such name")), nowMs: 0)
+        memory.record(.failure(LookupProblem(description: "no such name")), nowMs: 0)
         #expect(memory.answer == NameAnswer(problem: "no such name"))
         let shares = [all[0]: ServerShare(weight: 5)]
-        memory.take(.success(FoundServers(addresses: [all[0], all[1]], shares: shares)), nowMs: 1_000)
-        memory.take(.success(FoundServers(addresses: [all[2]])), nowMs: 4_000)
+        memory.record(.success(FoundServers(addresses: [all[0], all[1]], shares: shares)), nowMs: 1_000)
+        memory.record(.success(FoundServers(addresses: [all[2]])), nowMs: 4_000)
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2], all[0], all[1]], shares: shares))
-        memory.take(.failure(LookupProblem(description: "timed out")), nowMs: 100_000)
+        memory.record(.failure(LookupProblem(description: "timed out")), nowMs: 100_000)
         #expect(memory.answer.recent.count == 3 && memory.answer.problem == "timed out")
-        memory.take(.success(FoundServers(addresses: [all[2]])), nowMs: 101_000)
+        memory.record(.success(FoundServers(addresses: [all[2]])), nowMs: 101_000)
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2]]))
     }
 
@@ -208,7 +208,7 @@ import Testing
     @Test("names whose name server is silent hold up nobody else") func plan() {
         let (silent, live) = ((0..<10).map { HostName(name: "s\($0)", port: 80) }, HostName(name: "live", port: 80))
         var (plan, nowMs) = (LookupPlan(), UInt64(1_000_000))
-        plan.take(Set(silent + [live]), isAfresh: false)
+        plan.setNames(Set(silent + [live]), isAfresh: false)
         var (begun, liveMs): ([HostName], [UInt64]) = ([], [])
         // Only those that are silent go on for longer than a moment.
         for _ in 0..<1_000 {
@@ -226,7 +226,7 @@ import Testing
         }
         #expect(Set(begun) == Set(silent) && begun.count == silent.count)
         #expect(liveMs.count >= 6 && zip(liveMs, liveMs.dropFirst()).allSatisfy { $1 - $0 < 3_100 })
-        plan.take([], isAfresh: false)
+        plan.setNames([], isAfresh: false)
         let areWanted = silent.map { plan.end($0, nowMs: nowMs) }
         #expect(!areWanted.contains(true))
         let begins = plan.beginsThread(nowMs: nowMs + 10_000)
@@ -236,10 +236,10 @@ import Testing
     @Test("a name that is looked up while others are to be asked is looked up again at once") func afresh() {
         let name = HostName(name: "web", port: 80)
         var plan = LookupPlan()
-        plan.take([name], isAfresh: false)
+        plan.setNames([name], isAfresh: false)
         let first = (plan.beginsThread(nowMs: 1), plan.begin(nowMs: 1))
         #expect(first == (true, name))
-        plan.take([name], isAfresh: true)
+        plan.setNames([name], isAfresh: true)
         let second = (plan.begin(nowMs: 2), plan.end(name, nowMs: 3))
         #expect(second == (nil, true))
         let third = (plan.beginsThread(nowMs: 3), plan.begin(nowMs: 3))

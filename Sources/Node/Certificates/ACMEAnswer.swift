@@ -32,7 +32,7 @@ struct ACMEAnswer {
     init(_ answer: HTTPAnswer) {
         (url, body) = (answer.field("location"), answer.body)
         json = JSONValue(JSON5.parse(answer.body).value)
-        retryAfter = Self.patience(answer)
+        retryAfter = Self.parseRetryAfter(answer)
         // <https://…>;rel="index", <https://…>; rel="next"
         next = answer.field("link")?.split(separator: "<").first { $0.contains("rel=\"next\"") }.map {
             String($0.prefix { $0 != ">" })
@@ -40,7 +40,7 @@ struct ACMEAnswer {
     }
 
     /// Parses Retry-After, which is seconds or a date (RFC 9110, 10.2.3). Capped at 30 days.
-    private static func patience(_ answer: HTTPAnswer) -> Duration? {
+    private static func parseRetryAfter(_ answer: HTTPAnswer) -> Duration? {
         guard let text = answer.field("retry-after") else { return nil }
         let asked = UInt32(text).map { Duration.seconds($0) }
         let date = WallTime.ms(http: text).map { Duration.milliseconds(max(0, $0 -| System.wallMilliseconds())) }
@@ -53,7 +53,7 @@ struct ACMEAnswer {
         let kind = json["type"].text?.split(separator: ":").last.map(String.init) ?? ""
         return ACMEProblem(
             description: text(json) ?? "\(url) returned status \(answer.status)", kind: kind,
-            retryAfter: patience(answer),
+            retryAfter: parseRetryAfter(answer),
             isPassing: answer.status >= 500)
     }
 

@@ -16,7 +16,7 @@ struct ACMEOrder {
     private enum Limit {
         static let pollMicroseconds: ClosedRange<UInt32> = 250_000...5_000_000
         /// Timeout for the CA to validate or issue.
-        static let patienceNanoseconds: UInt64 = 300_000_000_000
+        static let timeoutNanoseconds: UInt64 = 300_000_000_000
         static let askedMicrosecondsMax: UInt32 = 60_000_000
         /// Time for the nodes to start serving the challenge responses that they have received.
         static let proofMicroseconds: UInt32 = 200_000
@@ -102,7 +102,7 @@ struct ACMEOrder {
             (order.refusals, order.silences) = (order.refusals + 1, 0)
             (order.key, order.url, order.proofs) = ([], nil, [])
         }
-        let pause = OrderPatience.after(problem, refusals: order.refusals, silences: order.silences)
+        let pause = OrderBackoff.after(problem, refusals: order.refusals, silences: order.silences)
         order.notBeforeMs = System.wallMilliseconds() +| pause.nanoseconds / 1_000_000
         order.problem = problem.description
         try save()
@@ -339,7 +339,7 @@ struct ACMEOrder {
     private func wait(
         _ url: String, by client: inout ACMEClient, until isOver: (JSONValue) -> Bool
     ) throws(ACMEProblem) -> ACMEAnswer {
-        let deadline = System.bootNanoseconds() +| Limit.patienceNanoseconds
+        let deadline = System.bootNanoseconds() +| Limit.timeoutNanoseconds
         var pause = Limit.pollMicroseconds.lowerBound
         while true {
             let answer = try client.get(url)
@@ -347,7 +347,7 @@ struct ACMEOrder {
             guard System.bootNanoseconds() < deadline else {
                 throw ACMEProblem(
                     description:
-                        "the CA did not finish within \(Quantity.text(.nanoseconds(Limit.patienceNanoseconds)))",
+                        "the CA did not finish within \(Quantity.text(.nanoseconds(Limit.timeoutNanoseconds)))",
                     isPassing: true)
             }
             let asked = UInt32(clamping: (answer.retryAfter ?? .zero).nanoseconds / 1_000)

@@ -52,13 +52,13 @@ package struct AgreedState: Sendable {
             }
             texts[document.name] = bytes
             if !isCurrent { aged.append((document, bytes)) }
-            if let problem = take(document, bytes, former) { problems.append("\(document.name): \(problem)") }
+            if let problem = decode(document, bytes, former) { problems.append("\(document.name): \(problem)") }
         }
         certificates.sort { ($0.certificate.validFrom, $0.revision) > ($1.certificate.validFrom, $1.revision) }
     }
 
     /// Decodes a document into this state, and returns the problem if that fails. Unknown kinds are ignored.
-    private mutating func take(_ document: Document, _ bytes: [UInt8], _ former: AgreedState) -> String? {
+    private mutating func decode(_ document: Document, _ bytes: [UInt8], _ former: AgreedState) -> String? {
         let parts = document.name.split(separator: ".", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return nil }
         let (kind, id) = (parts[0], parts[1])

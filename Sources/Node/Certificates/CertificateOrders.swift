@@ -94,7 +94,7 @@ package final class CertificateOrders: Sendable {
             let plan = CertificatePlan(
                 duty.sites, directory: duty.acme.url, store.state, nowMs: nowMs, leftOut: duty.leftOut)
             for name in plan.superfluous { _ = try? store.write(name, nil) }
-            guard let next = plan.next(nowMs: nowMs) else { return advice.take(plan, duty.acme, store) }
+            guard let next = plan.next(nowMs: nowMs) else { return advice.refresh(plan, duty.acme, store) }
             order(next, duty)
         }
     }

@@ -87,7 +87,7 @@ struct CertificatePlan: Sendable {
 }
 
 /// The backoff after a failed order.
-enum OrderPatience {
+enum OrderBackoff {
     /// Steps after a rejection. Let's Encrypt allows five failures per name and hour.
     private static let minutes = [1, 5, 15, 60, 180, 360, 720, 1_440]
     /// Steps after a transient failure, which doesn't count against rate limits.

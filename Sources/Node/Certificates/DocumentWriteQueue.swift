@@ -45,8 +45,8 @@ package struct DocumentChange: Sendable, Equatable {
 }
 
 package final class DocumentWriteQueue: Sendable {
-    /// Longer than it takes the control thread to say that timed out waiting for the cluster to commit the change.
-    private static let patienceMs = 60_000
+    /// Longer than the control thread's own timeout for a write.
+    private static let timeoutMs = 60_000
 
     private struct State {
         var count: UInt64 = 0
@@ -73,7 +73,7 @@ package final class DocumentWriteQueue: Sendable {
             return state.count
         }
         System.signal(descriptor)
-        for _ in 0..<(Self.patienceMs / 2) {
+        for _ in 0..<(Self.timeoutMs / 2) {
             if let result = state.withLock({ $0.results.removeValue(forKey: number) }) { return try result.get() }
             usleep(2_000)
         }

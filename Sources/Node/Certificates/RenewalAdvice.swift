@@ -16,7 +16,7 @@ struct RenewalAdvice {
     private var resumesMs: Int64 = 0
 
     /// Runs the queries that are due, and stores the suggested times in the order documents.
-    mutating func take(_ plan: CertificatePlan, _ acme: Configuration.ACMESection, _ store: CertificateStore) {
+    mutating func refresh(_ plan: CertificatePlan, _ acme: Configuration.ACMESection, _ store: CertificateStore) {
         let nowMs = System.wallMilliseconds()
         let asked = plan.sites.filter { site in
             guard let certificate = site.certificate?.certificate, certificate.renewalID != nil else { return false }
@@ -44,16 +44,16 @@ struct RenewalAdvice {
     ) throws(ACMEProblem) {
         guard let certificate = site.certificate?.certificate, let id = certificate.renewalID else { return }
         dueMs[certificate.fingerprint] = nowMs +| Self.intervalMs
-        guard let place = client.resource("renewalInfo") else { return }
+        guard let url = client.resource("renewalInfo") else { return }
         let answer: ACMEAnswer
         do {
-            answer = try client.read("\(place)/\(id)")
+            answer = try client.read("\(url)/\(id)")
         } catch {
             if error.isPassing { throw error }
             return
         }
-        if let patience = answer.retryAfter {
-            let asked = patience.nanoseconds / 1_000_000
+        if let retryAfter = answer.retryAfter {
+            let asked = retryAfter.nanoseconds / 1_000_000
             dueMs[certificate.fingerprint] = nowMs +| max(Self.intervalMsMin, min(asked, Self.intervalMs))
         }
         guard let window = answer.window else { return }

@@ -6,7 +6,7 @@ import Gossip
 
 enum CrashMemory {
     /// The offset of each record. Records are `recordBytesMax` apart.
-    enum Place: UInt32 {
+    enum Slot: UInt32 {
         case promises = 0
         case laterPromises = 0x1000
         case leftOut = 0x2000
@@ -15,18 +15,18 @@ enum CrashMemory {
     private static let recordBytesMax = 0x1000
 
     /// Returns false if the write fails or the record is too long.
-    static func write(_ bytes: [UInt8], at place: Place) -> Bool {
+    static func write(_ bytes: [UInt8], at slot: Slot) -> Bool {
         var writer = ByteWriter()
         writer.block(bytes)
         let record = writer.bytes + checksum(writer.bytes)
         return record.count <= recordBytesMax
-            && clinux_faults_write(record, record.count, place.rawValue) == record.count
+            && clinux_faults_write(record, record.count, slot.rawValue) == record.count
     }
 
     /// Returns nil if there is no valid record.
-    static func read(_ place: Place) -> [UInt8]? {
+    static func read(_ slot: Slot) -> [UInt8]? {
         var record = [UInt8](repeating: 0, count: recordBytesMax)
-        guard clinux_faults_read(&record, record.count, place.rawValue) > 0 else { return nil }
+        guard clinux_faults_read(&record, record.count, slot.rawValue) > 0 else { return nil }
         var reader = ByteReader(record)
         let bytes = reader.block(limit: recordBytesMax)
         let end = record.count - reader.remaining

@@ -28,8 +28,8 @@ struct PromiseMemory {
     static func read() -> Promises? { latest()?.promises }
 
     private static func latest() -> (number: UInt64, promises: Promises)? {
-        [CrashMemory.Place.promises, .laterPromises].compactMap { place -> (number: UInt64, promises: Promises)? in
-            guard let bytes = CrashMemory.read(place) else { return nil }
+        [CrashMemory.Slot.promises, .laterPromises].compactMap { slot -> (number: UInt64, promises: Promises)? in
+            guard let bytes = CrashMemory.read(slot) else { return nil }
             var reader = ByteReader(bytes)
             let number = reader.fixed64()
             return Promises(reader.raw(reader.remaining)).map { (number, $0) }

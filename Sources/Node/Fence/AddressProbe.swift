@@ -11,7 +11,7 @@ struct AddressProbe: Sendable {
 
     /// Send times, relative to the first probe. There are several because one may be lost.
     private static let asks: [Duration] = [.zero, .milliseconds(150), .milliseconds(350)]
-    private static let patience = Duration.milliseconds(500)
+    private static let timeout = Duration.milliseconds(500)
     /// Retry interval after a conflict: the other machine may be switched off at any time.
     private static let pause = Duration.seconds(3)
 
@@ -20,7 +20,7 @@ struct AddressProbe: Sendable {
 
     /// When the next step is due; nil if no probing is in progress.
     var deadline: Instant? {
-        beginsAt?.advanced(by: asked < Self.asks.count ? Self.asks[asked] : Self.patience)
+        beginsAt?.advanced(by: asked < Self.asks.count ? Self.asks[asked] : Self.timeout)
     }
 
     mutating func begin(now: Instant) { (beginsAt, asked) = (now, 0) }

@@ -25,7 +25,7 @@ package struct FenceLink: ~Copyable {
     private struct Ending {
         let process: Int32
         /// Index of the `died` report in `answers`.
-        let place: Int
+        let index: Int
         let by: Instant
         var lookAt: Instant
     }
@@ -40,7 +40,7 @@ package struct FenceLink: ~Copyable {
     /// The previous fence, until its exit status is known. All reports are held back until then.
     private var ending: Ending?
     /// The last failure that the current fence reported.
-    private var lastWords = ""
+    private var lastError = ""
     private var boots: [UInt64] = []
     private var forwardTo: FlowRoute?
     private var newVIPs: [Int] = []
@@ -239,8 +239,8 @@ package struct FenceLink: ~Copyable {
         case .dropped(lastSentOrder, let term, let cause):
             heldTerm = nil
             return answers.append(.dropped(order: lastOrder, term: term, cause: cause))
-        case .failed(let reason): lastWords = reason
-        case .recovered: lastWords = ""
+        case .failed(let reason): lastError = reason
+        case .recovered: lastError = ""
         default: break
         }
         answers.append(answer)
@@ -263,23 +263,23 @@ package struct FenceLink: ~Copyable {
         lostOrder = lastOrder
         heldTerm = nil
         ending = Ending(
-            process: ended.process, place: answers.count, by: now.advanced(by: Self.endingMax), lookAt: now)
-        answers.append(.died(lastWords))
-        lastWords = ""
+            process: ended.process, index: answers.count, by: now.advanced(by: Self.endingMax), lookAt: now)
+        answers.append(.died(lastError))
+        lastError = ""
         // Restart at once, subject to `restartPause`: the dead fence's addresses must be cleaned up.
         if now >= startAt { start(on: reactor, now: now) }
     }
 
     /// Polls for the exit status, which is available a few milliseconds after the fence closed its socket.
     private mutating func explainEnd(_ now: Instant) {
-        guard let last = ending, case .died(let words) = answers[last.place] else { return }
+        guard let last = ending, case .died(let words) = answers[last.index] else { return }
         let end = Subprocess.end(of: last.process)
         guard end != nil || now >= last.by else {
             ending?.lookAt = now.advanced(by: Self.endingLook)
             return
         }
         ending = nil
-        answers[last.place] = .died(Self.explain(end, words))
+        answers[last.index] = .died(Self.explain(end, words))
         if end == nil { endedProcesses.append(last.process) }
     }
 

@@ -185,7 +185,7 @@ extension FenceCommand {
         case .vips(let vips, let new):
             writer.byte(10)
             Self.write(vips, to: &writer)
-            Self.write(places: new, to: &writer)
+            Self.write(indices: new, to: &writer)
         case .hold(let until, let term, let order, let release):
             writer.byte(3)
             writer.fixed64(until.nanoseconds)
@@ -201,7 +201,7 @@ extension FenceCommand {
             writer.varint(order)
         case .inquire(let vips):
             writer.byte(9)
-            Self.write(places: vips, to: &writer)
+            Self.write(indices: vips, to: &writer)
         case .forward(let route):
             writer.byte(7)
             Self.write(route?.next, to: &writer)
@@ -248,10 +248,10 @@ extension FenceCommand {
         case 8:
             guard let members = members(&reader) else { return nil }
             command = .reconfigured(members: members, naming: naming(&reader), keys: keys(&reader))
-        case 9: command = .inquire(places(&reader))
+        case 9: command = .inquire(indices(&reader))
         case 10:
             guard let vips = vips(&reader) else { return nil }
-            command = .vips(vips, new: places(&reader))
+            command = .vips(vips, new: indices(&reader))
         case 11: command = .split(splitOrder(&reader), until: Instant(nanoseconds: reader.fixed64()))
         default: return nil
         }
@@ -282,12 +282,12 @@ extension FenceCommand {
         return SplitOrder(targets: targets, selection: selection)
     }
 
-    private static func write(places: [Int], to writer: inout ByteWriter) {
-        writer.varint(places.count)
-        for place in places { writer.varint(place) }
+    private static func write(indices: [Int], to writer: inout ByteWriter) {
+        writer.varint(indices.count)
+        for index in indices { writer.varint(index) }
     }
 
-    private static func places(_ reader: inout ByteReader) -> [Int] {
+    private static func indices(_ reader: inout ByteReader) -> [Int] {
         (0..<reader.count(limit: FenceLimits.vipsMax)).map { _ in reader.count(limit: FenceLimits.vipsMax - 1) }
     }
 
@@ -342,8 +342,8 @@ extension FenceCommand {
     }
 
     private static func member(_ reader: inout ByteReader) -> MemberID? {
-        let place = reader.count(limit: Limits.seatsMax)
-        return place == 0 ? nil : MemberID(place - 1)
+        let index = reader.count(limit: Limits.seatsMax)
+        return index == 0 ? nil : MemberID(index - 1)
     }
 
     private static func write(_ naming: Naming?, to writer: inout ByteWriter) {

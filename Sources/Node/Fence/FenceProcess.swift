@@ -46,7 +46,7 @@ package struct FenceProcess: ~Copyable {
     private var isObstructed = false
     /// Indices of the VIPs being probed, which the cluster has never owned.
     private var newVIPs: [Int] = []
-    private var inquiry = AddressProbe()
+    private var probe = AddressProbe()
     /// The address conflict that the last probe found.
     private var taken: Obstacle?
     private var hardware = HardwareWatch()
@@ -114,7 +114,7 @@ package struct FenceProcess: ~Copyable {
                 case .link, .split, nil: break
                 }
             }
-            elapseInquiry()
+            advanceProbe()
             if mustLook { look() }
             if gate.isWaiting { hearGate() }
             if let complaint = localClients.takeComplaint() { warn(complaint) }
@@ -128,7 +128,7 @@ package struct FenceProcess: ~Copyable {
     /// The wait may end up to a millisecond late, so FenceState starts releasing that much earlier.
     private var timeoutMs: Int32 {
         if mustLook || gate.isWaiting { return 1 }
-        let deadline = [state.deadline, inquiry.deadline, splitter.deadline].compactMap { $0 }.reduce(obstaclesAt, min)
+        let deadline = [state.deadline, probe.deadline, splitter.deadline].compactMap { $0 }.reduce(obstaclesAt, min)
         let milliseconds = Self.now.duration(to: deadline).milliseconds.rounded(.up)
         return Int32(max(0, min(milliseconds, 60_000)))
     }
@@ -168,7 +168,7 @@ package struct FenceProcess: ~Copyable {
         case .yield(let order): step(.yield(order: order))
         case .forward(let route): step(.forward(to: route))
         case .vips(let vips, let new): use(vips, new: new)
-        case .inquire(let vips): inquire(places(of: vips).filter { !state.isSet($0) })
+        case .inquire(let vips): inquire(slots(of: vips).filter { !state.isSet($0) })
         case .split(let order, let until): splitter.accept(order, until: until, settings, now: Self.now)
         case .bye: step(.bye)
         }
@@ -188,7 +188,7 @@ package struct FenceProcess: ~Copyable {
             case .appeared(let entry):
                 if gate.isNewLinkLocal(entry) { step(.gate(.unsure)) }
                 if isObstructed, entry.address.isIPv6 { findObstaclesSoon() }
-                switch place(entry) {
+                switch classify(entry) {
                 case .vip(let vip): step(.appeared(vip: vip))
                 case .stray(let stray): step(.strayAppeared(stray))
                 case .gone: step(.overrun)
@@ -197,7 +197,7 @@ package struct FenceProcess: ~Copyable {
                     removePlaceholders()
                 }
             case .vanished(let entry):
-                switch place(entry) {
+                switch classify(entry) {
                 case .vip(let vip):
                     // IPv6 may have been switched off.
                     if entry.address.isIPv6 { obstaclesAt = Self.now }
@@ -214,8 +214,8 @@ package struct FenceProcess: ~Copyable {
     }
 
     private mutating func hearTool() {
-        for saying in tool.take() {
-            switch saying {
+        for failure in tool.readFailures() {
+            switch failure {
             case .refused(Self.routeLine, let reason): routeRefused(reason)
             case .refused(let id, let reason): step(.refused(line: id, reason: reason))
             case .ended(let reason): step(.toolEnded(reason: reason))
@@ -224,10 +224,10 @@ package struct FenceProcess: ~Copyable {
     }
 
     private mutating func hearGate() {
-        for event in gate.take() { step(.gate(event)) }
+        for event in gate.readEvents() { step(.gate(event)) }
     }
 
-    private enum Place {
+    private enum AddressKind {
         case vip(Int)
         case stray(FenceStray)
         /// The address was on an interface that no longer exists.
@@ -235,7 +235,7 @@ package struct FenceProcess: ~Copyable {
         case other
     }
 
-    private mutating func place(_ entry: AddressEntry) -> Place {
+    private mutating func classify(_ entry: AddressEntry) -> AddressKind {
         guard let vip = settings.vips.firstIndex(where: { $0.address == entry.address }) else { return .other }
         let expected = settings.vips[vip]
         if let index = Subprocess.interface(expected.interface)?.index { indices[vip] = UInt32(index) }
@@ -404,7 +404,7 @@ package struct FenceProcess: ~Copyable {
         settings.vips = before.map { old in vips.first { $0.address == old.address } ?? old }
         settings.vips += vips.filter { vip in !before.contains { $0.address == vip.address } }
         named = vips
-        let awaited = announcer == nil ? [] : places(of: new).filter { !state.isSet($0) }
+        let awaited = announcer == nil ? [] : slots(of: new).filter { !state.isSet($0) }
         let names = settings.vips.indices.map { index in
             let vip = settings.vips[index]
             return FenceState.Naming(
@@ -420,7 +420,7 @@ package struct FenceProcess: ~Copyable {
     private mutating func forget(_ vip: Int) {
         let former = settings.vips.remove(at: vip)
         clearRoutes(of: former)
-        let left = { (places: [Int]) in places.filter { $0 != vip }.map { $0 > vip ? $0 - 1 : $0 } }
+        let left = { (slots: [Int]) in slots.filter { $0 != vip }.map { $0 > vip ? $0 - 1 : $0 } }
         newVIPs = left(newVIPs)
         if let impossible = taken?.impossible { taken?.impossible = left(impossible) }
         adoptVIPs()
@@ -440,10 +440,10 @@ package struct FenceProcess: ~Copyable {
         for line in lines { _ = tool.write(line, id: Self.anyLine) }
     }
 
-    private func places(of vips: [Int]) -> [Int] {
-        vips.compactMap { place in
-            guard named.indices.contains(place) else { return nil }
-            return settings.vips.firstIndex { $0.address == named[place].address }
+    private func slots(of vips: [Int]) -> [Int] {
+        vips.compactMap { index in
+            guard named.indices.contains(index) else { return nil }
+            return settings.vips.firstIndex { $0.address == named[index].address }
         }
     }
 
@@ -455,18 +455,18 @@ package struct FenceProcess: ~Copyable {
         taken = nil
         // Probing needs the packet socket.
         newVIPs = announcer == nil ? [] : vips
-        if newVIPs.isEmpty { inquiry.end() } else { inquiry.begin(now: Self.now) }
+        if newVIPs.isEmpty { probe.end() } else { probe.begin(now: Self.now) }
         for vip in newVIPs { _ = conflicts.takeClaim(vip) }
         step(.inquiring(newVIPs))
         if isObstructed { findObstacles() }
     }
 
-    private mutating func elapseInquiry() {
-        switch inquiry.next(now: Self.now) {
+    private mutating func advanceProbe() {
+        switch probe.next(now: Self.now) {
         case nil: break
         case .ask: for vip in newVIPs { announcer?.inquire(settings.vips[vip]) }
         case .judge:
-            let claims = newVIPs.compactMap { vip in strangerWith(vip).map { (vip, $0) } }
+            let claims = newVIPs.compactMap { vip in foreignClaimant(vip).map { (vip, $0) } }
             taken = claims.first.map { vip, station in
                 Obstacle(
                     reason: "\(settings.vips[vip].address.host) is the address of another machine on "
@@ -474,7 +474,7 @@ package struct FenceProcess: ~Copyable {
                         + "this cluster has never owned it. Choose a spare address as the VIP, or remove it from that machine",
                     impossible: claims.map(\.0))
             }
-            if taken != nil { inquiry.beginAgain(now: Self.now) }
+            if taken != nil { probe.beginAgain(now: Self.now) }
             // Block the conflicting VIPs before allowing the others.
             findObstacles()
             step(.inquiring([]))
@@ -482,7 +482,7 @@ package struct FenceProcess: ~Copyable {
     }
 
     /// Returns the MAC address of a machine that claims the VIP and isn't a cluster node.
-    private mutating func strangerWith(_ vip: Int) -> [UInt8]? {
+    private mutating func foreignClaimant(_ vip: Int) -> [UInt8]? {
         guard let station = conflicts.takeClaim(vip),
             let index = Subprocess.interface(settings.vips[vip].interface)?.index
         else { return nil }
@@ -517,7 +517,7 @@ package struct FenceProcess: ~Copyable {
             let entries = try watch.look()
             own.replace(entries.filter { entry in !settings.vips.contains { $0.address == entry.address } })
             for entry in entries {
-                switch place(entry) {
+                switch classify(entry) {
                 case .vip(let vip): present[vip] = true
                 case .stray(let stray): strays.append(stray)
                 case .gone, .other: break

@@ -19,7 +19,7 @@ struct FenceTool: ~Copyable {
     }
 
     /// A failure reported by the tool.
-    enum Saying: Equatable {
+    enum Failure: Equatable {
         case refused(id: UInt64, reason: String)
         case ended(reason: String)
     }
@@ -41,7 +41,7 @@ struct FenceTool: ~Copyable {
     private var linesWritten = 0
     private var recent: [Line] = []
     private var output: [UInt8] = []
-    private var complaint: [String] = []
+    private var errorLines: [String] = []
 
     init(_ kind: Kind) {
         self.kind = kind
@@ -71,7 +71,7 @@ struct FenceTool: ~Copyable {
         linesWritten = 0
         recent = []
         output = []
-        complaint = []
+        errorLines = []
         return nil
     }
 
@@ -103,31 +103,31 @@ struct FenceTool: ~Copyable {
     }
 
     /// Returns the failures since the last call, in order.
-    mutating func take() -> [Saying] {
+    mutating func readFailures() -> [Failure] {
         // Reap early, because the PID may soon be reused.
         if !dying.isEmpty { _ = isGone() }
-        var sayings: [Saying] = []
+        var failures: [Failure] = []
         while let child {
             switch Subprocess.read(child.descriptor, max: Self.outputBytesMax) {
-            case .bytes(let bytes): hear(bytes, &sayings)
-            case .nothing: return sayings
+            case .bytes(let bytes): parse(bytes, &failures)
+            case .nothing: return failures
             case .ended, .failed:
                 let end = Subprocess.endSoon(of: child.process)
                 let how = end.map { " (\($0))" } ?? ""
-                let words = complaint.isEmpty ? "" : ": \(complaint.joined(separator: "; "))"
+                let words = errorLines.isEmpty ? "" : ": \(errorLines.joined(separator: "; "))"
                 if end == nil {
                     stop()
                 } else {
                     System.close(child.descriptor)
                     self.child = nil
                 }
-                sayings.append(.ended(reason: "\(kind.name) ended\(how)\(words)"))
+                failures.append(.ended(reason: "\(kind.name) ended\(how)\(words)"))
             }
         }
-        return sayings
+        return failures
     }
 
-    private mutating func hear(_ bytes: [UInt8], _ sayings: inout [Saying]) {
+    private mutating func parse(_ bytes: [UInt8], _ failures: inout [Failure]) {
         output += bytes
         while let end = output.firstIndex(of: UInt8(ascii: "\n")) {
             let text = String(decoding: output[..<end], as: UTF8.self)
@@ -135,19 +135,19 @@ struct FenceTool: ~Copyable {
             if kind == .nft {
                 // Skip the lines after the error, which only show its position.
                 guard let mark = text.firstRange(of: "Error: "), let line = recent.last else { continue }
-                sayings.append(.refused(id: line.id, reason: "nft: \(text[mark.upperBound...])"))
+                failures.append(.refused(id: line.id, reason: "nft: \(text[mark.upperBound...])"))
                 continue
             }
             guard text.hasPrefix("Command failed "), let colon = text.lastIndex(of: ":"),
                 let number = Int(text[text.index(after: colon)...])
             else {
-                if complaint.count < 4 { complaint.append(text) }
+                if errorLines.count < 4 { errorLines.append(text) }
                 continue
             }
-            let why = complaint.joined(separator: "; ")
-            complaint = []
+            let why = errorLines.joined(separator: "; ")
+            errorLines = []
             guard let line = recent.first(where: { $0.number == number }) else { continue }
-            sayings.append(.refused(id: line.id, reason: "ip \(line.text): \(why)"))
+            failures.append(.refused(id: line.id, reason: "ip \(line.text): \(why)"))
         }
         if output.count > Self.outputBytesMax { output = [] }
     }

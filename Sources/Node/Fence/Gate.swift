@@ -45,7 +45,7 @@ struct Gate: ~Copyable {
     init(_ settings: FenceSettings, start: UInt64) {
         self.settings = settings
         members = settings.members
-        table = GateTable(name: settings.gateTable, places: settings.vips.map { .init(vip: $0, linkLocal: nil) })
+        table = GateTable(name: settings.gateTable, guarded: settings.vips.map { .init(vip: $0, linkLocal: nil) })
         lineBase = UInt32(truncatingIfNeeded: start ^ (start >> 32))
         links = try? LinkCheck()
         do throws(SystemError) {
@@ -68,13 +68,13 @@ struct Gate: ~Copyable {
     // MARK: events
 
     /// Returns the events from `nft` and the kernel since the last call, in order.
-    mutating func take() -> [GateState.Event] {
-        let sayings = tool.take()
+    mutating func readEvents() -> [GateState.Event] {
+        let failures = tool.readFailures()
         let isGone = isStopping && tool.isGone()
         // Kernel notifications come first: they cover what took effect before `nft` failed or died.
         var events = hearKernel()
-        waiting += sayings.map { saying in
-            switch saying {
+        waiting += failures.map { failure in
+            switch failure {
             case .refused(let id, let reason): .refused(line: id, reason: reason)
             case .ended(let reason): .ended(reason: reason)
             }
@@ -95,8 +95,8 @@ struct Gate: ~Copyable {
         return changes.compactMap { change in
             switch change {
             case .committed(let line):
-                if let place = known.firstIndex(of: line) {
-                    known.removeFirst(place + 1)
+                if let index = known.firstIndex(of: line) {
+                    known.removeFirst(index + 1)
                     return nil
                 }
                 return .committed(line: UInt64(line &- lineBase))
@@ -115,8 +115,8 @@ struct Gate: ~Copyable {
     /// Call when an address appeared. Returns true for the first link-local address of an IPv6 VIP's interface.
     func isNewLinkLocal(_ entry: AddressEntry) -> Bool {
         guard entry.address.isLinkLocal else { return false }
-        return zip(indices, table.places).contains { index, place in
-            index == entry.interfaceIndex && place.vip.address.isIPv6 && place.linkLocal == nil
+        return zip(indices, table.guarded).contains { index, guarded in
+            index == entry.interfaceIndex && guarded.vip.address.isIPv6 && guarded.linkLocal == nil
         }
     }
 
@@ -191,7 +191,7 @@ struct Gate: ~Copyable {
     /// Sets the VIPs for the next `install` or `renew`.
     mutating func use(_ vips: [FenceAddress]) {
         settings.vips = vips
-        table.places = vips.map { .init(vip: $0, linkLocal: nil) }
+        table.guarded = vips.map { .init(vip: $0, linkLocal: nil) }
         if !indices.isEmpty { indices = Self.indices(of: settings) }
     }
 
@@ -200,11 +200,11 @@ struct Gate: ~Copyable {
         elements?.use(settings.vips)
         let entries = (try? addresses.look()) ?? []
         let interfaces = Set(settings.vips.map(\.interface)).sorted()
-        for place in table.places.indices {
-            table.places[place].linkLocal =
-                entries.first { $0.interfaceIndex == indices[place] && $0.address.isLinkLocal }?.address
-            let about = Disk.names(in: "/sys/class/net/\(table.places[place].vip.interface)") ?? []
-            table.places[place].below = interfaces.filter { about.contains("lower_\($0)") }
+        for slot in table.guarded.indices {
+            table.guarded[slot].linkLocal =
+                entries.first { $0.interfaceIndex == indices[slot] && $0.address.isLinkLocal }?.address
+            let about = Disk.names(in: "/sys/class/net/\(table.guarded[slot].vip.interface)") ?? []
+            table.guarded[slot].below = interfaces.filter { about.contains("lower_\($0)") }
         }
     }
 

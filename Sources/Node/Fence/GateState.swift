@@ -152,7 +152,7 @@ struct GateState: Sendable {
     private let lineGrace: Duration
     private(set) var phase: Phase
     private var decideBy: Instant
-    private var patience = Timing.decision
+    private var decisionTimeout = Timing.decision
     private var decisionPause = Timing.decisionRetry
     /// Whether the gate is usable has been reported. An unusable gate may still become usable.
     private(set) var isDecided = false
@@ -438,7 +438,7 @@ struct GateState: Sendable {
         if !runs, !stopping, needsTool, now >= startAt {
             runs = true
             linesWritten = 0
-            if isDecided, phase != .usable { decideBy = now.advanced(by: patience) }
+            if isDecided, phase != .usable { decideBy = now.advanced(by: decisionTimeout) }
             effects.append(.start)
         }
         // If the start fails, `ended` is delivered after this call.
@@ -472,7 +472,7 @@ struct GateState: Sendable {
         }
         isDecided = true
         if wish == .gone { isGone = true }
-        patience = min(patience + patience, Timing.decisionMax)
+        decisionTimeout = min(decisionTimeout + decisionTimeout, Timing.decisionMax)
         stop()
         pauseDecision(now)
     }

@@ -26,7 +26,7 @@ enum GateFamily: UInt8, CaseIterable, Sendable {
 
 package struct GateTable: Sendable {
     /// A VIP, with the interface details that its rules need.
-    struct Place: Equatable, Sendable {
+    struct GuardedVIP: Equatable, Sendable {
         var vip: FenceAddress
         /// The interface's own IPv6 address on the link (fe80::…), if it has one.
         var linkLocal: SocketAddress?
@@ -77,7 +77,7 @@ package struct GateTable: Sendable {
     static let flowsPerLine = 32
 
     let name: String
-    var places: [Place]
+    var guarded: [GuardedVIP]
 
     // MARK: the name
 
@@ -111,7 +111,7 @@ package struct GateTable: Sendable {
     func install(line: UInt32, over found: [GateFamily]) -> String {
         let parts =
             clear(families + found.filter { !families.contains($0) }) + build()
-            + moveRules(places.map { Way(target: .address($0.vip.address)) })
+            + moveRules(guarded.map { Way(target: .address($0.vip.address)) })
         return (parts + [flushChain("move"), say(line)]).joined(separator: "; ")
     }
 
@@ -144,27 +144,27 @@ package struct GateTable: Sendable {
             parts.append("add set \(family) \(name) owns { type ether_type; flags timeout; }")
             parts.append("add chain \(family) \(name) out { type filter hook output priority -10; policy accept; }")
         }
-        for place in places {
-            let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
-            let packets = "add rule netdev \(name) in \(ip) daddr \(place.vip.address.host)"
+        for entry in guarded {
+            let ip = entry.vip.address.isIPv6 ? "ip6" : "ip"
+            let packets = "add rule netdev \(name) in \(ip) daddr \(entry.vip.address.host)"
             // VLAN packets pass the parent interface with their tag. Forwarding them there would add a second tag.
-            let past = place.below.map { "iifname != \"\($0)\" " }.joined()
+            let past = entry.below.map { "iifname != \"\($0)\" " }.joined()
             parts += ["\(packets) meta protocol != @serves drop", "\(packets) \(past)jump move"]
-            parts += rulesOut(place)
+            parts += rulesOut(entry)
         }
         return parts + overRules
     }
 
     /// A node that serves but doesn't own must resolve its clients without teaching them its MAC address for the VIP.
     /// So its requests get the source 0.0.0.0 (an ARP probe, RFC 5227) or the interface's link-local IPv6 address.
-    private func rulesOut(_ place: Place) -> [String] {
-        let host = place.vip.address.host
-        if place.vip.address.isIPv6 {
-            let way = place.linkLocal.map { "ip6 saddr set \($0.host) accept" } ?? "drop"
+    private func rulesOut(_ entry: GuardedVIP) -> [String] {
+        let host = entry.vip.address.host
+        if entry.vip.address.isIPv6 {
+            let way = entry.linkLocal.map { "ip6 saddr set \($0.host) accept" } ?? "drop"
             return [
                 "ip6 saddr \(host) icmpv6 type nd-neighbor-solicit meta protocol != @owns \(way)",
                 // The target of an advertisement.
-                "icmpv6 type nd-neighbor-advert @th,64,128 \(hex(place.vip.address)) meta protocol != @owns drop",
+                "icmpv6 type nd-neighbor-advert @th,64,128 \(hex(entry.vip.address)) meta protocol != @owns drop",
             ].map { "add rule ip6 \(name) out \($0)" }
         }
         return [
@@ -176,9 +176,9 @@ package struct GateTable: Sendable {
 
     /// Sends outgoing FIN and RST packets to the chain `over`. A separate line, because kernels before 5.16 reject it.
     func noteEnds(line: UInt32) -> String {
-        let rules = places.map { place in
-            let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
-            return "add rule netdev \(name) out \(ip) saddr \(place.vip.address.host) "
+        let rules = guarded.map { entry in
+            let ip = entry.vip.address.isIPv6 ? "ip6" : "ip"
+            return "add rule netdev \(name) out \(ip) saddr \(entry.vip.address.host) "
                 + "tcp flags & (fin | rst) != 0 jump over"
         }
         return ([addHook("out", "egress")] + rules + [say(line)]).joined(separator: "; ")
@@ -188,7 +188,7 @@ package struct GateTable: Sendable {
     /// - Parameter dropsUnknown: drop packets of unknown flows. They are retransmitted, by when their owner is known.
     func learn(dropsUnknown: Bool, line: UInt32) -> String {
         var parts = [flushChain("move")] + moveRules([])
-        if dropsUnknown { parts += places.map { "add rule netdev \(name) move \(packets($0)) drop" } }
+        if dropsUnknown { parts += guarded.map { "add rule netdev \(name) move \(packets($0)) drop" } }
         return (parts + [say(line)]).joined(separator: "; ")
     }
 
@@ -237,13 +237,13 @@ package struct GateTable: Sendable {
 
     /// The IP versions that have VIPs: false for IPv4, true for IPv6.
     private var versions: [Bool] {
-        [false, true].filter { isIPv6 in places.contains { $0.vip.address.isIPv6 == isIPv6 } }
+        [false, true].filter { isIPv6 in guarded.contains { $0.vip.address.isIPv6 == isIPv6 } }
     }
 
     private var families: [GateFamily] { [.netdev] + versions.map { $0 ? .ip6 : .arp } }
 
     private func addHook(_ chain: String, _ hook: String) -> String {
-        let interfaces = Array(Set(places.map(\.vip.interface))).sorted().map { "\"\($0)\"" }.joined(separator: ", ")
+        let interfaces = Array(Set(guarded.map(\.vip.interface))).sorted().map { "\"\($0)\"" }.joined(separator: ", ")
         return "add chain netdev \(name) \(chain) { type filter hook \(hook) devices = { \(interfaces) } "
             + "priority -10; policy accept; }"
     }
@@ -292,16 +292,16 @@ package struct GateTable: Sendable {
                 "\(key) \(closing) update \(closing) { \(key) } accept",
             ]
         }
-        for (place, way) in zip(places, ways) {
+        for (entry, way) in zip(guarded, ways) {
             guard let target = way.target else {
-                if way.isSought { rules.append("\(packets(place)) drop") }
+                if way.isSought { rules.append("\(packets(entry)) drop") }
                 continue
             }
             for detour in way.detours {
-                let sent = "ether saddr \(text(detour.from)) \(packets(place))"
-                rules += detour.to.map { forwardRules(sent, place, $0) } ?? ["\(sent) accept"]
+                let sent = "ether saddr \(text(detour.from)) \(packets(entry))"
+                rules += detour.to.map { forwardRules(sent, entry, $0) } ?? ["\(sent) accept"]
             }
-            rules += forwardRules(packets(place), place, target)
+            rules += forwardRules(packets(entry), entry, target)
         }
         return rules.map { "add rule netdev \(name) move \($0)" }
     }
@@ -321,24 +321,24 @@ package struct GateTable: Sendable {
         }.map { "add rule netdev \(name) over \($0)" }
     }
 
-    private func packets(_ place: Place) -> String {
-        "\(place.vip.address.isIPv6 ? "ip6" : "ip") daddr \(place.vip.address.host) meta l4proto tcp"
+    private func packets(_ entry: GuardedVIP) -> String {
+        "\(entry.vip.address.isIPv6 ? "ip6" : "ip") daddr \(entry.vip.address.host) meta l4proto tcp"
     }
 
-    private func forwardRules(_ packets: String, _ place: Place, _ target: Target) -> [String] {
+    private func forwardRules(_ packets: String, _ entry: GuardedVIP, _ target: Target) -> [String] {
         switch target {
         case .address(let hop):
-            let ip = place.vip.address.isIPv6 ? "ip6" : "ip"
-            return ["\(packets) fwd \(ip) to \(hop.host) device \"\(place.vip.interface)\""]
+            let ip = entry.vip.address.isIPv6 ? "ip6" : "ip"
+            return ["\(packets) fwd \(ip) to \(hop.host) device \"\(entry.vip.interface)\""]
         case .hardware(let hop, let own):
             // The kernel decrements the TTL only when it resolves the next hop itself. These rules do it instead, or
             // two nodes could forward an unknown flow to each other forever.
-            let hops = place.vip.address.isIPv6 ? "ip6 hoplimit" : "ip ttl"
+            let hops = entry.vip.address.isIPv6 ? "ip6 hoplimit" : "ip ttl"
             let counts = [("> \(Self.hopsMax)", Self.hopsMax)] + (2...Self.hopsMax).reversed().map { ("\($0)", $0 - 1) }
             return counts.map { found, left in
                 // Rewrite the source MAC address, or switches would learn the client's on this port.
                 "\(packets) \(hops) \(found) \(hops) set \(left) ether daddr set \(text(hop)) "
-                    + "ether saddr set \(text(own)) fwd to \"\(place.vip.interface)\""
+                    + "ether saddr set \(text(own)) fwd to \"\(entry.vip.interface)\""
             }
         }
     }

@@ -57,7 +57,7 @@ struct GateWatch: ~Copyable {
         hasMore = true
         for _ in 0..<Self.readsPerCall {
             switch Subprocess.read(descriptor, max: NetlinkMessage.readBytes) {
-            case .bytes(let bytes): take(bytes, &changes)
+            case .bytes(let bytes): parse(bytes, &changes)
             case .failed(ENOBUFS):
                 isOurs = false
                 line = nil
@@ -71,7 +71,7 @@ struct GateWatch: ~Copyable {
     }
 
     /// Parses one read. Most messages are about other tables, and are skipped after comparing their first attribute.
-    private mutating func take(_ bytes: [UInt8], _ changes: inout [GateChange]) {
+    private mutating func parse(_ bytes: [UInt8], _ changes: inout [GateChange]) {
         var start = 0
         while start + 20 <= bytes.count {
             let length = Int(bytes[start]) | Int(bytes[start + 1]) << 8 | Int(bytes[start + 2]) << 16

@@ -12,12 +12,12 @@ package enum ProposedVIPCheck {
     package static func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? {
         guard !vips.isEmpty, let announcer = try? Announcer(), var watch = try? AddressWatch() else { return nil }
         var conflicts = ConflictWatch(vips)
-        var inquiry = AddressProbe()
+        var probe = AddressProbe()
         var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }
-        inquiry.begin(now: now)
-        while let deadline = inquiry.deadline {
+        probe.begin(now: now)
+        while let deadline = probe.deadline {
             usleep(UInt32(clamping: (deadline.nanoseconds -| now.nanoseconds) / 1_000))
-            if inquiry.next(now: now) == .ask { for vip in vips { announcer.inquire(vip) } }
+            if probe.next(now: now) == .ask { for vip in vips { announcer.inquire(vip) } }
         }
         for (index, vip) in vips.enumerated() {
             guard let station = conflicts.takeClaim(index), let link = Subprocess.interface(vip.interface)?.index,

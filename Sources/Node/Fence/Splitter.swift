@@ -35,8 +35,8 @@ struct Splitter: ~Copyable {
             if case .committed(let line) = change { state.step(.committed(line: line), now: now) }
             if change == .overrun { state.step(.overrun, now: now) }
         }
-        for saying in tool.take() {
-            switch saying {
+        for failure in tool.readFailures() {
+            switch failure {
             case .refused(let id, let reason):
                 state.step(.refused(line: UInt32(truncatingIfNeeded: id), reason: reason), now: now)
             case .ended(let reason): state.step(.ended(reason: reason), now: now)

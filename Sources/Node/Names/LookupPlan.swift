@@ -10,7 +10,7 @@ struct LookupPlan {
     /// The interval between two lookups of a name.
     static let intervalMs: UInt64 = 3_000
     /// How long a lookup may block the others before another thread starts.
-    static let patienceMs: UInt64 = 50
+    static let stallMs: UInt64 = 50
     /// The maximum number of concurrent lookups. Names that were slow last time may use only `slowMax` of them.
     static let threadsMax = 64
     static let slowMax = 48
@@ -38,7 +38,7 @@ struct LookupPlan {
     /// Replaces the set of names.
     /// - Parameter isAfresh: discard the schedule and resolve all names again, for example because the resolvers
     ///   changed.
-    mutating func take(_ names: Set<HostName>, isAfresh: Bool) {
+    mutating func setNames(_ names: Set<HostName>, isAfresh: Bool) {
         var next: [HostName: Entry] = [:]
         for name in names { next[name] = isAfresh ? Entry() : entries[name] ?? Entry() }
         entries = next
@@ -47,7 +47,7 @@ struct LookupPlan {
 
     /// Returns whether the caller should start a thread now, and counts that thread as running.
     mutating func beginsThread(nowMs: UInt64) -> Bool {
-        let isStuck = threads == 0 || nowMs >= movedMs +| Self.patienceMs
+        let isStuck = threads == 0 || nowMs >= movedMs +| Self.stallMs
         guard isStuck, threads < Self.threadsMax, hasWork(nowMs) else { return false }
         threads += 1
         movedMs = nowMs
@@ -56,7 +56,7 @@ struct LookupPlan {
 
     /// The delay until `beginsThread` should be called again.
     func waitMs(nowMs: UInt64) -> UInt64 {
-        if hasWork(nowMs) { return Self.patienceMs }
+        if hasWork(nowMs) { return Self.stallMs }
         let due = entries.values.lazy.map(\.dueMs).filter { $0 > nowMs }.min() ?? .max
         return min(Self.intervalMs, due -| nowMs)
     }

@@ -35,7 +35,7 @@ struct NameMemory {
         namedMs = Dictionary(answer.recent.map { ($0, nowMs) }) { first, _ in first }
     }
 
-    mutating func take(_ found: Result<FoundServers, LookupProblem>, nowMs: UInt64) {
+    mutating func record(_ found: Result<FoundServers, LookupProblem>, nowMs: UInt64) {
         switch found {
         case .failure(let problem): answer.problem = problem.description
         case .success(let found):
@@ -80,7 +80,7 @@ final class NameWatch: Sendable {
         _ names: Set<HostName>, asking resolvers: [SocketAddress] = [], known: [HostName: NameAnswer] = [:]
     ) throws(SystemError) {
         let needsThread = shared.withLock { shared in
-            shared.plan.take(names, isAfresh: resolvers != shared.resolvers)
+            shared.plan.setNames(names, isAfresh: resolvers != shared.resolvers)
             shared.resolvers = resolvers
             shared.memories = shared.memories.filter { names.contains($0.key) }
             for (name, answer) in known where names.contains(name) && shared.memories[name] == nil {
@@ -133,7 +133,7 @@ final class NameWatch: Sendable {
             let isNew = shared.withLock { shared in
                 guard shared.plan.end(name, nowMs: Self.nowMs) else { return false }
                 let before = shared.memories[name]?.answer
-                shared.memories[name, default: NameMemory()].take(found, nowMs: Self.nowMs)
+                shared.memories[name, default: NameMemory()].record(found, nowMs: Self.nowMs)
                 guard shared.memories[name]?.answer != before else { return false }
                 shared.isNew = true
                 return true

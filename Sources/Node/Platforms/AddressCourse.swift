@@ -13,7 +13,7 @@
 import Gossip
 
 /// Where a platform routes an address.
-enum AddressPlace: Sendable, Equatable {
+enum AddressDestination: Sendable, Equatable {
     case here
     /// The platform's name for the other machine.
     case elsewhere(String)
@@ -50,7 +50,7 @@ struct AddressCourse: Sendable {
 
     enum Answer: Sendable, Equatable {
         /// - Parameter remark: a problem to show to the operator; empty if there is none.
-        case leads(AddressPlace, remark: String)
+        case leads(AddressDestination, remark: String)
         /// The platform accepted a `take`.
         case accepted
         case refused(String)
@@ -60,14 +60,14 @@ struct AddressCourse: Sendable {
         /// The platform routes the address here, after this delay.
         case arrived(Duration)
         /// The platform no longer routes the address here.
-        case strayed(AddressPlace)
+        case strayed(AddressDestination)
     }
 
     private(set) var stage = Stage.votes
     /// Incremented when the results of earlier calls become obsolete.
     private(set) var tenure = 0
     /// The last result of `where` in this tenure.
-    private(set) var place: AddressPlace?
+    private(set) var place: AddressDestination?
     /// Since when the address has been routed to `place`. Before it first arrives here, since when this node has
     /// waited.
     private(set) var since = Instant(nanoseconds: 0)
@@ -100,7 +100,7 @@ struct AddressCourse: Sendable {
     func isDue(now: Instant) -> Bool { due.map { now >= $0.at && ($0.call == .look || stage == .owns) } ?? false }
 
     /// Returns the call that is due, if any. Pass its result to `hear`, unless the tenure has changed.
-    mutating func begin(now: Instant) -> (call: Call, patience: Duration)? {
+    mutating func begin(now: Instant) -> (call: Call, timeout: Duration)? {
         guard isDue(now: now), let call = due?.call else { return nil }
         due = nil
         let isFirst = place == nil && pauses == 0 && looksLeft == 0 && stage != .standsBy
@@ -132,7 +132,7 @@ struct AddressCourse: Sendable {
         return news
     }
 
-    private mutating func note(_ place: AddressPlace, now: Instant) {
+    private mutating func note(_ place: AddressDestination, now: Instant) {
         defer { self.place = place }
         guard stage != .standsBy, place != self.place, place == .here || self.place == .here else { return }
         pauses = 0

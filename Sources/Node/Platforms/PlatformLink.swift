@@ -19,7 +19,7 @@ final class PlatformLink: Sendable {
     private struct Job {
         var program: PlatformScript
         var call: AddressCourse.Call
-        var patience: Duration
+        var timeout: Duration
         var tenure: Int
     }
 
@@ -56,16 +56,16 @@ final class PlatformLink: Sendable {
 
     private func next() -> Job? {
         state.withLock { state in
-            guard let (call, patience) = state.course.begin(now: Runtime.now()) else {
+            guard let (call, timeout) = state.course.begin(now: Runtime.now()) else {
                 state.isBusy = false
                 return nil
             }
-            return Job(program: state.program, call: call, patience: patience, tenure: state.course.tenure)
+            return Job(program: state.program, call: call, timeout: timeout, tenure: state.course.tenure)
         }
     }
 
     private func run(_ job: Job) {
-        let answer = job.program.ask(job.call, within: job.patience) {
+        let answer = job.program.ask(job.call, within: job.timeout) {
             state.withLock { $0.course.tenure == job.tenure }
         }
         state.withLock { state in

@@ -13,15 +13,15 @@ struct PlatformScript: Sendable, Equatable {
     /// Runs the script until it exits, times out, or `isWanted` returns false. Never call it on the control thread. The
     /// first call after an election gets TRIAD_AWAITED=1, because clients are waiting for it.
     func ask(
-        _ call: AddressCourse.Call, within patience: Duration, while isWanted: () -> Bool = { true }
+        _ call: AddressCourse.Call, within timeout: Duration, while isWanted: () -> Bool = { true }
     ) -> AddressCourse.Answer {
-        let isAwaited = patience == AddressCourse.Limit.firstLook
+        let isAwaited = timeout == AddressCourse.Limit.firstLook
         let job = EventJob(
-            command: [path, call.rawValue], timeoutMs: patience.wholeMilliseconds,
+            command: [path, call.rawValue], timeoutMs: timeout.wholeMilliseconds,
             environment: environment + (isAwaited ? ["TRIAD_AWAITED=1"] : []), isQuestion: true)
         switch job.run(while: isWanted) {
         case .failed(let why): return .refused(why)
-        case .killed: return .refused("\(path) \(call.rawValue) took longer than \(Quantity.text(patience))")
+        case .killed: return .refused("\(path) \(call.rawValue) took longer than \(Quantity.text(timeout))")
         case .done where call == .take: return .accepted
         case .done(let words):
             return Self.place(words)

@@ -97,7 +97,7 @@ extension AddressCourse {
     }
 }
 
-extension AddressPlace {
+extension AddressDestination {
     func report(sinceSeconds: Double? = nil, problem: String? = nil) -> StatusReport.VIP.Platform {
         switch self {
         case .here: .init(leads: .here, sinceSeconds: sinceSeconds, problem: problem)

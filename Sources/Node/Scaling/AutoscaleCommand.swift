@@ -61,7 +61,7 @@ package enum AutoscaleCommand {
 struct ScalingExecutor {
     private static let lookMs: UInt64 = 500
     /// With `--once`, give up after this many failed polls, which is longer than an election takes.
-    private static let looksInVainMax = 4
+    private static let failedPollsMax = 4
 
     private struct Child {
         var process: ChildProcess
@@ -81,7 +81,7 @@ struct ScalingExecutor {
     /// The last message, kept to suppress repetitions.
     private var said = ""
     private var hasFailed = false
-    private var looksInVain = 0
+    private var failedPolls = 0
 
     init(
         urls: [StatusURL], token: String?, path: String, only: String?, options: ScalingPlan.Options, isOnce: Bool
@@ -110,11 +110,11 @@ struct ScalingExecutor {
     private mutating func look() -> Bool {
         reap(now: Runtime.now())
         guard let report = ask() else {
-            looksInVain += 1
-            if isOnce, looksInVain == Self.looksInVainMax { hasFailed = true }
+            failedPolls += 1
+            if isOnce, failedPolls == Self.failedPollsMax { hasFailed = true }
             return false
         }
-        looksInVain = 0
+        failedPolls = 0
         let scaled = report.backends.filter { $0.autoscale != nil && (only == nil || $0.name == only) }
         guard !scaled.isEmpty else {
             say(only.map { "there is no backend \($0) with autoscale" } ?? "no backend has autoscale")
@@ -122,11 +122,11 @@ struct ScalingExecutor {
             return false
         }
         var isDone = true
-        for backend in scaled where !take(backend) { isDone = false }
+        for backend in scaled where !scale(backend) { isDone = false }
         return isDone
     }
 
-    private mutating func take(_ backend: StatusReport.Backend) -> Bool {
+    private mutating func scale(_ backend: StatusReport.Backend) -> Bool {
         guard let wanted = backend.autoscale?.desired else {
             say("\(backend.name): \(backend.autoscale?.text ?? "")")
             return false
