@@ -1,5 +1,5 @@
-# Alert rules for Prometheus; try with `promtool check rules cluster/alerts.yml`. They expect the scrape job of
-# cluster/prometheus.yml. What each means and what to do: cluster/OPERATIONS.md.
+# Alert rules for Prometheus; validate them with `promtool check rules cluster/alerts.yml`. They expect the scrape job of
+# cluster/prometheus.yml. cluster/docs/runbook.md explains each alert.
 groups:
   - name: triad
     rules:
@@ -7,12 +7,12 @@ groups:
         expr: up{job="triad"} == 0
         for: 30s
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} doesn't answer: a node is down, or cut off" }
+        annotations: { summary: "{{ $labels.instance }} doesn't respond: the node is down or unreachable" }
       - alert: TriadNoQuorum
         expr: triad_quorum == 0
         for: 5s
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} isn't in touch with a majority" }
+        annotations: { summary: "{{ $labels.instance }} has no quorum" }
       - alert: TriadNobodyOwnsTheVIP
         expr: sum by (job, address) (triad_vip_held) == 0
         for: 10s
@@ -25,13 +25,13 @@ groups:
       - alert: TriadAddressElsewhere
         expr: max by (job, address, to) (triad_vip_leads_seconds{to!="here"}) > 30
         labels: { severity: critical }
-        annotations: { summary: "clients don't reach {{ $labels.address }}: its platform doesn't lead it to the node that has it" }
+        annotations: { summary: "clients don't reach {{ $labels.address }}: the cloud doesn't route it to its owner" }
       - alert: TriadOwnerForced
         expr: triad_leader_forced == 1
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} owns the VIP by an operator's order, without a majority" }
+        annotations: { summary: "{{ $labels.instance }} owns the VIP without a quorum, after `triad force-leader`" }
       - alert: TriadBackendDown
-        # `triad import` calls a backend "nobody" that has no servers on purpose.
+        # `triad import` creates the backend "nobody", which is empty on purpose.
         expr: max by (job, backend) (triad_backend_servers_up{backend!="nobody"}) == 0
         for: 5s
         labels: { severity: critical }
@@ -47,60 +47,60 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "some nodes reach {{ $labels.backend }}/{{ $labels.server }} and others don't" }
       - alert: TriadOutage
-        # Whatever clients feel, also what has no alert of its own, such as an expired certificate.
+        # Covers every outage, including those without an alert of their own, such as an expired certificate.
         expr: max by (job, what) (triad_problem_info{level="outage"}) == 1
         for: 15s
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.what }}: the first line of `triad status` says why, and what helps" }
+        annotations: { summary: "{{ $labels.what }}: the first line of `triad status` has the cause and the remedy" }
       - alert: TriadErrors
         expr: sum by (job) (rate(triad_errors_total[5m])) > 0.01 * sum by (job) (rate(triad_requests_total[5m]))
         for: 2m
         labels: { severity: critical }
-        annotations: { summary: "more than 1 % of the requests got no answer from a server" }
+        annotations: { summary: "more than 1% of the requests got no response from any server" }
       - alert: TriadApplicationErrors
         expr: >-
           sum by (job, backend) (rate(triad_server_responses_total{class="5xx"}[1m])) >= 0.4 * sum by (job, backend) (rate(triad_server_responses_total[1m]))
           and sum by (job, backend) (increase(triad_server_responses_total[1m])) >= 20
         for: 15s
         labels: { severity: critical }
-        annotations: { summary: "clients of {{ $labels.backend }} get errors: 40 % of its servers' answers or more have status 500 and above" }
+        annotations: { summary: "clients of {{ $labels.backend }} get errors: at least 40% of its responses are 5xx" }
       - alert: TriadHandshakesFail
-        # Who leaves in the middle, or speaks no TLS, is hardly a client.
+        # Peers that disconnect during the handshake or don't speak TLS aren't counted.
         expr: >-
           sum by (job, frontend) (rate(triad_tls_handshake_failure_reasons_total{reason!~"left|foreign"}[1m])) >= sum by (job, frontend) (rate(triad_tls_handshakes_total[1m]))
           and sum by (job, frontend) (increase(triad_tls_handshake_failure_reasons_total{reason!~"left|foreign"}[1m])) >= 10
         for: 15s
         labels: { severity: critical }
-        annotations: { summary: "clients of {{ $labels.frontend }} can't connect: half of the TLS handshakes or more fail" }
+        annotations: { summary: "clients of {{ $labels.frontend }} can't connect: at least half of the TLS handshakes fail" }
       - alert: TriadSlowServer
         expr: max by (job, backend, server) (triad_server_slow) == 1
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} takes much longer to answer than the others of its backend" }
+        annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} is much slower than the other servers of its backend" }
       - alert: TriadPanic
         expr: max by (job, backend) (triad_backend_panic) == 1
         labels: { severity: critical }
-        annotations: { summary: "so few servers of {{ $labels.backend }} are up that the checks aren't believed" }
+        annotations: { summary: "so few servers of {{ $labels.backend }} are up that health checks are ignored" }
       - alert: TriadServerSetAside
         expr: max by (job, backend, server) (avg_over_time(triad_server_set_aside[2m])) > 0.5
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} passes its check and fails clients" }
+        annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} passes its health check but fails requests" }
       - alert: TriadQueueing
         expr: sum by (job, backend) (rate(triad_backend_queue_refused_total[5m])) > 0
         for: 2m
         labels: { severity: critical }
-        annotations: { summary: "requests to {{ $labels.backend }} get no place at a server" }
+        annotations: { summary: "requests to {{ $labels.backend }} are rejected because all servers are full" }
       - alert: TriadRetriesDenied
         expr: sum by (job) (rate(triad_retries_denied_total[5m])) > 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "more requests fail at servers than the retry budget lets try again" }
+        annotations: { summary: "more requests fail at servers than the retry budget allows to retry" }
       - alert: TriadScalingUndecided
         expr: max by (job, backend) (triad_backend_scaling_decided) == 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "how many servers {{ $labels.backend }} should have isn't decided" }
+        annotations: { summary: "autoscaling can't decide on a server count for {{ $labels.backend }}" }
       - alert: TriadScalingNotDone
         expr: max by (job, backend) (triad_backend_desired_servers) != max by (job, backend) (triad_backend_serving_servers)
         for: 10m
@@ -110,7 +110,7 @@ groups:
         expr: max by (job, backend) (triad_backend_desired_servers) >= max by (job, backend) (triad_backend_scaling_servers_max)
         for: 30m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.backend }} has wanted all servers it may have for half an hour" }
+        annotations: { summary: "{{ $labels.backend }} has needed autoscale.max servers for half an hour" }
       - alert: TriadStatesDiffer
         expr: triad_node_state_disagrees == 1
         labels: { severity: critical }
@@ -126,47 +126,47 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} renewed its lease with less than a quarter left" }
       - alert: TriadHeartbeatsHeldUp
-        # A maximum counts for one to two minutes, so this ends by itself.
+        # The maximum covers the last one to two minutes, so this alert resolves by itself.
         expr: triad_control_turn_seconds_max > 0.5 * triad_lease_seconds
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} held its heartbeats up for more than half a lease" }
+        annotations: { summary: "{{ $labels.instance }} delayed its heartbeats by more than half a lease" }
       - alert: TriadProcessorLimit
-        # Of each node as any of them tells it: one that lacks time may have none to answer.
+        # Uses what any node reports about the peer, because a throttled node may miss scrapes.
         expr: max by (job, peer) (triad_node_cpu_limit) and max by (job, peer) (triad_node_cpu_short) == 1
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: >-
-            {{ $labels.peer }} may use {{ $value }} processors, and its requests need more: it stood still for that
+            {{ $labels.peer }} may use {{ $value }} CPUs, and its requests need more: it was throttled
             {{ with printf "max(triad_node_cpu_standstills_total{job=%q,peer=%q})" $labels.job $labels.peer | query }}{{ . | first | value }}{{ end }} times
       - alert: TriadProcessorStolen
         expr: max by (job, peer) (triad_node_cpu_stolen_ratio) > 0.1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "the host of {{ $labels.peer }} takes {{ $value | humanizePercentage }} of its processor time" }
+        annotations: { summary: "the host of {{ $labels.peer }} takes {{ $value | humanizePercentage }} of its CPU time" }
       - alert: TriadLeadershipUnsteady
         expr: increase(triad_leader_changes_total[15m]) > 4
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} saw the leader change often: is a machine starved, or the network?" }
+        annotations: { summary: "{{ $labels.instance }} saw frequent leader changes: check for CPU starvation and packet loss" }
       - alert: TriadGossipLost
         expr: triad_node_gossip_loss_ratio > 0.05
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} gets {{ $value | humanizePercentage }} less than {{ $labels.peer }} sends" }
+        annotations: { summary: "{{ $labels.instance }} loses {{ $value | humanizePercentage }} of the gossip from {{ $labels.peer }}" }
       - alert: TriadGossipRefused
         expr: rate(triad_gossip_dropped_datagrams_total{reason=~"badMAC|otherCluster|notForMe"}[5m]) > 0.1
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} refuses gossip ({{ $labels.reason }}): another key, cluster, or somebody" }
+        annotations: { summary: "{{ $labels.instance }} drops gossip ({{ $labels.reason }}): wrong key, cluster name or recipient" }
       - alert: TriadNoGate
         expr: triad_node_gate == 0
         for: 10m
         labels: { severity: info }
-        annotations: { summary: "{{ $labels.peer }} has no gate: its crash takes about 1.3 s longer" }
+        annotations: { summary: "{{ $labels.peer }} has no nftables gate: failover after its crash takes about 1.3s longer" }
       - alert: TriadDiskFails
         expr: increase(triad_storage_failures_total[10m]) > 0
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} can't write its state: it gives no votes" }
+        annotations: { summary: "{{ $labels.instance }} can't write its state: it doesn't vote" }
       - alert: TriadNodeUnfit
         expr: max by (job, peer, what) (triad_node_unfit) == 1
         for: 1m
@@ -176,12 +176,12 @@ groups:
         expr: rate(triad_accept_pauses_total[1m]) > 0 or triad_accept_paused_workers > 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} pauses in accepting connections: descriptors, or a limit of connections" }
+        annotations: { summary: "{{ $labels.instance }} pauses accepting connections: it is out of descriptors or at its connection limit" }
       - alert: TriadFrontendFull
         expr: triad_frontend_paused_workers > 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.frontend }} on {{ $labels.instance }} has as many clients as it may, and others wait" }
+        annotations: { summary: "{{ $labels.frontend }} on {{ $labels.instance }} is at maxConnections, and new clients wait" }
       - alert: TriadSlowClients
         expr: sum by (job, instance, at) (rate(triad_slow_clients_total[5m])) > 10
         for: 5m
@@ -190,7 +190,7 @@ groups:
       - alert: TriadLeftOut
         expr: triad_left_out > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} leaves out {{ $value }} checks, names or orders that ended their process" }
+        annotations: { summary: "{{ $labels.instance }} has quarantined health checks, DNS lookups or certificate orders after crashes: {{ $value }}" }
       - alert: TriadCertificateExpires
         expr: max by (job, name) (triad_certificate_due) == 1
         for: 10m
@@ -209,9 +209,9 @@ groups:
       - alert: TriadNotifyFails
         expr: increase(triad_notify_commands_total{result!="done"}[15m]) > 0 or increase(triad_notify_dropped_events_total[15m]) > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }}: the command for events failed, was killed or missed events" }
+        annotations: { summary: "{{ $labels.instance }}: the notify command failed, was killed or missed events" }
       - alert: TriadProblems
         expr: triad_problems > 0
         for: 15m
         labels: { severity: info }
-        annotations: { summary: "{{ $labels.instance }} lists {{ $value }} things that are wrong: see `triad status`" }
+        annotations: { summary: "{{ $labels.instance }} reports problems ({{ $value }}): see `triad status`" }

@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test func theDocumentsExample() throws {
-        let file = "cluster/CONFIGURATION.md"
+        let file = "cluster/docs/configuration.md"
         let text = try Project.text(file)
         let blocks = text.components(separatedBy: "```json5\n").dropFirst().compactMap {
             $0.components(separatedBy: "```").first
@@ -33,14 +33,9 @@ import Testing
     /// The lines of the documents that begin with `triad`, without what stands behind them: a comment, `> file`, `| man -l -`.
     @Test func printedCommandsAreUnderstood() throws {
         var found = 0
+        let manual = try FileManager.default.contentsOfDirectory(atPath: Project.file("cluster/docs"))
         let pages =
-            ["README.md", "CONTRIBUTING.md"]
-            + [
-                "README", "CONFIGURATION", "OPERATIONS", "MONITORING", "MIGRATION", "FAILOVER", "MEASUREMENTS",
-                "CLOUDS",
-            ].map {
-                "cluster/\($0).md"
-            }
+            ["README.md", "CONTRIBUTING.md"] + manual.filter { $0.hasSuffix(".md") }.map { "cluster/docs/\($0)" }
         for page in pages {
             let text = try Project.text(page)
             for line in text.split(separator: "\n") where line.hasPrefix("    ") {

@@ -25,7 +25,7 @@ tests:
         alertname: TriadScalingAtMax
         exp_alerts:
           - exp_labels: { job: triad, backend: api, severity: warning }
-            exp_annotations: { summary: api has wanted all servers it may have for half an hour }
+            exp_annotations: { summary: api has needed autoscale.max servers for half an hour }
       - { eval_time: 50m, alertname: TriadScalingUndecided, exp_alerts: [] }
   - name: a node that lost its figures decides nothing
     interval: 15s
@@ -39,7 +39,7 @@ tests:
         alertname: TriadScalingUndecided
         exp_alerts:
           - exp_labels: { job: triad, backend: api, severity: warning }
-            exp_annotations: { summary: how many servers api should have isn't decided }
+            exp_annotations: { summary: autoscaling can't decide on a server count for api }
   - name: one server fails clients for minutes, another did once
     interval: 15s
     input_series:
@@ -54,7 +54,7 @@ tests:
         alertname: TriadServerSetAside
         exp_alerts:
           - exp_labels: { job: triad, backend: api, server: a, severity: warning }
-            exp_annotations: { summary: api/a passes its check and fails clients }
+            exp_annotations: { summary: api/a passes its health check but fails requests }
   - name: an application answers with errors, another one seldom, and a third one has hardly a request; one server is slow
     interval: 15s
     input_series:
@@ -77,12 +77,12 @@ tests:
         alertname: TriadApplicationErrors
         exp_alerts:
           - exp_labels: { job: triad, backend: shop, severity: critical }
-            exp_annotations: { summary: "clients of shop get errors: 40 % of its servers' answers or more have status 500 and above" }
+            exp_annotations: { summary: "clients of shop get errors: at least 40% of its responses are 5xx" }
       - eval_time: 4m
         alertname: TriadSlowServer
         exp_alerts:
           - exp_labels: { job: triad, backend: blog, server: a, severity: warning }
-            exp_annotations: { summary: blog/a takes much longer to answer than the others of its backend }
+            exp_annotations: { summary: blog/a is much slower than the other servers of its backend }
   - name: clients refuse a frontend's certificate, and scanners visit another one
     interval: 15s
     input_series:
@@ -99,7 +99,7 @@ tests:
         alertname: TriadHandshakesFail
         exp_alerts:
           - exp_labels: { job: triad, frontend: shop, severity: critical }
-            exp_annotations: { summary: "clients of shop can't connect: half of the TLS handshakes or more fail" }
+            exp_annotations: { summary: "clients of shop can't connect: at least half of the TLS handshakes fail" }
   - name: a follower has no lease, and leads from the tenth minute on; another renews its own late
     interval: 15s
     input_series:
@@ -138,7 +138,7 @@ tests:
         alertname: TriadHeartbeatsHeldUp
         exp_alerts:
           - exp_labels: { job: triad, instance: n1, severity: warning }
-            exp_annotations: { summary: n1 held its heartbeats up for more than half a lease }
+            exp_annotations: { summary: n1 delayed its heartbeats by more than half a lease }
       - { eval_time: 6m, alertname: TriadHeartbeatsHeldUp, exp_alerts: [] }
   - name: a node reaches its processor limit all the time, and another did for a moment; a host takes time from one, and took some once
     interval: 15s
@@ -163,12 +163,12 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, peer: n1, severity: warning }
             exp_annotations:
-              summary: "n1 may use 0.2 processors, and its requests need more: it stood still for that 20 times"
+              summary: "n1 may use 0.2 CPUs, and its requests need more: it was throttled 20 times"
       - eval_time: 6m
         alertname: TriadProcessorStolen
         exp_alerts:
           - exp_labels: { job: triad, peer: n1, severity: warning }
-            exp_annotations: { summary: the host of n1 takes 25% of its processor time }
+            exp_annotations: { summary: the host of n1 takes 25% of its CPU time }
   - name: another machine has the VIP's address
     interval: 15s
     input_series:
@@ -208,22 +208,22 @@ tests:
         alertname: TriadPanic
         exp_alerts:
           - exp_labels: { job: triad, backend: api, severity: critical }
-            exp_annotations: { summary: so few servers of api are up that the checks aren't believed }
+            exp_annotations: { summary: so few servers of api are up that health checks are ignored }
       - eval_time: 10m
         alertname: TriadQueueing
         exp_alerts:
           - exp_labels: { job: triad, backend: api, severity: critical }
-            exp_annotations: { summary: requests to api get no place at a server }
+            exp_annotations: { summary: requests to api are rejected because all servers are full }
       - eval_time: 10m
         alertname: TriadRetriesDenied
         exp_alerts:
           - exp_labels: { job: triad, severity: warning }
-            exp_annotations: { summary: more requests fail at servers than the retry budget lets try again }
+            exp_annotations: { summary: more requests fail at servers than the retry budget allows to retry }
       - eval_time: 10m
         alertname: TriadFrontendFull
         exp_alerts:
           - exp_labels: { job: triad, instance: n1, frontend: http, severity: critical }
-            exp_annotations: { summary: "http on n1 has as many clients as it may, and others wait" }
+            exp_annotations: { summary: "http on n1 is at maxConnections, and new clients wait" }
       - eval_time: 10m
         alertname: TriadNodeUnfit
         exp_alerts:
@@ -233,13 +233,13 @@ tests:
         alertname: TriadLeftOut
         exp_alerts:
           - exp_labels: { job: triad, instance: n1, severity: warning }
-            exp_annotations: { summary: "n1 leaves out 1 checks, names or orders that ended their process" }
+            exp_annotations: { summary: "n1 has quarantined health checks, DNS lookups or certificate orders after crashes: 1" }
       - { eval_time: 14m, alertname: TriadProblems, exp_alerts: [] }
       - eval_time: 16m
         alertname: TriadProblems
         exp_alerts:
           - exp_labels: { job: triad, instance: n1, severity: info }
-            exp_annotations: { summary: "n1 lists 2 things that are wrong: see `triad status`" }
+            exp_annotations: { summary: "n1 reports problems (2): see `triad status`" }
   - name: a platform moves a VIP in time, then leads it elsewhere
     interval: 15s
     input_series:
@@ -253,4 +253,4 @@ tests:
         alertname: TriadAddressElsewhere
         exp_alerts:
           - exp_labels: { job: triad, address: 10.0.0.100/32, to: elsewhere, severity: critical }
-            exp_annotations: { summary: "clients don't reach 10.0.0.100/32: its platform doesn't lead it to the node that has it" }
+            exp_annotations: { summary: "clients don't reach 10.0.0.100/32: the cloud doesn't route it to its owner" }

@@ -55,16 +55,20 @@ struct MetricsTests {
         #expect(Self.written.count > 60)
     }
 
-    @Test("every metric is documented in cluster/MONITORING.md") func documented() throws {
-        let documented = Self.named(in: try #require(SourceTree.text("cluster/MONITORING.md")))
+    @Test("every metric is documented in cluster/docs/reference/metrics.md") func documented() throws {
+        let documented = Self.named(in: try #require(SourceTree.text("cluster/docs/reference/metrics.md")))
         for name in Self.written.subtracting(documented).sorted() {
-            Issue.record("\(name) is missing in cluster/MONITORING.md: add it to the table of metrics")
+            Issue.record(
+                "\(name) is missing in cluster/docs/reference/metrics.md: regenerate it, or extend the example in MetricsReference"
+            )
         }
     }
 
     @Test(
         "rules, dashboard and documents name metrics that there are",
-        arguments: ["cluster/alerts.yml", "cluster/grafana.json", "cluster/MONITORING.md", "cluster/OPERATIONS.md"])
+        arguments: [
+            "cluster/alerts.yml", "cluster/grafana.json", "cluster/docs/monitoring.md", "cluster/docs/runbook.md",
+        ])
     func exist(path: String) throws {
         let named = Self.named(in: try #require(SourceTree.text(path)))
         #expect(!named.isEmpty)
@@ -76,14 +80,14 @@ struct MetricsTests {
         }
     }
 
-    @Test("every alert is explained in cluster/OPERATIONS.md") func alerts() throws {
+    @Test("every alert is explained in cluster/docs/runbook.md") func alerts() throws {
         let rules = try #require(SourceTree.text("cluster/alerts.yml"))
-        let guide = try #require(SourceTree.text("cluster/OPERATIONS.md"))
+        let guide = try #require(SourceTree.text("cluster/docs/runbook.md"))
         let names = rules.split(separator: "\n").compactMap { line in
             line.firstRange(of: "- alert: ").map { line[$0.upperBound...] }
         }
         #expect(names.count > 10)
         let headings = guide.split(separator: "\n").filter { $0.hasPrefix("### ") }.joined(separator: " ")
-        for name in names { #expect(headings.contains(name), "cluster/OPERATIONS.md lacks ### \(name)") }
+        for name in names { #expect(headings.contains(name), "cluster/docs/runbook.md lacks ### \(name)") }
     }
 }

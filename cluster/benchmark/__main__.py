@@ -42,7 +42,7 @@ def arguments():
         "--own-records", action="store_true", help="triad's `frontends[].tls.ownRecords`, for the loads over HTTPS")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     parser.add_argument("--svg", metavar="FILE", help="draw the ratios there")
-    parser.add_argument("--markdown", action="store_true", help="print the table for cluster/MEASUREMENTS.md")
+    parser.add_argument("--markdown", action="store_true", help="print the table for cluster/docs/measurements.md")
     given = parser.parse_args()
     if given.quick:
         given.rounds, given.seconds, given.only = 3, 1, given.only or "small"

@@ -67,7 +67,7 @@ def columns(lines):
 
 
 def markdown(found):
-    """The table for cluster/MEASUREMENTS.md: a row per load."""
+    """The table for cluster/docs/measurements.md: a row per load."""
     text = "| load | triad | best haproxy | nginx | triad ÷ haproxy | haproxy ÷ itself | p99 ÷ haproxy's |\n"
     text += "|---|---|---|---|---|---|---|\n"
     for load in dict.fromkeys(row["load"] for row in found):

@@ -1,7 +1,7 @@
 """The two that are compared, each on three nodes before the same five APIs: what starts them, and what ends them.
 
 Both check servers as often. Each takes part twice: with its default timings, and with faster ones for a quiet network,
-which are those of CONFIGURATION.md for triad, and for keepalived VRRP version 3 with ten advertisements a second.
+which are those of docs/failover.md for triad, and for keepalived VRRP version 3 with ten advertisements a second.
 """
 
 import os

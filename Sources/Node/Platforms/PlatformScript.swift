@@ -1,5 +1,5 @@
 // PlatformScript: runs the script in `vip.platform`, which queries a cloud API for a VIP's route (`where`) or reassigns
-// the VIP to this node (`take`). cluster/CLOUDS.md explains how to write one.
+// the VIP to this node (`take`). cluster/docs/clouds.md explains how to write one.
 
 import NodeBase
 import NodeConfiguration

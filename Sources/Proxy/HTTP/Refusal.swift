@@ -61,7 +61,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .maxForwards: "Max-Forwards isn't a number, or appears twice (RFC 9110, 7.6.2)"
         case .secureTarget: "the target begins with https://, but came in clear text (RFC 9110, 7.4)"
         case .pathReadings:
-            "servers read the path in several ways, and rules look at paths (cluster/PATHS.md)"
+            "servers read the path in several ways, and rules look at paths (cluster/docs/paths.md)"
         case .credentialsCount: "there is more than one Authorization header, and a rule asks for a password"
         case .lengthValue: "Content-Length isn't a number (RFC 9110, 8.6)"
         case .lengthSize: "Content-Length is larger than any file"

@@ -1,6 +1,6 @@
 // RequestPath: normalizes paths for rule matching, so that a different spelling can't bypass a rule. Pure.
 //
-// Servers interpret paths differently (cluster/PATHS.md lists how). The usual form decodes percent-escapes once,
+// Servers interpret paths differently (cluster/docs/paths.md lists how). The usual form decodes percent-escapes once,
 // resolves `.` and `..`, merges repeated slashes, treats a backslash as a slash, and drops path parameters
 // (`/admin;v=1`). For an ambiguous path, rules are also evaluated against every other interpretation. Paths that no
 // ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. Requests are forwarded unchanged.
