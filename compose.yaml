@@ -12,6 +12,7 @@ x-api: &api
   image: triad:local
   pull_policy: never
   restart: unless-stopped
+  user: triad
   cap_drop: [ALL]
   stop_grace_period: 2s
   depends_on:
@@ -29,6 +30,7 @@ x-node: &node
   restart: unless-stopped
   entrypoint: [triad-node]
   command: []
+  user: triad
   cap_drop: [ALL]
   # The fence sets the VIP, announces it from a packet socket, and the frontend listens on port 80. SYS_NICE: the control thread
   # and the fence are scheduled first, so that a busy machine doesn't cost the lease.
@@ -56,6 +58,8 @@ services:
     build: { context: ., dockerfile: cluster/Dockerfile, args: { TRIAD_COMMITS: "${TRIAD_COMMITS:-}" } }
     network_mode: none
     cap_drop: [ALL]
+    # To give the volumes to the user triad.
+    cap_add: [CHOWN, DAC_OVERRIDE]
     entrypoint: [sh, -ec]
     command:
       - |
@@ -66,7 +70,8 @@ services:
             mv /keys/$$file.new /keys/$$file
             echo "made $$file"
         done
-    volumes: ["keys:/keys"]
+        chown -hR triad: /keys /data
+    volumes: ["keys:/keys", "n1:/data/n1", "n2:/data/n2", "n3:/data/n3"]
 
   n1:
     <<: *node
@@ -92,6 +97,7 @@ services:
     image: triad:local
     pull_policy: never
     restart: unless-stopped
+    user: triad
     cap_drop: [ALL]
     logging: { driver: local }
     command: [load, "http://10.99.84.100/", --rate, "20"]

@@ -8,7 +8,7 @@
 forUnitTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish)
 forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2-utils chromium nm=binutils
     systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user)
-forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate prometheus prometheus-haproxy-exporter)
+forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter)
 
 venv=.build/venv
 # Without cached bytecode each call of the AWS client takes seconds.

@@ -30,5 +30,12 @@ COPY cluster/node /usr/local/bin/triad-node
 # For clouds. They need curl, jq or the platform's client, which an image of your own adds.
 COPY cluster/platforms /usr/share/triad/platforms
 COPY --from=build /out/triad /usr/local/bin/triad
+# New installations run with `--user triad`. The default stays root, because the volumes of existing ones belong to root.
+# Docker gives other users no capabilities, so the binary carries them; the container's own set still limits them.
+RUN command -v setcap >/dev/null \
+    || { apt-get update && apt-get install -y --no-install-recommends libcap2-bin && rm -rf /var/lib/apt/lists/*; }
+RUN groupadd --gid 8084 triad && useradd --uid 8084 --gid triad --no-create-home --home-dir /var/lib/triad --shell /usr/sbin/nologin triad \
+    && install -d -o triad -g root -m 770 /var/lib/triad && install -d -o triad -g root -m 1770 /etc/triad \
+    && setcap cap_net_admin,cap_net_raw,cap_net_bind_service,cap_sys_nice=p /usr/local/bin/triad
 ENTRYPOINT ["triad"]
 CMD ["help"]

@@ -86,6 +86,16 @@ def test_all_main_processes_crash_at_once(cluster, containers, scale):
         assert [main_process(containers[node]) for node in NODES] == before
 
 
+def test_no_process_runs_as_root(containers):
+    wait("a healthy cluster", lambda: is_healthy(containers))
+    for container in containers.values():
+        assert "0" not in re.findall(r"^ *\d+ +(\d+)", run("docker", "top", container, "-o", "pid,uid").expect(), re.MULTILINE)
+    # A new script is a privileged change, so the node has to recognize the request as local.
+    text = (ROOT / "cluster/triad.json5").read_text().replace("  data:", '  notify: { command: ["/bin/true"] }, data:')
+    apply = ["triad", "apply", "-", "--at-once", "--token-file", "/keys/admin.token"]
+    run("docker", "exec", "-i", containers["n1"], *apply, stdin=text).expect("notify")
+
+
 def test_orphans_are_reaped_without_an_init_process(containers):
     wait("a healthy cluster", lambda: is_healthy(containers))
     for node in NODES:

@@ -13,8 +13,8 @@ from harness.network import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("systemd-nspawn", "dpkg-deb", "rpmbuild", "objdump", "nft", "logrotate")]
 ARCHIVE_SETTINGS = """install -dm750 /etc/triad; cd /usr/local/share/doc/triad/examples; cp triad.json5 /etc/triad
-cp default /etc/default/triad; cp logrotate /etc/logrotate.d/triad; systemctl daemon-reload"""
-FORGET = "rm -rf /etc/{triad,default/triad{,.rpmsave},logrotate.d/triad} /var/{lib,log}/triad"
+cp default /etc/default/triad; cp logrotate /etc/logrotate.d/triad; /usr/local/share/triad/run-as-triad"""
+FORGET = "rm -rf /etc/{triad,default/triad{,.rpmsave},logrotate.d/triad,systemd/system/triad.service.d} /var/{lib,log}/triad"
 # What an administrator types. This system's programs didn't come from rpm, so it doesn't know them.
 COMMANDS = {
     "deb": {
@@ -84,6 +84,25 @@ def install(cluster, packages, kind, number=1):
     return machine
 
 
+def users(machine):
+    """The users that the service's processes run as."""
+    return set(machine.sh("ps -o user= -C triad,triad-fence,triad-scout,ip,nft").expect().split())
+
+
+def main_pid(machine):
+    return machine.sh("systemctl show --value -p MainPID triad").out
+
+
+def found_cluster(cluster, nodes):
+    cluster.start_api()
+    join = nodes[0].triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080")
+    join.expect("triad join")
+    for node in nodes[1:]:
+        node.triad("join", "-", stdin=join.out).expect()
+    cluster.wait_until_healthy()
+    return nodes
+
+
 @pytest.mark.needs("lintian", "rpmlint")
 def test_linters_accept_the_packages(packages, tmp_path):
     assert run("lintian", "--allow-root", "--suppress-tags", "copyright-without-copyright-notice", packages / "new.deb").out == ""
@@ -123,13 +142,7 @@ def test_a_fresh_installation_starts_nothing_and_guides_the_operator(cluster, pa
 
 @pytest.mark.parametrize("kind", COMMANDS)
 def test_a_cluster_is_upgraded_restarted_and_purged(cluster, packages, kind):
-    cluster.start_api()
-    n1, n2, n3 = nodes = [install(cluster, packages, kind, number) for number in (1, 2, 3)]
-    join = n1.triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080")
-    join.expect("triad join")
-    for node in (n2, n3):
-        node.triad("join", "-", stdin=join.out).expect()
-    cluster.wait_until_healthy()
+    n1, n2, n3 = nodes = found_cluster(cluster, [install(cluster, packages, kind, number) for number in (1, 2, 3)])
     version = run("dpkg-deb", "-f", packages / "new.deb", "Version").out.strip()
 
     with cluster.no_request_fails():
@@ -137,6 +150,7 @@ def test_a_cluster_is_upgraded_restarted_and_purged(cluster, packages, kind):
             node.sh(f"echo // mine >>/etc/triad/triad.json5; systemctl reload triad; {COMMANDS[kind]['upgrade']}").expect()
             assert node.sh(COMMANDS[kind]["verify"]).expect().strip() == version
             node.sh("triad version; cat /etc/triad/triad.json5").expect(f"triad {version}\n", "// mine")
+        assert all(users(node) == {"triad"} and "root" not in node.sh("stat -c %U /{etc,var/lib}/triad").out for node in nodes)
         running = "readlink /proc/$(systemctl show --value -p MainPID triad)/exe"
         assert all("(deleted)" in node.sh(running).out for node in nodes)
         n2.triad("restart", "--at-once").expect()
@@ -171,3 +185,80 @@ def test_the_access_log_is_rotated(cluster, packages, kind):
     machine.sh("logrotate --force /etc/logrotate.d/triad").expect()
     logged("/?after")
     assert "/?before" in log.with_suffix(".log.1").read_text()
+
+
+CERTIFY = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 2 -subj /CN=shop.example"
+HTTPS = (
+    'certificates: [{ file: "site.crt", keyFile: "site.key" }], frontends: [{ name: "s", port: 443, tls: true, backend: "web" }, '
+)
+
+
+def changed(machine, keys, instead_of="frontends: ["):
+    """Writes the node's configuration with more keys to /root/new.json5."""
+    text = machine.sh("cat /etc/triad/triad.json5").out
+    machine.sh("cat >/root/new.json5", text.replace(instead_of, keys if keys == HTTPS else f"{keys}, {instead_of}", 1)).expect()
+    return "/root/new.json5"
+
+
+def serves_https(cluster):
+    return "API #" in cluster.client.run("curl", "-ksm", "5", f"https://{VIP}/").out
+
+
+def test_a_new_cluster_serves_https_and_fails_over_without_root(cluster, packages):
+    n1, *_ = nodes = found_cluster(cluster, [install(cluster, packages, "deb", number) for number in (1, 2, 3)])
+    n1.sh(f"cd /root; cp /etc/triad/*.{{key,token}} .; {CERTIFY} -keyout site.key -out site.crt").expect()
+    n1.triad("apply", changed(n1, HTTPS), "--with-files").expect("revision")
+    assert all("site.crt" in node.sh("cat /etc/triad/triad.json5").out for node in nodes)
+    wait("HTTPS", lambda: serves_https(cluster))
+    owner = cluster.owner()
+    owner.sh("systemctl kill --signal STOP triad").expect()
+    wait("another owner", lambda: any(vip["heldHere"] for node in nodes if node is not owner for vip in node.status()["vips"]))
+    wait("HTTPS after the failover", lambda: serves_https(cluster))
+    assert all(users(node) == {"triad"} for node in nodes)
+
+
+def test_an_installation_that_runs_as_root_stays_so_until_it_is_switched(cluster, packages):
+    machine = install(cluster, packages, "deb")
+    # Earlier packages wrote no drop-in.
+    machine.sh("rm -r /etc/systemd/system/triad.service.d; userdel triad; systemctl daemon-reload").expect()
+    found_cluster(cluster, [machine])
+    machine.sh(f"install -dm700 /etc/site; cd /etc/site; {CERTIFY} -keyout site.key -out site.crt").expect()
+    file = changed(machine, HTTPS)
+    machine.sh(f"sed -i 's|\"site[.]|\"/etc/site/site.|g' {file}; triad apply {file}").expect("revision")
+    machine.sh(f"{COMMANDS['deb']['upgrade']}; triad restart").expect()
+    wait("HTTPS after the upgrade", lambda: serves_https(cluster))
+    assert users(machine) == {"root"}
+
+    (step,) = re.findall(r"run (\S+) on one node", machine.triad("check", "/etc/triad/triad.json5").expect())
+    machine.sh(step).expect("/etc/site belongs to root", "nothing changed", code=1)
+    assert users(machine) == {"root"} and serves_https(cluster)
+    machine.sh(f"chown -R triad /etc/site; {step}").expect()
+    wait("HTTPS after the switch", lambda: serves_https(cluster))
+    assert users(machine) == {"triad"}
+
+
+def test_the_sandbox_explains_itself_and_a_changed_unit_takes_effect(cluster, packages):
+    (machine,) = found_cluster(cluster, [install(cluster, packages, "deb")])
+    machine.sh("install -d /root/hooks /srv/logs; install /bin/true /root/hooks/notify; cp /bin/true /tmp").expect()
+    machine.sh("chown triad /srv/logs; install -m600 /dev/stdin /srv/503.html", "sorry").expect()
+    page = 'errorPages: { "503": "/srv/503.html" }'
+    for cause, keys, before in [
+        ("PrivateTmp", 'notify: { command: ["/tmp/true"] }', "frontends: ["),
+        ("belongs to root with mode 600", page, "port: 80"),
+        ("ProtectSystem", 'log: { access: { to: "/srv/logs/access.log" } }', "frontends: ["),
+        ("ProtectHome", 'notify: { command: ["/root/hooks/notify"] }', "frontends: ["),
+    ]:
+        file = changed(machine, keys, before)
+        check = machine.sh(f"cp {file} /etc/triad/new.json5; triad check /etc/triad/new.json5").expect(cause, code=1)
+        machine.triad("apply", file, "--at-once").expect(cause, "nothing changed", code=1)
+        if cause.startswith("Protect"):
+            machine.sh(re.findall("mkdir -p .* systemctl restart triad", check)[0]).expect()
+            cluster.wait_until_healthy()
+            machine.triad("apply", file, "--at-once").expect("revision")
+
+    before = main_pid(machine)
+    machine.triad("restart").expect()
+    assert main_pid(machine) == before
+    machine.sh("echo LimitNOFILE=54321 >>/etc/systemd/system/triad.service.d/user.conf; systemctl daemon-reload").expect()
+    machine.triad("restart").expect()
+    machine.sh(f"cat /proc/{main_pid(machine).strip()}/limits").expect("54321")
