@@ -78,7 +78,8 @@ private struct Bench {
             """
         let named = NamedFile.all(in: Array(text.utf8), file: "triad.json5")
         func paths(_ kind: NamedFile.Kind) -> [String] { named.filter { $0.kind == kind }.map(\.path).sorted() }
-        #expect(paths(.content).joined() == "abcdefghijklm")
+        #expect([.exposed, .confidential, .pem].map { paths($0).joined() } == ["fm", "aeg", "bcdhijkl"])
+        #expect(paths(.log) + paths(.data) == ["access.log", "data"])
         #expect(paths(.secret) == ["secret1", "secret2"])
         #expect(paths(.command) == ["/bin/sh", "/etc/dns", "/etc/notify", "/etc/platform"])
     }

@@ -170,18 +170,19 @@ import Testing
     }
 
     @Test func anOrderSaysWhatIsWrongWithIt() throws {
-        func parse(_ body: String, client: String = "") throws(ChangeProblem) -> ChangeOrder {
-            try ChangeOrder(JSONValue(JSON5.parse(Array(body.utf8)).value), .apply, client: client)
+        func parse(_ body: String, client: String = "") throws(AdminRequest.Problem) -> ChangeOrder {
+            var fields = try AdminFields(Array(body.utf8))
+            return try ChangeOrder(&fields, .apply, AdminClient(address: client))
         }
         func problem(_ body: String) -> String? {
-            do throws(ChangeProblem) {
+            do throws(AdminRequest.Problem) {
                 _ = try parse(body)
                 return nil
-            } catch { return "\(error.status) \(error)" }
+            } catch { return error.text }
         }
-        #expect(problem("{}")?.hasPrefix("400 \"text\" is missing") == true)
+        #expect(problem("{}") == "\"text\" is missing")
         #expect(problem("{ text: 'a', files: [{ path: '../a', base64: '' }] }")?.contains("below") == true)
-        #expect(problem("{ text: 'a', confirmSeconds: 1e9 }")?.contains("a day") == true)
+        #expect(problem("{ text: 'a', confirmSeconds: 1e9 }")?.contains("to 86400") == true)
         let order = try parse(
             "{ text: 'a', note: 'why', from: 'anna', files: [{ path: 'b/c', mode: 416, base64: 'YQ==' }] }",
             client: "10.0.0.9")

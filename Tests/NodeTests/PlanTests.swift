@@ -279,9 +279,8 @@ import Testing
         let configuration = try load(
             "/*rule*/", "{ path: \"/staff\", replacePath: \"/s\", setRequestHeaders: { \"X-A\": \"b\" } },")
         func explain(_ url: String, _ fields: String..., from: String? = nil) throws -> String {
-            let response = Explanation.respond(
-                to: try Explanation(url: url, method: nil, fields: fields, client: from).body, configuration)
-            return JSONValue(JSON5.parse(response.body).value)["text"].text ?? ""
+            var body = try AdminFields(Explanation(url: url, method: nil, fields: fields, client: from).body)
+            return try Explanation(&body).text(configuration)
         }
         let expected = """
             request:  GET http://shop.example/staff/x from 192.0.2.1
@@ -308,6 +307,5 @@ import Testing
         for url in ["shop.example", "http://a:0/", "http://u:p@a/", "tcp://a", "http://a/ b"] {
             #expect(throws: UsageProblem.self) { try explain(url) }
         }
-        #expect(Explanation.respond(to: Array("{".utf8), configuration).status == 400)
     }
 }

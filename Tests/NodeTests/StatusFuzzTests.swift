@@ -52,7 +52,7 @@ import Testing
             }
             if case .request(let request, let taken) = whole {
                 #expect(taken <= bytes.count)
-                _ = StatusRoute(request, StatusAccess(token: "sesame", user: "a", password: "b"))
+                _ = StatusRoute(request, StatusAccess(token: "sesame", user: "a", password: "b"), caller: .anybody)
             }
         }
     }

@@ -151,7 +151,7 @@ import Testing
     @Test func aSiteElsewhereReadsNothing() throws {
         var stage = try StatusStage()
         func get(_ path: String, _ fields: String = "") -> String {
-            "GET \(path) HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\(fields)\r\n"
+            "GET \(path) HTTP/1.1\r\nHost: evil.example\r\nAccept-Language: en\r\nConnection: close\r\n\(fields)\r\n"
         }
         for path in ["/", "/status", "/metrics", "/events", "/live", "/stats;csv"] {
             for fields in ["", "Authorization: Bearer guess\r\n"] {

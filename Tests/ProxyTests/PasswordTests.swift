@@ -112,6 +112,25 @@ import Testing
         ("$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/", true),
         ("secret", false), ("$2y$31$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW", false),
         ("$6$rounds=999999999$abcdefgh$x", false),
-        ("{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", false), ("", false),
-    ]) func knownHashes(hash: String, isKnown: Bool) { #expect(UserList.isKnown(hash) == isKnown) }
+        ("{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", true), ("", false),
+    ]) func knownHashes(hash: String, isKnown: Bool) { #expect((PasswordHash(hash) != nil) == isKnown) }
+
+    @Test func aFileIsReadAsNginxReadsIt() {
+        let file = UserFile(
+            """
+            # staff\r
+            ann:\(Self.hash):Ann Smith, sales\r
+            ann:{PLAIN}second
+
+            bob:!
+            bob:{PLAIN}secret
+            no colon
+            root:\(Self.hash):19000:0:99999:7:::
+            sha:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=
+            plain:{PLAIN}secret
+            """)
+        func admits(_ text: String) -> Bool { file.users.admits(Array(Base64.encode(Array(text.utf8)).utf8)) }
+        #expect(file.users.names == ["ann", "plain", "sha"] && file.unusableLines == [5, 7, 8])
+        #expect(file.users.names.allSatisfy { admits("\($0):secret") && !admits("\($0):second") })
+    }
 }

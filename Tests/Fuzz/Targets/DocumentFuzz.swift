@@ -8,6 +8,7 @@ import Proxy
 
 @testable import Gossip
 @testable import Node
+@testable import NodeReport
 @testable import NodeBase
 @testable import NodeCertificates
 @testable import NodeConfiguration
@@ -40,7 +41,8 @@ enum DocumentFuzz {
                 try require(files.files.allSatisfy { CarriedFiles.isPath($0.path) }, "a file leaves its folder")
             }
         case UInt8(ascii: "j"):
-            let order = try? ChangeOrder(JSONValue(JSON5.parse(bytes).value), .apply, client: "")
+            guard var fields = try? AdminFields(bytes) else { return }
+            let order = try? ChangeOrder(&fields, .apply, AdminClient())
             if let order { _ = TextDifference.sections(from: order.text, to: bytes) }
         case UInt8(ascii: "i"): try JoinFuzz.run(bytes)
         default: break

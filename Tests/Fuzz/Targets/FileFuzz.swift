@@ -25,7 +25,8 @@ enum FileFuzz {
           vip: { address: "10.0.0.100/32", interface: "eth0" },
           gossip: { keyFile: "gossip.key" },
           status: { tokenFile: "admin.token", user: "ops", passwordFile: "ops.password" },
-          frontends: [{ name: "http", port: 80, backend: "api", errorPages: { "503": "503.html", "502": "502.json" } }],
+          frontends: [{ name: "http", port: 80, backend: "api", errorPages: { "503": "503.html", "502": "502.json" },
+            rules: [{ users: "users" }] }],
           backends: [{
             name: "api", servers: [{ id: "a", address: "10.0.0.21:80" }],
             check: { type: "redis", passwordFile: "redis.password" },

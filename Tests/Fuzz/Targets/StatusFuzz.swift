@@ -44,13 +44,16 @@ enum StatusFuzz {
 
     private static func routes(_ request: StatusRequest) throws {
         for access in access {
-            try require(!access.caller(request.authorization).isKnown, "\(request.authorization ?? "") is let in")
-            switch StatusRoute(request, access) {
+            var challenges = Challenges()
+            let caller = challenges.authenticate(request, access, now: 1)
+            try require(!caller.isKnown, "\(request.authorization ?? "") is let in")
+            switch StatusRoute(request, access, caller: caller) {
             // Another node's question is sealed, and needs none.
-            case .change(.configuration(let request)) where request.verb == .question: break
+            case .change(.configuration(let request)) where [.question, .join].contains(request.verb): break
             case .change(let change): throw FuzzFinding(description: "\(change) without the token")
             case .view(let view):
-                let isOpen = view == .ready || access.user == nil && access.names.has(request.host)
+                let isOpen =
+                    view == .ready || access.user == nil && (!request.isBrowser || access.names.has(request.host))
                 try require(isOpen && !view.seesClients, "\(view) is shown to anybody")
             case .reply(let response):
                 let head = response.head(keepsAlive: true)
