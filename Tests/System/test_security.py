@@ -321,7 +321,8 @@ DISGUISES = """(async () => {
     for (const [name, value] of Object.entries(fields)) request.setRequestHeader(name, value);
     request.send();
     statuses.push(request.status);
-    const script = `fetch("${location.origin}/status", { headers: ${JSON.stringify(fields)} }).then(one => postMessage(one.status))`;
+    const script = `fetch("${location.origin}/status", { headers: ${JSON.stringify(fields)} })
+      .then(one => postMessage(one.status))`;
     const worker = new Worker(URL.createObjectURL(new Blob([script])));
     statuses.push(await new Promise(resolve => worker.onmessage = event => resolve(event.data)));
   }

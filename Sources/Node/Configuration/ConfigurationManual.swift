@@ -126,6 +126,7 @@ struct DocumentedKey: Sendable {
     /// The default, in the syntax of the configuration file.
     let standard: String?
     let isRequired: Bool
+    let files: NamedFile.Kind?
 }
 
 extension KeyTable {
@@ -135,7 +136,8 @@ extension KeyTable {
             keys: keys.map { key in
                 DocumentedKey(
                     name: key.name, form: key.form, meaning: key.meaning,
-                    standard: key.example == nil ? key.written(initial) : nil, isRequired: key.example != nil)
+                    standard: key.example == nil ? key.written(initial) : nil, isRequired: key.example != nil,
+                    files: key.files)
             })
     }
 }

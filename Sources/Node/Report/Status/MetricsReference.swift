@@ -12,9 +12,8 @@ package enum MetricsReference {
             let help = lines[start].split(separator: " ", maxSplits: 3).map(String.init)
             let type = lines[start + 1].split(separator: " ").last.map(String.init) ?? ""
             let samples = lines[(start + 2)...].prefix { !$0.hasPrefix("#") }
-            let labels =
-                samples.isEmpty ? labelsByPrefix.first { help[2].hasPrefix($0.prefix) }?.labels : labels(samples)
-            return ["`\(help[2])`", type, labels ?? "", help[3]]
+            let declared = labelsByPrefix.first(where: { help[2].hasPrefix($0.prefix) })?.labels
+            return ["`\(help[2])`", type, samples.isEmpty ? declared ?? "" : labels(samples), help[3]]
         }
         return MarkdownTable.lines(["metric", "type", "labels", "meaning"], rows)
     }
