@@ -35,7 +35,8 @@ extension Worker {
     mutating func countPresent() {
         for slot in connections.slots where connections.isTaken(slot) && !connections[slot].holdsPermit {
             let frontend = Int(connections[slot].frontend)
-            guard frontends[frontend].isLimited else { continue }
+            // An HTTP/2 stream is covered by the permit of its parent connection, and would never release one of its own.
+            guard frontends[frontend].isLimited, !connections[slot].parent.isThere else { continue }
             concurrency.add(.frontend(frontend))
             connections[slot].holdsPermit = true
         }
