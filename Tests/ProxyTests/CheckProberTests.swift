@@ -153,7 +153,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
     @Test func anAnswerAsExpectedPasses() throws {
         let change = try first(.answers(ok), http())
         #expect(change.verdict == .up)
-        #expect(change.reason.hasPrefix("HTTP 200 in ") && change.reason.hasSuffix(" ms"))
+        #expect(change.reason.hasPrefix("HTTP 200 in ") && change.reason.hasSuffix("ms"))
         #expect(change.id == "api/a")
     }
 
@@ -228,7 +228,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         stage.change(1, to: .answers("HTTP/1.1 401 No\r\nContent-Length: 0\r\n\r\n"))
         stage.prober.probeNow("api/\(agent.port)", now: System.bootNanoseconds())
         #expect(stage.run { $0.changes.count == 3 })
-        #expect(stage.changes.last?.reason == "HTTP 401, expected 200 (asked at \(agent))")
+        #expect(stage.changes.last?.reason == "HTTP 401, expected 200 (checked at \(agent))")
     }
 
     @Test func anotherExpectedStatusPasses() throws {
@@ -254,7 +254,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
             try first(.answersAndCloses(String(ok.dropLast())), settings()).reason
                 == "the answer is cut short")
         let cut = try first(.answers(String(ok.dropLast())), settings(.milliseconds(400)))
-        #expect(cut.reason == "no answer in 400 ms")
+        #expect(cut.reason == "no answer in 400ms")
     }
 
     @Test func aServerAsksToBeDrained() throws {
@@ -288,7 +288,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         #expect(stage.changes.allSatisfy { $0.verdict == .up })
         stage.change(1, to: .answers("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nKO"))
         #expect(stage.run { $0.changes.count == 5 })
-        let reason = "differs from the majority: 2 of 3 servers answer alike"
+        let reason = "differs from the majority: 2 of 3 servers agree on another body"
         #expect(stage.changes.last == ProbeChange(id: "api/b", verdict: .down, reason: reason))
         stage.change(1, to: .answers(ok))
         #expect(stage.run { $0.changes.count == 6 })
@@ -307,26 +307,26 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         let began = System.bootNanoseconds()
         let change = try first(.frozen, http(timeout: 300))
         #expect(change.verdict == .down)
-        #expect(change.reason == "no answer in 300 ms")
+        #expect(change.reason == "no answer in 300ms")
         #expect(System.bootNanoseconds() - began >= 300_000_000)
     }
 
     @Test func aLateAnswerIsNoAnswer() throws {
         let change = try first(.answersLate(afterMs: 900, ok), http(timeout: 300))
-        #expect(change.reason == "no answer in 300 ms")
+        #expect(change.reason == "no answer in 300ms")
         #expect(try first(.answersLate(afterMs: 100, ok), http()).verdict == .up)
     }
 
     @Test func badAnswersSayWhatIsWrong() throws {
         let huge = "HTTP/1.1 200 OK\r\nX: " + String(repeating: "a", count: 30_000) + "\r\n\r\n"
-        #expect(try first(.answers("HTTP/1.1 200 OK\r\nA: b\r\n"), http(timeout: 300)).reason == "no answer in 300 ms")
+        #expect(try first(.answers("HTTP/1.1 200 OK\r\nA: b\r\n"), http(timeout: 300)).reason == "no answer in 300ms")
         let cases: [(Behaviour, String)] = [
             (.answers("HTTP/1.1 500 Oops\r\n\r\n"), "HTTP 500, expected 200"),
             (.answers("220 mail.example.com ESMTP\r\n"), "the answer isn't HTTP"),
-            (.answers(huge), "answer head over 16 KiB"),
+            (.answers(huge), "response headers larger than 16 KiB"),
             (.answersAndCloses(""), "closed without an answer"),
             (.answersAndCloses("HTTP/1.1 200 OK\r\n"), "the answer is cut short"),
-            (.answers("HTTP/1.1 200 OK\r\nbroken\r\n\r\n"), "malformed answer: a header field isn't one"),
+            (.answers("HTTP/1.1 200 OK\r\nbroken\r\n\r\n"), "malformed answer: invalid header line"),
         ]
         for (behaviour, reason) in cases {
             let change = try first(behaviour, http())

@@ -57,7 +57,7 @@ import Testing
         #expect(two.difference(from: [one]) == nil)
         let again = content("b", at: 11, before: odd)
         let others = [content("a", at: 10, before: one), content("a", at: 10, before: two)]
-        #expect(again.difference(from: others) == "differs from the majority: 2 of 3 servers answer alike")
+        #expect(again.difference(from: others) == "differs from the majority: 2 of 3 servers agree on another body")
         #expect(others[0].difference(from: [others[1], again]) == nil)
     }
 

@@ -64,8 +64,8 @@ import Testing
     @Test func limitsTheHead() {
         let field = "X-Filler: " + String(repeating: "a", count: 1000) + "\r\n"
         let text = "HTTP/1.1 200 OK\r\n" + String(repeating: field, count: 17) + "\r\n"
-        #expect(Self.whole(text) == .refused("answer head over 16 KiB"))
-        #expect(Self.dribbled(text) == .refused("answer head over 16 KiB"))
+        #expect(Self.whole(text) == .refused("response headers larger than 16 KiB"))
+        #expect(Self.dribbled(text) == .refused("response headers larger than 16 KiB"))
         #expect(Self.whole("HTTP/1.1 200 OK\r\nA: " + String(repeating: "a", count: 20_000)) != .needMore)
     }
 
@@ -116,7 +116,7 @@ import Testing
     @Test(arguments: [
         ("Content-Length: 4\r\n\r\ngoo", "the answer is cut short"),
         ("Transfer-Encoding: chunked\r\n\r\n4\r\ngood\r\n", "the answer is cut short"),
-        ("Transfer-Encoding: chunked\r\n\r\n4x\r\ngood\r\n", "malformed answer: its chunks aren't chunks"),
+        ("Transfer-Encoding: chunked\r\n\r\n4x\r\ngood\r\n", "malformed answer: invalid chunked encoding"),
         ("Transfer-Encoding: gzip\r\n\r\n", "malformed answer: Transfer-Encoding gzip"),
         ("Content-Length: -4\r\n\r\n", "malformed answer: Content-Length -4"),
         ("Content-Length: 4\r\nContent-Length: 5\r\n\r\n", "malformed answer: Content-Length 4, 5"),

@@ -70,7 +70,8 @@ import Testing
             asked == ["*2\r\n$4\r\nAUTH\r\n$6\r\nsecret\r\n*1\r\n$4\r\nPING\r\n"] && passed == .passed("Redis answers"))
         #expect(talk(check, ["HTTP/1.1 400 Bad Request\r\n"]).end == .listen)
         check.password = nil
-        #expect(talk(check, ["HTTP/1.1 400 Bad Request\r\n"]).end == .failed("it doesn't speak Redis' protocol"))
+        #expect(
+            talk(check, ["HTTP/1.1 400 Bad Request\r\n"]).end == .failed("the server doesn't speak the Redis protocol"))
     }
 
     @Test func postgresql() {
@@ -86,7 +87,7 @@ import Testing
         let error = Array("SFATAL\0C57P03\0Mthe database system is starting up\0\0".utf8)
         let starting = [0x45, 0, 0, 0, UInt8(error.count + 4)] + error
         #expect(talk(check, [starting]).end == .failed("PostgreSQL: the database system is starting up"))
-        let stranger = Conversation.Step.failed("it doesn't speak PostgreSQL's protocol")
+        let stranger = Conversation.Step.failed("the server doesn't speak the PostgreSQL protocol")
         for answer in [
             Array("HTTP/1.1 400".utf8), [0x52, 0, 0, 0, 4], [0x52, 0, 0, 0, 3], [0x52, 255, 255, 255, 255],
         ] {
@@ -100,7 +101,7 @@ import Testing
         let (said, end) = talk(check, isSecure: true, [[0x53], [0x52, 0, 0, 0, 8, 0, 0, 0, 5]])
         #expect(said[0] == [0, 0, 0, 8, 4, 210, 22, 47] && said[1] == Array("TLS".utf8))
         #expect(said[2].holds("database\0app\0".utf8) && end == .passed("PostgreSQL answers"))
-        #expect(talk(check, isSecure: true, [[0x4e]]).end == .failed("PostgreSQL speaks no TLS"))
+        #expect(talk(check, isSecure: true, [[0x4e]]).end == .failed("PostgreSQL refused TLS"))
         let greeting = packet([10] + Array("8.0.36\0".utf8) + [UInt8](repeating: 1, count: 50), 0)
         let (words, isIn) = talk(ServiceCheck(.mysql), isSecure: true, [greeting, packet([0, 0, 0], 3), nil])
         #expect(words[0].suffix(3) == Array("TLS".utf8) && words[0][3] == 1 && words[1][3] == 2)

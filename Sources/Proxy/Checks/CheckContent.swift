@@ -24,7 +24,7 @@ struct CheckContent: Sendable, Equatable {
         var alike: [UInt64: Int] = [:]
         for other in others where other.hash != hash && other.seenNs >= sinceNs { alike[other.hash, default: 0] += 1 }
         return alike.values.first { $0 > all / 2 }.map {
-            "differs from the majority: \($0) of \(all) servers answer alike"
+            "differs from the majority: \($0) of \(all) servers agree on another body"
         }
     }
 }

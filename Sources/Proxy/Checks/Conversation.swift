@@ -72,7 +72,7 @@ struct Conversation {
             said += 1
             // Discard cleartext that follows the server's agreement to TLS: an attacker may have injected it.
             heard = IncomingBytes()
-        case .listen where hasMore: return .failed("the server says too much")
+        case .listen where hasMore: return .failed("the server's response is too long")
         case .listen where hasEnded:
             return verdict.map { .passed($0) } ?? .failed("the server closed the connection")
         case .listen, .passed, .failed: break
@@ -94,7 +94,7 @@ struct Conversation {
 
     /// A message consists of a type letter, a length that includes itself, and a body.
     private static let postgresqlBytes = 4...8_192
-    private static let noPostgreSQL = Step.failed("it doesn't speak PostgreSQL's protocol")
+    private static let noPostgreSQL = Step.failed("the server doesn't speak the PostgreSQL protocol")
 
     /// The check passes if the server requests a password or logs the user in.
     private mutating func postgresql() -> Step {
@@ -102,7 +102,7 @@ struct Conversation {
         if isSecure, said == 1, heard.rest.first != UInt8(ascii: "E") {
             guard let answer = heard.take(1)?.first else { return .listen }
             if answer == UInt8(ascii: "S") { return .secure(saying: []) }
-            return answer == UInt8(ascii: "N") ? .failed("PostgreSQL speaks no TLS") : Self.noPostgreSQL
+            return answer == UInt8(ascii: "N") ? .failed("PostgreSQL refused TLS") : Self.noPostgreSQL
         }
         if said == (isSecure ? 2 : 0) {
             let body =
@@ -137,7 +137,7 @@ struct Conversation {
         static let login: [UInt8] = [0x01, 0x82, 0x08, 0x00, 0, 0, 0, 1, 33] + [UInt8](repeating: 0, count: 23)
         static let tls: [UInt8] = [0x01, 0x8a] + login.dropFirst(2)
         static let password = Array("mysql_native_password\0".utf8)
-        static let none = Step.failed("it doesn't speak MySQL's protocol")
+        static let none = Step.failed("the server doesn't speak the MySQL protocol")
     }
 
     /// A packet consists of a length, a sequence number and a body. The server sends its greeting first.
@@ -167,7 +167,7 @@ struct Conversation {
             // The server switches the authentication method. caching_sha2_password encodes an empty password as a zero
             // byte.
             return .say(Self.packet(body.holds("caching_sha2_password".utf8) ? [0] : [], number))
-        case 0xfe: return .failed("MySQL doesn't let the user in")
+        case 0xfe: return .failed("MySQL keeps switching the authentication method")
         default: return MySQL.none
         }
     }
@@ -183,7 +183,7 @@ struct Conversation {
 
     // MARK: Redis (RESP)
 
-    private static let noRedis = Step.failed("it doesn't speak Redis' protocol")
+    private static let noRedis = Step.failed("the server doesn't speak the Redis protocol")
 
     private mutating func redis() -> Step {
         if said == 0 {
@@ -261,7 +261,7 @@ struct Conversation {
         call.hear(heard.takeAll())
         switch call.outcome {
         case .status(let status): return GRPCHealth.judge(call.response, status: status)
-        case .refused(let fault): return .failed("it doesn't speak HTTP/2 well: \(fault)")
+        case .refused(let fault): return .failed("HTTP/2 error: \(fault)")
         case .needMore:
             let words = call.takeOutput()
             return words.isEmpty ? .listen : .say(words)

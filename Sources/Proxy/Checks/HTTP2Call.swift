@@ -73,12 +73,14 @@ enum GRPCHealth {
         // grpc-status is a trailer, or a header if the response has no message.
         switch answer.trailer("grpc-status") ?? answer.field("grpc-status") {
         case "0": break
-        case "5": return .failed("gRPC: it doesn't know this service")
-        case "12": return .failed("gRPC: it has no grpc.health.v1.Health")
-        case nil: return .failed(answer.isCut ? "it says too much for gRPC" : "it doesn't speak gRPC")
+        case "5": return .failed("gRPC: unknown service")
+        case "12": return .failed("gRPC: grpc.health.v1.Health is not implemented")
+        case nil:
+            return .failed(
+                answer.isCut ? "the response is too long for a gRPC health check" : "the server doesn't speak gRPC")
         case let other?: return .failed("gRPC: status \(Array(other.utf8).printable)")
         }
         // Status (field 1) is 1 for SERVING.
-        return answer.body == [0, 0, 0, 0, 2, 8, 1] ? .passed("gRPC serves") : .failed("gRPC: not serving")
+        return answer.body == [0, 0, 0, 0, 2, 8, 1] ? .passed("gRPC answers SERVING") : .failed("gRPC: not serving")
     }
 }

@@ -74,7 +74,7 @@ struct Probe {
     mutating func advance(_ readiness: Readiness, now: UInt64) -> Progress {
         if kind == .icmp { return receiveEcho(now) }
         turns += 1
-        if turns > Self.turnsMax { return .over(.failed("the answer comes in too many pieces")) }
+        if turns > Self.turnsMax { return .over(.failed("the response arrived in too many fragments")) }
         if !connected {
             let code = channel.pendingError
             if code != 0 { return .over(.failed(Self.explain(code))) }
@@ -96,7 +96,7 @@ struct Probe {
         case .service: return converse(now)
         case .tcp, .icmp:
             if saysNothing, now - startedNs < Self.unseenNs { channel.resetOnClose() }
-            return .over(.passed("connected in \(milliseconds(now)) ms"))
+            return .over(.passed("connected in \(milliseconds(now))ms"))
         }
     }
 
@@ -106,7 +106,7 @@ struct Probe {
         if channel.isClear {
             let session = tls.client.open(
                 channel.descriptor, server: tls.server, address: destination, names: names)
-            guard let session else { return .over(.gaveUp("not checked: no TLS connection can be made")) }
+            guard let session else { return .over(.gaveUp("not checked: this node can't set up TLS")) }
             channel.secure(by: session)
         }
         switch channel.shakeHands() {
@@ -171,7 +171,7 @@ struct Probe {
                 guard send() else { return .waits }
                 if let progress = secure() { return progress }
                 continue
-            case .passed(let reason): return .over(.passed("\(reason) in \(milliseconds(now)) ms"))
+            case .passed(let reason): return .over(.passed("\(reason) in \(milliseconds(now))ms"))
             case .failed(let reason): return .over(.failed(reason))
             case .listen: break
             }
@@ -196,7 +196,7 @@ struct Probe {
         for _ in 0..<Self.datagramsPerTurn {
             switch socket.receive(into: &datagram) {
             case .moved where echo.isAnswered(by: datagram):
-                return .over(.passed("echo answered in \(milliseconds(now)) ms"))
+                return .over(.passed("echo answered in \(milliseconds(now))ms"))
             case .moved: continue
             case .failed(let code): return .over(.failed(code == ECONNREFUSED ? "echo refused" : Self.explain(code)))
             case .wouldBlock, .ended: return .waits

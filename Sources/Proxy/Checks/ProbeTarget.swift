@@ -74,7 +74,7 @@ public struct ProbeTarget: Sendable, Equatable {
     var detour: String {
         let destination = destination
         if destination == address { return "" }
-        return " (asked at \(settings.kind == .icmp ? destination.host : destination.description))"
+        return " (checked at \(settings.kind == .icmp ? destination.host : destination.description))"
     }
 }
 

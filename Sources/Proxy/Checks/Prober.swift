@@ -250,7 +250,7 @@ public struct Prober: ~Copyable {
         if target.settings.kind == .icmp { return startEcho(slot, to: destination, now: now, reactor: reactor) }
         if let settings = target.settings.tls {
             guard let client = client(settings) else {
-                return finish(slot, .gaveUp("not checked: no TLS connection can be made"), now: now, reactor: reactor)
+                return finish(slot, .gaveUp("not checked: this node can't set up TLS"), now: now, reactor: reactor)
             }
             probes[slot].tls = (client, server: Int(truncatingIfNeeded: Self.hash(target.id)))
         }
@@ -332,7 +332,7 @@ public struct Prober: ~Copyable {
         }
         if isDraining { return .drains("asks to be drained (HTTP 503)") }
         if let fault { return .failed(fault) }
-        return .passed("HTTP \(status) in \(probes[slot].milliseconds(now)) ms")
+        return .passed("HTTP \(status) in \(probes[slot].milliseconds(now))ms")
     }
 
     /// The last bodies of the other servers in the same backend.
@@ -362,7 +362,7 @@ public struct Prober: ~Copyable {
         guard let slot = targets[index].slot else { return }
         let limit = Probe.milliseconds(targets[index].check.pacing.timeoutNs)
         let what = probes[slot].connected ? "no answer" : "no connection"
-        record(index, .failed("\(what) in \(limit) ms"), now: now)
+        record(index, .failed("\(what) in \(limit)ms"), now: now)
         release(slot)
         targets[index].slot = nil
     }

@@ -38,38 +38,38 @@ enum Refusal: UInt8, Error, CaseIterable {
     var text: String {
         switch self {
         case .bareLineFeed:
-            "a length, a coding or the head's end stands behind a line that ends with LF, and others end with CR LF (RFC 9112, 2.2)"
+            "line endings are mixed, with a bare LF before Content-Length, Transfer-Encoding or the empty line (RFC 9112, 2.2)"
         case .fieldLine:
             "a header line is malformed: no name, a space before the colon, a folded line or a control character (RFC 9112, 5)"
-        case .headEnd: "the head doesn't end with an empty line (RFC 9112, 2.1)"
+        case .headEnd: "the headers don't end with an empty line (RFC 9112, 2.1)"
         case .fieldCount: "more header lines than limits.headers allows"
-        case .headSize: "the head is larger than limits.requestHead allows"
+        case .headSize: "the headers are larger than limits.requestHead allows"
         case .method: "the first line doesn't begin with a method and a space (RFC 9112, 3)"
         case .methodLength: "the method is longer than \(RequestHead.methodBytesMax) bytes"
-        case .connect: "CONNECT is for forward proxies"
+        case .connect: "CONNECT is only for forward proxies"
         case .target:
-            "the target holds a byte that isn't allowed there, such as a space or a letter beyond ASCII (RFC 9112, 3.2)"
-        case .targetForm: "the target is neither a path nor an http:// address (RFC 9112, 3.2)"
+            "the request target contains an invalid character, such as a space or a control character (RFC 9112, 3.2)"
+        case .targetForm: "the request target is neither a path nor an http:// URL (RFC 9112, 3.2)"
         case .targetLength: "the first line is longer than limits.requestHead allows"
         case .authority: "the host in the target is malformed (RFC 9110, 4.2)"
         case .version: "the first line doesn't end with HTTP/1.0 or HTTP/1.1 (RFC 9112, 2.3)"
-        case .versionNumber: "it isn't HTTP/1"
+        case .versionNumber: "the HTTP version isn't 1.x"
         case .statusLine: "the first line isn't an HTTP/1 status line (RFC 9112, 4)"
         case .hostCount: "there is no Host header, or more than one (RFC 9112, 3.2)"
         case .hostValue: "the Host header is neither a host name nor an address (RFC 9112, 3.2)"
         case .connectionOptions: "Connection has more than \(FieldTable.nominationsMax) options"
         case .maxForwards: "Max-Forwards isn't a number, or appears twice (RFC 9110, 7.6.2)"
-        case .secureTarget: "the target begins with https://, but came in clear text (RFC 9110, 7.4)"
+        case .secureTarget: "the target begins with https://, but the connection has no TLS (RFC 9110, 7.4)"
         case .pathReadings:
-            "servers read the path in several ways, and rules look at paths (cluster/docs/paths.md)"
-        case .credentialsCount: "there is more than one Authorization header, and a rule asks for a password"
+            "the path is ambiguous and could bypass a rule that matches paths (cluster/docs/paths.md)"
+        case .credentialsCount: "there is more than one Authorization header, and a rule requires a password"
         case .lengthValue: "Content-Length isn't a number (RFC 9110, 8.6)"
-        case .lengthSize: "Content-Length is larger than any file"
+        case .lengthSize: "Content-Length doesn't fit into 63 bits"
         case .lengthCount: "there is more than one Content-Length (RFC 9112, 6.3)"
         case .lengthAndCoding: "there are both Content-Length and Transfer-Encoding (RFC 9112, 6.1)"
         case .codingCount: "there is more than one Transfer-Encoding (RFC 9112, 6.1)"
         case .codingVersion: "Transfer-Encoding in HTTP/1.0 (RFC 9112, 6.1)"
-        case .codingLayers: "Transfer-Encoding has more than chunked"
+        case .codingLayers: "Transfer-Encoding lists other codings besides chunked"
         case .codingName: "Transfer-Encoding doesn't end with chunked (RFC 9112, 6.3)"
         case .traceBody: "TRACE with a body (RFC 9110, 9.3.8)"
         case .bodySize: "the body is larger than limits.requestBody allows"
@@ -80,9 +80,9 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .trailerLine: "a trailer line is malformed (RFC 9112, 7.1.2)"
         case .trailerSize: "the trailers are longer than limits.requestHead allows"
         case .trailerName:
-            "a trailer has a field that belongs into the header, such as a length or a host (RFC 9110, 6.5.1)"
+            "a trailer has a field that is only allowed as a header, such as Content-Length or Host (RFC 9110, 6.5.1)"
         case .interimCount: "more than \(ProxyLimits.interimsMax) interim responses (1xx)"
-        case .protocolSwitch: "it switches to a protocol that the client didn't ask for"
+        case .protocolSwitch: "the server switched to a protocol that the client didn't ask for"
         }
     }
 }

@@ -89,7 +89,7 @@ public struct ResponseReader: Sendable {
             let line = heard.line()
             headBytes = headBytes +| (line.map { $0.count + 2 } ?? 0)
             guard headBytes +| (line == nil ? heard.rest.count : 0) <= Self.headBytesMax else {
-                return .refused("answer head over \(Self.headBytesMax >> 10) KiB")
+                return .refused("response headers larger than \(Self.headBytesMax >> 10) KiB")
             }
             guard let line else { return .needMore }
             if let outcome = take(line) { return outcome }
@@ -103,7 +103,7 @@ public struct ResponseReader: Sendable {
             return self.status == nil ? .refused("the answer isn't HTTP") : nil
         }
         if !line.isEmpty {
-            guard let field = Self.field(line) else { return .refused("malformed answer: a header field isn't one") }
+            guard let field = Self.field(line) else { return .refused("malformed answer: invalid header line") }
             fields.append(field)
             return nil
         }
@@ -166,7 +166,7 @@ public struct ResponseReader: Sendable {
             at = piece.end
         }
         self.framer = framer
-        if framer.isBroken { return .refused("malformed answer: its chunks aren't chunks") }
+        if framer.isBroken { return .refused("malformed answer: invalid chunked encoding") }
         return framer.isDone ? .status(status) : .needMore
     }
 

@@ -25,7 +25,7 @@ final class ConcurrencyTable: @unchecked Sendable {
         let count = ConcurrencyLimits.linesAt + ConcurrencyLimits.lines * (1 + workers)
         // The kernel supplies zeroed pages lazily, so unused counters cost no memory.
         guard let memory = calloc(count, MemoryLayout<Atomic<Int>>.stride) else {
-            preconditionFailure("no memory for places")
+            preconditionFailure("no memory for the concurrency table")
         }
         words = memory.bindMemory(to: Atomic<Int>.self, capacity: count)
     }

@@ -20,7 +20,7 @@ public final class KeyExchange: @unchecked Sendable {
         var count = secret.count
         guard let key = EVP_PKEY_new_raw_private_key(Int32(EVP_PKEY_X25519), nil, secret, secret.count),
             EVP_PKEY_get_raw_public_key(key, &bytes, &count) == 1
-        else { throw TLSPolicy.failed("X25519") }
+        else { throw TLSPolicy.failed("an X25519 key") }
         self.key = key
         publicKey = bytes
     }

@@ -26,7 +26,7 @@ struct PEMFile {
             if count == 0 { break }
             bytes.append(contentsOf: piece.prefix(count))
             if bytes.count > TLSLimits.fileBytesMax {
-                throw TLSError("\(path): too long for certificates; give the file that has them in PEM form")
+                throw TLSError("\(path): the file is too large to be a certificate file; specify a PEM file")
             }
         }
         self.bytes = bytes
@@ -38,10 +38,10 @@ struct PEMFile {
     private static func unreadable(_ path: String, _ code: Int32) -> TLSError {
         let remedy =
             switch code {
-            case ENOENT: "write the file there, on every node, or correct its name"
-            case EACCES: "let the user that runs triad read it"
-            case EISDIR: "name a file in it"
-            default: "see that it can be read"
+            case ENOENT: "create the file on every node, or correct the path"
+            case EACCES: "give read permission to the user that runs Triad"
+            case EISDIR: "specify a file instead"
+            default: "make sure that the file is readable"
             }
         return TLSError("can't read \(path): \(System.explain(code)); \(remedy)")
     }
@@ -100,7 +100,7 @@ struct PEMFile {
         if let key { return PrivateKey(owning: key) }
         if isLocked {
             throw TLSError(
-                "\(path): the key has a passphrase, and nobody is there to type it when a node starts; write it without one: "
+                "\(path): the key has a passphrase, and a node can't prompt for it at startup; remove the passphrase: "
                     + "openssl pkey -in \(path) -out FILE")
         }
         throw TLSError("\(path): the private key in it is damaged; copy the file again")

@@ -48,15 +48,17 @@ public struct TLSCertificate: Sendable, Equatable {
     private init(file: String, _ pem: PEMFile, keyPEM: PEMFile) throws(TLSError) {
         let chain = try pem.certificates()
         guard let key = try keyPEM.privateKey() else {
-            let remedy = keyPEM.path == file ? "add it, or name the key's own file" : "name the file that has it"
+            let remedy =
+                keyPEM.path == file
+                ? "add the key, or specify a separate key file" : "specify the file that contains the key"
             throw TLSError("\(keyPEM.path): there is no private key in it; \(remedy)")
         }
         guard chain[0].fits(key) else {
             let isLater = chain.contains { $0.fits(key) }
             throw TLSError(
                 isLater
-                    ? "\(file): the certificate that belongs to the key isn't the first; put it before its issuers'"
-                    : "the key in \(keyPEM.path) doesn't belong to the certificate in \(file); take both from the same issue"
+                    ? "\(file): the certificate that belongs to the key isn't the first; put it before the intermediate certificates"
+                    : "the key in \(keyPEM.path) doesn't belong to the certificate in \(file); use the key that the certificate was issued for"
             )
         }
         self.file = file
@@ -92,7 +94,7 @@ public struct TLSCertificate: Sendable, Equatable {
         if now >= validUntil { return "\(file): the certificate expired on \(Self.day(validUntil)); renew it" }
         if now < validFrom {
             return "\(file): the certificate is valid from \(Self.day(validFrom)) on; "
-                + "use the former one until then, or set this machine's clock"
+                + "use the previous certificate until then, or correct this machine's clock"
         }
         if let refusal {
             return "\(file): OpenSSL refuses it on this machine (\(refusal)), so no client can connect; "
@@ -100,13 +102,13 @@ public struct TLSCertificate: Sendable, Equatable {
         }
         if names.isEmpty, isServer {
             return
-                "\(file): the certificate has no names (subjectAltName), without which clients refuse it; order one with names"
+                "\(file): the certificate has no names (subjectAltName), without which clients refuse it; order one that lists the host names"
         }
         return issuers.isEmpty && !own.isSelfSigned && own.namesIssuersPlace ? chainIsMissing : nil
     }
 
     private var chainIsMissing: String {
-        "\(file): the certificates of its issuers are missing, without which many clients refuse it; "
+        "\(file): the intermediate certificates are missing, so many clients will reject it; "
             + "use the file with the whole chain (certbot: fullchain.pem)"
     }
 

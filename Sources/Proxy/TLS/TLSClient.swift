@@ -21,7 +21,7 @@ public final class TLSClient: @unchecked Sendable {
         name = settings.name
         isVerifying = settings.trust != .anyone
         template = try TLSPolicy.template(TLS_client_method(), versionMin: settings.versionMin)
-        if name?.isEmpty == true { throw TLSPolicy.failed("a server without a name") }
+        if name?.isEmpty == true { throw TLSPolicy.failed("TLS to a server, because the server name is empty") }
         try trust(settings.trust)
         if let certificate = settings.certificate {
             guard TLSIdentity(certificate)?.add(toTemplate: template) == true else {
@@ -51,7 +51,7 @@ public final class TLSClient: @unchecked Sendable {
         case .anyone: return
         case .system:
             guard SSL_CTX_set_default_verify_paths(template) == 1 else {
-                throw TLSPolicy.failed("the system's authorities")
+                throw TLSPolicy.failed("the system's CA certificates")
             }
         case .authorities(let authorities): TLSPolicy.trust(authorities, template)
         }

@@ -88,12 +88,12 @@ extension TLSFailure: CustomStringConvertible {
         case .noCommonCipher: "no common cipher"
         case .noCommonProtocol: "no common application protocol"
         case .notTLS: "not TLS"
-        case .noCertificate: "the peer showed no certificate"
+        case .noCertificate: "the peer presented no certificate"
         case .certificateRefused(let code):
             "the peer's certificate was refused: \(String(cString: X509_verify_cert_error_string(code)))"
-        case .refusedByPeer(let alert): "the peer refused: \(Self.explain(alert: alert))"
-        case .violated(let alert): "the peer broke the protocol: \(Self.explain(alert: alert))"
-        case .excessive: "the peer sent too much besides data"
+        case .refusedByPeer(let alert): "the peer sent an alert: \(Self.explain(alert: alert))"
+        case .violated(let alert): "the peer violated the protocol: \(Self.explain(alert: alert))"
+        case .excessive: "the peer exceeded the limits on handshake or control messages"
         case .closed: "the peer closed the connection during the handshake"
         case .truncated: "the connection ended without close_notify"
         case .broken(let code): System.explain(code)
@@ -106,7 +106,7 @@ extension TLSFailure: CustomStringConvertible {
     }
 
     private static func explain(_ code: UInt) -> String {
-        ERR_reason_error_string(code).map { String(cString: $0) } ?? "error \(code) of OpenSSL"
+        ERR_reason_error_string(code).map { String(cString: $0) } ?? "OpenSSL error \(code)"
     }
 }
 

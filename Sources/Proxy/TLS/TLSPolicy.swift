@@ -37,7 +37,7 @@ enum TLSPolicy {
     static func template(
         _ method: OpaquePointer?, versionMin: TLSVersion
     ) throws(TLSError) -> OpaquePointer {
-        guard let template = SSL_CTX_new(method) else { throw failed("SSL_CTX_new") }
+        guard let template = SSL_CTX_new(method) else { throw failed("a TLS context") }
         SSL_CTX_set_options(
             template,
             UInt64(
@@ -57,7 +57,7 @@ enum TLSPolicy {
                 || SSL_CTX_set1_groups_list(template, curves) == 1)
         guard isSet else {
             SSL_CTX_free(template)
-            throw failed("its policy (openssl.cnf) allows none of today's ciphers")
+            throw failed("TLS, because its policy (openssl.cnf) allows none of Triad's ciphers")
         }
         // Older OpenSSL versions leave an error for the hybrid group.
         ERR_clear_error()
@@ -84,7 +84,7 @@ enum TLSPolicy {
             ERR_clear_error()
             defer { ERR_clear_error() }
             if identity.add(toTemplate: template) { return nil }
-            return ERR_reason_error_string(ERR_peek_error()).map { String(cString: $0) } ?? "it can't be used"
+            return ERR_reason_error_string(ERR_peek_error()).map { String(cString: $0) } ?? "no reason given"
         }
     }
 
@@ -97,7 +97,7 @@ enum TLSPolicy {
 
     static func failed(_ what: String) -> TLSError {
         defer { ERR_clear_error() }
-        return TLSError("OpenSSL refuses to begin: \(what); see that the system's package is whole")
+        return TLSError("OpenSSL failed to set up \(what); check the system's OpenSSL installation")
     }
 }
 

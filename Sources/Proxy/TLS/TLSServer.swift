@@ -28,7 +28,9 @@ public final class TLSServer: @unchecked Sendable {
         hasOwnRecords = settings.hasOwnRecords
         askedNames = settings.askedNames
         template = try TLSPolicy.template(TLS_server_method(), versionMin: settings.versionMin)
-        guard identities.count == certificates.count else { throw TLSPolicy.failed("no memory") }
+        guard identities.count == certificates.count else {
+            throw TLSPolicy.failed("the certificates, because memory ran out")
+        }
         recognizeAuthorities()
         chooseCertificates()
         chooseProtocols()

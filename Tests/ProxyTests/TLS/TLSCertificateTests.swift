@@ -54,12 +54,12 @@ import Testing
 
     @Test func badFiles() throws {
         let cases = [
-            ("shop.pem", nil, "site.pem: there is no private key in it; add it, or name the key's own file"),
-            ("shop.pem", "ca.pem", "site.key: there is no private key in it; name the file that has it"),
+            ("shop.pem", nil, "site.pem: there is no private key in it; add the key, or specify a separate key file"),
+            ("shop.pem", "ca.pem", "site.key: there is no private key in it; specify the file that contains the key"),
             ("shop.key", nil, "site.pem: there is no certificate in it; "),
             (
                 "shop.pem", "blog.key",
-                "the key in site.key doesn't belong to the certificate in site.pem; take both from the same issue"
+                "the key in site.key doesn't belong to the certificate in site.pem; use the key that the certificate was issued for"
             ),
             ("shop.pem+blog.key", nil, "the key in site.pem doesn't belong to the certificate in site.pem; "),
             ("ca.pem+shop.pem+shop.key", nil, "site.pem: the certificate that belongs to the key isn't the first; "),
@@ -83,9 +83,9 @@ import Testing
                 == "damaged.key: the private key in it is damaged; copy the file again")
         #expect(
             problem { try CABundle(file: files.path("nothing.pem")) }
-                == "can't read nothing.pem: No such file or directory; write the file there, on every node, or correct its name"
+                == "can't read nothing.pem: No such file or directory; create the file on every node, or correct the path"
         )
-        #expect(problem { try CABundle(file: files.folder.path) }.contains("Is a directory; name a file in it"))
+        #expect(problem { try CABundle(file: files.folder.path) }.contains("Is a directory; specify a file instead"))
     }
 
     @Test func objections() throws {
