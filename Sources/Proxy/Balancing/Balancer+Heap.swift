@@ -98,7 +98,7 @@ extension Balancer {
     }
 
     /// Where a candidate is in the heap; nil when it isn't there.
-    func placeInHeap(_ index: Int) -> Int? {
+    func heapPosition(_ index: Int) -> Int? {
         if balance == .leastConnections { return places[index] < 0 ? nil : Int(places[index]) }
         return heap.firstIndex { $0.index == index }
     }

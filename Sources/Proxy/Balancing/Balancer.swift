@@ -150,7 +150,7 @@ struct Balancer {
         guard balance != .hash, server.isReady, let index = index(of: server.slot),
             candidates[index].key == server.key, candidates[index].isBackup == server.isBackup
         else { return false }
-        let place = placeInHeap(index)
+        let place = heapPosition(index)
         if let place { candidates[index].turn = heap[place].turn }
         let old = candidates[index]
         candidates[index] = candidate(server, number: index, nowMs: nowMs, wallMs: wallMs)

@@ -11,7 +11,7 @@ struct DeadlineQueue {
 
     private var heap: ContiguousArray<Entry> = []
     /// Each number's position in the heap; -1 if it is not queued.
-    private var places: ContiguousArray<Int32> = []
+    private var positions: ContiguousArray<Int32> = []
 
     var count: Int { heap.count }
 
@@ -20,60 +20,60 @@ struct DeadlineQueue {
 
     /// Inserts a number, or changes its deadline.
     mutating func set(_ number: Int, deadlineNs: UInt64) {
-        while places.count <= number { places.append(-1) }
+        while positions.count <= number { positions.append(-1) }
         let entry = Entry(deadlineNs: deadlineNs, number: Int32(number))
-        let place = Int(places[number])
-        if place >= 0 { return move(entry, at: place) }
+        let position = Int(positions[number])
+        if position >= 0 { return move(entry, at: position) }
         heap.append(entry)
         siftUp(entry, from: heap.count - 1)
     }
 
     /// Removes a number, if it is queued.
     mutating func remove(_ number: Int) {
-        guard number < places.count, places[number] >= 0, let last = heap.popLast() else { return }
-        let place = Int(places[number])
-        places[number] = -1
-        if place < heap.count { move(last, at: place) }
+        guard number < positions.count, positions[number] >= 0, let last = heap.popLast() else { return }
+        let position = Int(positions[number])
+        positions[number] = -1
+        if position < heap.count { move(last, at: position) }
     }
 
     mutating func removeAll() {
         heap.removeAll(keepingCapacity: true)
-        places.removeAll(keepingCapacity: true)
+        positions.removeAll(keepingCapacity: true)
     }
 
     /// Sifts an entry up or down from a vacant position.
-    private mutating func move(_ entry: Entry, at place: Int) {
-        if place > 0, entry.deadlineNs < heap[(place - 1) / 2].deadlineNs {
-            siftUp(entry, from: place)
+    private mutating func move(_ entry: Entry, at position: Int) {
+        if position > 0, entry.deadlineNs < heap[(position - 1) / 2].deadlineNs {
+            siftUp(entry, from: position)
         } else {
-            siftDown(entry, from: place)
+            siftDown(entry, from: position)
         }
     }
 
     private mutating func siftUp(_ entry: Entry, from start: Int) {
-        var place = start
-        while place > 0, entry.deadlineNs < heap[(place - 1) / 2].deadlineNs {
-            put(heap[(place - 1) / 2], at: place)
-            place = (place - 1) / 2
+        var position = start
+        while position > 0, entry.deadlineNs < heap[(position - 1) / 2].deadlineNs {
+            put(heap[(position - 1) / 2], at: position)
+            position = (position - 1) / 2
         }
-        put(entry, at: place)
+        put(entry, at: position)
     }
 
     private mutating func siftDown(_ entry: Entry, from start: Int) {
-        var place = start
+        var position = start
         while true {
-            var child = 2 * place + 1
+            var child = 2 * position + 1
             guard child < heap.count else { break }
             if child + 1 < heap.count, heap[child + 1].deadlineNs < heap[child].deadlineNs { child += 1 }
             guard heap[child].deadlineNs < entry.deadlineNs else { break }
-            put(heap[child], at: place)
-            place = child
+            put(heap[child], at: position)
+            position = child
         }
-        put(entry, at: place)
+        put(entry, at: position)
     }
 
-    private mutating func put(_ entry: Entry, at place: Int) {
-        heap[place] = entry
-        places[Int(entry.number)] = Int32(place)
+    private mutating func put(_ entry: Entry, at position: Int) {
+        heap[position] = entry
+        positions[Int(entry.number)] = Int32(position)
     }
 }

@@ -36,7 +36,7 @@ struct Probe {
     /// Turns that one probe may take. Only a server that sends its response byte by byte needs more.
     private static let turnsMax = 2_048
     /// Within this time the server can't have seen the handshake complete: the kernel delays the final ACK by 200 ms.
-    private static let unseenNs: UInt64 = 150_000_000
+    private static let delayedACKNs: UInt64 = 150_000_000
     /// Datagrams examined per turn in search of the echo reply.
     private static let datagramsPerTurn = 32
 
@@ -45,7 +45,7 @@ struct Probe {
     var target = 0
     var startedNs: UInt64 = 0
     /// The server was down when the probe began.
-    var isOfDown = false
+    var wasServerDown = false
 
     /// `Channel.none` means that the slot is free.
     var channel = Channel.none
@@ -63,12 +63,12 @@ struct Probe {
     var echo: (socket: EchoSocket, sent: Echo)?
     /// The TLS client and the server's key in its session cache; nil without TLS or after the handshake.
     var tls: (client: TLSClient, server: Int)?
-    private var isShakingHands = false
+    private var isHandshaking = false
 
     init(generation: UInt32 = 0) { self.generation = generation }
 
     /// Whether the probe only opens a connection and sends nothing.
-    var saysNothing: Bool { kind == .tcp && request.isEmpty && tls == nil }
+    var isConnectOnly: Bool { kind == .tcp && request.isEmpty && tls == nil }
 
     /// Runs until the probe would block, or has read enough for one turn.
     mutating func advance(_ readiness: Readiness, now: UInt64) -> Progress {
@@ -80,9 +80,9 @@ struct Probe {
             if code != 0 { return .over(.failed(Self.explain(code))) }
             guard readiness.contains(.writable) else { return .waits }
             connected = true
-            isShakingHands = tls != nil
+            isHandshaking = tls != nil
             if case .service(let check) = kind {
-                isShakingHands = tls != nil && !check.startsTLS
+                isHandshaking = tls != nil && !check.startsTLS
                 let own = System.localAddress(channel.descriptor)
                 conversation = Conversation(
                     check, from: own, isSecure: tls != nil && !check.isBehindTLS, host: names.certificate ?? names.host)
@@ -95,14 +95,14 @@ struct Probe {
         case .http(let check): return ask(check)
         case .service: return converse(now)
         case .tcp, .icmp:
-            if saysNothing, now - startedNs < Self.unseenNs { channel.resetOnClose() }
+            if isConnectOnly, now - startedNs < Self.delayedACKNs { channel.resetOnClose() }
             return .over(.passed("connected in \(milliseconds(now))ms"))
         }
     }
 
     /// Advances the TLS handshake; nil if it is complete or not yet due.
     private mutating func secure() -> Progress? {
-        guard isShakingHands, let tls else { return nil }
+        guard isHandshaking, let tls else { return nil }
         if channel.isClear {
             let session = tls.client.open(
                 channel.descriptor, server: tls.server, address: destination, names: names)
@@ -167,7 +167,7 @@ struct Probe {
                 continue
             case .secure(let bytes):
                 request += bytes
-                isShakingHands = true
+                isHandshaking = true
                 guard send() else { return .waits }
                 if let progress = secure() { return progress }
                 continue

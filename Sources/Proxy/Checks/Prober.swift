@@ -236,10 +236,10 @@ public struct Prober: ~Copyable {
     private mutating func start(_ index: Int, now: UInt64, reactor: borrowing Reactor) {
         let target = targets[index].target
         let destination = target.destination
-        let slot = takeSlot()
+        let slot = acquireSlot()
         probes[slot].target = index
-        probes[slot].isOfDown = targets[index].check.verdict == .down
-        if probes[slot].isOfDown { runningDown += 1 }
+        probes[slot].wasServerDown = targets[index].check.verdict == .down
+        if probes[slot].wasServerDown { runningDown += 1 }
         probes[slot].startedNs = now
         probes[slot].kind = target.settings.kind
         probes[slot].request = destination == target.address ? target.settings.greeting?.ownGreeting ?? [] : []
@@ -257,7 +257,7 @@ public struct Prober: ~Copyable {
         do throws(SystemError) {
             let descriptor = try System.socket(destination.family, SOCK_STREAM.rawValue)
             probes[slot].channel = Channel(descriptor)
-            if probes[slot].saysNothing {
+            if probes[slot].isConnectOnly {
                 try System.delayHandshake(descriptor)
             } else {
                 try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
@@ -383,7 +383,7 @@ public struct Prober: ~Copyable {
 
     // MARK: - Slots and hashing
 
-    private mutating func takeSlot() -> Int {
+    private mutating func acquireSlot() -> Int {
         running += 1
         if let slot = freeSlots.popLast() { return slot }
         probes.append(Probe())
@@ -392,7 +392,7 @@ public struct Prober: ~Copyable {
 
     private mutating func release(_ slot: Int) {
         if probes[slot].channel.isThere { probes[slot].channel.close() }
-        if probes[slot].isOfDown { runningDown -= 1 }
+        if probes[slot].wasServerDown { runningDown -= 1 }
         probes[slot] = Probe(generation: probes[slot].generation &+ 1)
         freeSlots.append(slot)
         running -= 1

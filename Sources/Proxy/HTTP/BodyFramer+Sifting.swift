@@ -23,7 +23,7 @@ extension BodyFramer {
     ) -> (kept: Int, seen: Int) {
         let received = range
         let firstByte = Int(truncatingIfNeeded: received.start)
-        if takesBareEnds, keepsFraming, !isBroken {
+        if allowsBareLF, keepsFraming, !isBroken {
             guard range.start >= Self.roomBytes else {
                 fail(.chunkLine)
                 return (from, from)

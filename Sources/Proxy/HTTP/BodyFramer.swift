@@ -56,7 +56,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     private(set) var state: ChunkState = .size
     var trailers = Trailers.ofResponse
     /// Lines may end with LF alone.
-    let takesBareEnds: Bool
+    let allowsBareLF: Bool
     /// Whether the peer gets the original chunks or re-chunked ones.
     var chunks = Chunks.asTheyCame
     /// The size limit for all trailers together.
@@ -73,16 +73,16 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     static let needlessBytesMax: UInt32 = 8 << 10
     private static let paddingBytes: UInt64 = 16
 
-    private init(kind: Kind, remaining: UInt64 = 0, takesBareEnds: Bool = false) {
+    private init(kind: Kind, remaining: UInt64 = 0, allowsBareLF: Bool = false) {
         self.kind = kind
         self.remaining = remaining
-        self.takesBareEnds = takesBareEnds
+        self.allowsBareLF = allowsBareLF
     }
 
     static let empty = BodyFramer(kind: .empty)
     static let chunked = BodyFramer(kind: .chunked)
     /// A chunked body whose lines may end with a bare LF.
-    static let looselyChunked = BodyFramer(kind: .chunked, takesBareEnds: true)
+    static let looselyChunked = BodyFramer(kind: .chunked, allowsBareLF: true)
     static let untilClose = BodyFramer(kind: .untilClose)
     static func length(_ count: UInt64) -> BodyFramer {
         count == 0 ? empty : BodyFramer(kind: .length, remaining: count)
@@ -135,14 +135,14 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         if isBareEnd(bytes[from]) {
             // A dropped trailer's line end is dropped too.
             let isLeftOut = state == .trailerValue && trailers == .leftOut
-            take(Bytes.cr)
-            take(Bytes.lf)
+            readFramingByte(Bytes.cr)
+            readFramingByte(Bytes.lf)
             return BodyPiece(kind: isLeftOut ? .chunkExtension : .bareEnd, end: from + 1)
         }
         var at = from
         let isLeftOut = isLeftOut(bytes[from])
         while at < bytes.count, kind == .chunked, state != .data, self.isLeftOut(bytes[at]) == isLeftOut,
-            !isBareEnd(bytes[at]), take(bytes[at])
+            !isBareEnd(bytes[at]), readFramingByte(bytes[at])
         {
             at += 1
         }
@@ -163,7 +163,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     }
 
     @inline(__always) private func isBareEnd(_ byte: UInt8) -> Bool {
-        guard byte == Bytes.lf, takesBareEnds, kind == .chunked else { return false }
+        guard byte == Bytes.lf, allowsBareLF, kind == .chunked else { return false }
         switch state {
         case .sizeOrEnd, .extensionStart, .chunkExtension, .dataCR, .trailerStart, .trailerValue: return true
         default: return false
@@ -171,7 +171,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     }
 
     /// Consumes a byte of framing; false if it makes the body invalid.
-    @discardableResult private mutating func take(_ byte: UInt8) -> Bool {
+    @discardableResult private mutating func readFramingByte(_ byte: UInt8) -> Bool {
         let before = state
         let isRight = state.rawValue < ChunkState.trailerStart.rawValue ? chunk(byte) : trailer(byte)
         if !isRight { fail(fault(in: before, at: byte)) }
@@ -198,14 +198,14 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     private mutating func chunk(_ byte: UInt8) -> Bool {
         switch state {
         case .size, .sizeOrEnd:
-            guard let value = Bytes.hexValue(byte) else { return state == .sizeOrEnd && behindSize(byte) }
+            guard let value = Bytes.hexValue(byte) else { return state == .sizeOrEnd && afterSize(byte) }
             let isNeedless = isLeftOut(byte)
             guard remaining >> 59 == 0 else { return false }
             remaining = remaining << 4 | value
             state = .sizeOrEnd
             return !isNeedless || countNeedless()
         case .extensionStart:
-            return behindSize(byte)
+            return afterSize(byte)
         case .chunkExtension:
             if byte == Bytes.cr {
                 state = .sizeLF
@@ -227,7 +227,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
     }
 
     /// Consumes the byte after a chunk size: CR, a space, or the start of an extension.
-    private mutating func behindSize(_ byte: UInt8) -> Bool {
+    private mutating func afterSize(_ byte: UInt8) -> Bool {
         switch byte {
         case Bytes.cr:
             state = .sizeLF

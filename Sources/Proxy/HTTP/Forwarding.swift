@@ -127,7 +127,7 @@ struct ForwardedChain {
 
     /// Adds the next address. nil stands for any other value (`unknown`, an obfuscated name), and invalidates all
     /// addresses to its left.
-    private mutating func take(_ address: SocketAddress?, isTrusted: (SocketAddress) -> Bool) {
+    private mutating func add(_ address: SocketAddress?, isTrusted: (SocketAddress) -> Bool) {
         guard let address else {
             client = Self.unknown
             return
@@ -139,7 +139,7 @@ struct ForwardedChain {
     mutating func addX(_ bytes: Span<UInt8>, _ value: Range<Int>, isTrusted: (SocketAddress) -> Bool) {
         var cursor = value.lowerBound
         while let element = Bytes.nextElement(bytes, &cursor, value.upperBound) {
-            take(AddressText.parse(bytes, element), isTrusted: isTrusted)
+            add(AddressText.parse(bytes, element), isTrusted: isTrusted)
         }
     }
 
@@ -175,7 +175,7 @@ struct ForwardedChain {
             }
             let isEnd = at == value.upperBound || bytes[at] == Bytes.comma
             if isEnd {
-                if !Bytes.trimmed(bytes, start..<at).isEmpty { take(address, isTrusted: isTrusted) }
+                if !Bytes.trimmed(bytes, start..<at).isEmpty { add(address, isTrusted: isTrusted) }
                 address = nil
             }
             at += 1

@@ -6,7 +6,7 @@
 // most.
 
 struct PasswordTurns<Question> {
-    private struct Place {
+    private struct Entry {
         let question: Question
         let time: UInt64
         let asker: Asker
@@ -24,7 +24,7 @@ struct PasswordTurns<Question> {
     private static var knownMax: Int { 1_024 }
 
     /// In order of arrival.
-    private var places: [Place] = []
+    private var entries: [Entry] = []
     /// The virtual time of the last dequeued check.
     private var now: UInt64 = 0
     /// Each asker's latest virtual time. Entries in the past may be removed.
@@ -35,16 +35,16 @@ struct PasswordTurns<Question> {
         if last.count > Self.knownMax { last = last.filter { $0.value > now } }
         let asker = Asker(source: source, user: user)
         let time = max(advance(asker, by: Self.turn), advance(Asker(source: source, user: nil), by: 1))
-        places.append(Place(question: question, time: time, asker: asker))
-        guard places.count > Self.waitingMax else { return nil }
+        entries.append(Entry(question: question, time: time, asker: asker))
+        guard entries.count > Self.waitingMax else { return nil }
         var latest = 0
-        for index in places.indices where places[index].time >= places[latest].time { latest = index }
-        let place = places.remove(at: latest)
+        for index in entries.indices where entries[index].time >= entries[latest].time { latest = index }
+        let entry = entries.remove(at: latest)
         // An evicted check isn't charged to its client.
-        last[place.asker] = last[place.asker].map { $0 -| Self.turn }
-        let source = Asker(source: place.asker.source, user: nil)
+        last[entry.asker] = last[entry.asker].map { $0 -| Self.turn }
+        let source = Asker(source: entry.asker.source, user: nil)
         last[source] = last[source].map { $0 -| 1 }
-        return place.question
+        return entry.question
     }
 
     private mutating func advance(_ asker: Asker, by step: UInt64) -> UInt64 {
@@ -54,13 +54,13 @@ struct PasswordTurns<Question> {
     }
 
     mutating func next() -> Question? {
-        guard var first = places.indices.first else {
+        guard var first = entries.indices.first else {
             self = PasswordTurns()
             return nil
         }
-        for index in places.indices where places[index].time < places[first].time { first = index }
-        let place = places.remove(at: first)
-        now = max(now, place.time)
-        return place.question
+        for index in entries.indices where entries[index].time < entries[first].time { first = index }
+        let entry = entries.remove(at: first)
+        now = max(now, entry.time)
+        return entry.question
     }
 }

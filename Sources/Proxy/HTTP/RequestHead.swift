@@ -62,13 +62,13 @@ struct RequestHead {
         try head.parseLine(bytes)
         if let refusal = table.parse(bytes, from: head.fieldsStart) { throw refusal }
         let framing = try table.framing(bytes)
-        try head.takeHost(bytes, table)
+        try head.parseHost(bytes, table)
         let endsWithLF = try table.endsWithLF(bytes, from: head.fieldsStart)
-        try head.takeFraming(framing, bodyMax: bodyMax, endsWithLF: endsWithLF)
+        try head.applyFraming(framing, bodyMax: bodyMax, endsWithLF: endsWithLF)
         head.nominates = framing.nominates
         // RFC 9110, 9.3.8.
         if head.method == .trace, !head.framing.isDone { throw .traceBody }
-        try head.takeOptions(bytes, table, framing)
+        try head.parseOptions(bytes, table, framing)
         return head
     }
 
@@ -161,7 +161,7 @@ struct RequestHead {
 
     // MARK: fields
 
-    private mutating func takeHost(_ bytes: Span<UInt8>, _ table: FieldTable) throws(Refusal) {
+    private mutating func parseHost(_ bytes: Span<UInt8>, _ table: FieldTable) throws(Refusal) {
         var count = 0
         for index in 0..<table.count where table[index].name == .host {
             count += 1
@@ -172,7 +172,7 @@ struct RequestHead {
         guard host.isEmpty || Bytes.isAuthority(bytes, host) else { throw .hostValue }
     }
 
-    private mutating func takeFraming(
+    private mutating func applyFraming(
         _ framing: FieldTable.Framing, bodyMax: UInt64, endsWithLF: Bool
     ) throws(Refusal) {
         keepsAlive = minorVersion == 1 ? !framing.closes : framing.keepsAlive && !framing.closes
@@ -191,7 +191,7 @@ struct RequestHead {
         }
     }
 
-    private mutating func takeOptions(_ bytes: Span<UInt8>, _ table: FieldTable, _ framing: FieldTable.Framing)
+    private mutating func parseOptions(_ bytes: Span<UInt8>, _ table: FieldTable, _ framing: FieldTable.Framing)
         throws(Refusal)
     {
         for index in 0..<table.count {

@@ -46,8 +46,8 @@ public enum RequestPath {
     }
 
     /// The ambiguities in a path; nil if the path must be rejected.
-    static func doubts(_ bytes: Span<UInt8>) -> PathHabits? {
-        var doubts: PathHabits = []
+    static func ambiguities(_ bytes: Span<UInt8>) -> PathHabits? {
+        var ambiguities: PathHabits = []
         var at = 0
         // The current segment, decoded as often as any server would.
         var (count, dots, isPlain, hasParameters) = (0, 0, true, false)
@@ -58,11 +58,11 @@ public enum RequestPath {
             let byte = isEnd ? slash : next(bytes, &at, decodes: .max)
             let width = at -| start
             if byte == 0 { return nil }
-            if width > 3 || byte == question { doubts.insert(.again) }
+            if width > 3 || byte == question { ambiguities.insert(.again) }
             guard byte == slash || byte == backslash else {
                 if byte == semicolon, !hasParameters {
                     hasParameters = true
-                    if width > 1 { doubts.insert(.again) }
+                    if width > 1 { ambiguities.insert(.again) }
                 } else if !hasParameters {
                     count += 1
                     if byte == dot { dots += 1 }
@@ -74,16 +74,16 @@ public enum RequestPath {
             if count == dots, 1...2 ~= dots {
                 // For a dot segment at the end, servers disagree on whether a trailing slash remains.
                 guard isPlain, isAfterSlash, isSlash, !hasParameters, !isEnd else { return nil }
-                doubts.insert(.dots)
+                ambiguities.insert(.dots)
             }
             if isEnd { break }
-            if byte == backslash { doubts.insert(.backslashes) } else if width > 1 { doubts.insert(.slashes) }
-            if start == 1, width == 1 { doubts.insert(.hosts) }
+            if byte == backslash { ambiguities.insert(.backslashes) } else if width > 1 { ambiguities.insert(.slashes) }
+            if start == 1, width == 1 { ambiguities.insert(.hosts) }
             isAfterSlash = isSlash && (count > 0 || start == 0)
             (count, dots, isPlain, hasParameters) = (0, 0, true, false)
         }
-        if hasParameters { doubts.insert(.parameters) }
-        return doubts
+        if hasParameters { ambiguities.insert(.parameters) }
+        return ambiguities
     }
 
     /// Normalizes a path that begins with a slash, in place, as servers with these habits interpret it.

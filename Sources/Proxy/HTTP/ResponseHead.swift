@@ -42,7 +42,7 @@ struct ResponseHead: BitwiseCopyable {
         head.nominates = framing.nominates
         head.keepsAlive = minorVersion == 1 ? !framing.closes : framing.keepsAlive && !framing.closes
         guard framing.codingLines <= 1 else { throw .codingCount }
-        head.takeFields(bytes, table)
+        head.parseFields(bytes, table)
         if framing.lengthLines > 0, framing.codingLines > 0 {
             head.dropsLength = true
             head.keepsAlive = false
@@ -77,7 +77,7 @@ struct ResponseHead: BitwiseCopyable {
         return try table.framing(bytes)
     }
 
-    private mutating func takeFields(_ bytes: Span<UInt8>, _ table: FieldTable) {
+    private mutating func parseFields(_ bytes: Span<UInt8>, _ table: FieldTable) {
         // Some servers omit Upgrade, and switch to the protocol that was requested.
         if status == 101 { opensTunnel = table.namesTunnel(bytes, orNothing: true) }
         for index in 0..<table.count {

@@ -92,12 +92,12 @@ public struct ResponseReader: Sendable {
                 return .refused("response headers larger than \(Self.headBytesMax >> 10) KiB")
             }
             guard let line else { return .needMore }
-            if let outcome = take(line) { return outcome }
+            if let outcome = readHeadLine(line) { return outcome }
         }
     }
 
     /// Processes one line of a head.
-    private mutating func take(_ line: ArraySlice<UInt8>) -> Outcome? {
+    private mutating func readHeadLine(_ line: ArraySlice<UInt8>) -> Outcome? {
         guard let status else {
             self.status = Self.status(line)
             return self.status == nil ? .refused("the answer isn't HTTP") : nil

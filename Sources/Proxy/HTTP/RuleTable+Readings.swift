@@ -21,20 +21,20 @@ extension RuleTable {
         guard attention != .none, pool.bytes(target, { RequestPath.isOdd($0, 0..<$0.count) }) else {
             return judge(rules, request, fields, admitted: admitted, pool)
         }
-        guard var doubts = pool.bytes(target, RequestPath.doubts) else { return nil }
-        if attention != .ends { doubts.remove(.parameters) }
-        guard doubts.rawValue.nonzeroBitCount <= PathHabits.countMax else { return nil }
+        guard var ambiguities = pool.bytes(target, RequestPath.ambiguities) else { return nil }
+        if attention != .ends { ambiguities.remove(.parameters) }
+        guard ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax else { return nil }
         Self.read(&request, target, .usual, scratch, pool)
         var verdict = judge(rules, request, fields, admitted: admitted, pool)
-        var subset = doubts.rawValue
-        while !doubts.isEmpty {
-            let habits = PathHabits.usual.subtracting(doubts).union(PathHabits(rawValue: subset))
+        var subset = ambiguities.rawValue
+        while !ambiguities.isEmpty {
+            let habits = PathHabits.usual.subtracting(ambiguities).union(PathHabits(rawValue: subset))
             if habits != .usual {
                 Self.read(&request, target, habits, scratch, pool)
-                guard verdict.heeds(judge(rules, request, fields, admitted: admitted, pool)) else { return nil }
+                guard verdict.merge(judge(rules, request, fields, admitted: admitted, pool)) else { return nil }
             }
             if subset == 0 { break }
-            subset = (subset - 1) & doubts.rawValue
+            subset = (subset - 1) & ambiguities.rawValue
         }
         return verdict
     }
@@ -65,7 +65,7 @@ extension RuleTable {
 extension RuleTable.Verdict {
     /// Merges in the stricter parts of another interpretation's result. Returns false if only that interpretation would
     /// choose a backend or change request headers.
-    fileprivate mutating func heeds(_ other: RuleTable.Verdict) -> Bool {
+    fileprivate mutating func merge(_ other: RuleTable.Verdict) -> Bool {
         if other.asking >= 0 || asking >= 0 {
             // Keep the earlier rule; -1 means none.
             if asking < 0 || 0..<asking ~= other.asking { asking = other.asking }

@@ -169,7 +169,7 @@ extension HTTP2Session {
                 let start = at
                 advance(&at, by: needed)
                 if state.pointee.left == 0 { state.pointee.left = -1 }
-                return try take(frame, bytes, start, nowMs)
+                return try handleControlFrame(frame, bytes, start, nowMs)
             }
         default: break
         }
@@ -193,7 +193,8 @@ extension HTTP2Session {
     }
 
     /// Handles a fixed-size control frame whose payload begins at `at`.
-    private func take(_ frame: FrameHeader, _ bytes: Span<UInt8>, _ at: Int, _ nowMs: UInt64) throws(HTTP2Fault)
+    private func handleControlFrame(_ frame: FrameHeader, _ bytes: Span<UInt8>, _ at: Int, _ nowMs: UInt64)
+        throws(HTTP2Fault)
         -> HTTP2Event
     {
         switch frame.kind {
@@ -205,19 +206,19 @@ extension HTTP2Session {
         case .goAway:
             state.pointee.peerIsLeaving = true
             // Streams above the last ID were not processed, and can be retried (6.8).
-            return takeGoAway(last: FrameHeader.number(bytes, at: at) & 0x7fff_ffff)
-        case .reset: return try takeReset(frame.stream, FrameHeader.number(bytes, at: at))
+            return handleGoAway(last: FrameHeader.number(bytes, at: at) & 0x7fff_ffff)
+        case .reset: return try handleReset(frame.stream, FrameHeader.number(bytes, at: at))
         case .priority:
             guard FrameHeader.number(bytes, at: at) & 0x7fff_ffff != frame.stream else { throw .dependency }
         case .windowUpdate:
             let more = Int(truncatingIfNeeded: FrameHeader.number(bytes, at: at) & 0x7fff_ffff)
-            return try takeWindow(frame.stream, more, nowMs)
+            return try handleWindowUpdate(frame.stream, more, nowMs)
         default: break
         }
         return .none
     }
 
-    private func takeGoAway(last: UInt32) -> HTTP2Event {
+    private func handleGoAway(last: UInt32) -> HTTP2Event {
         guard !state.pointee.isServer else { return .none }
         for index in 0..<streamCount where state.pointee.streams[index].state.pointee.number > last {
             let stream = state.pointee.streams[index]
@@ -227,7 +228,7 @@ extension HTTP2Session {
         return .left
     }
 
-    private func takeReset(_ number: UInt32, _ code: UInt32) throws(HTTP2Fault) -> HTTP2Event {
+    private func handleReset(_ number: UInt32, _ code: UInt32) throws(HTTP2Fault) -> HTTP2Event {
         guard !isIdle(number) else { throw .idleStream }
         guard let stream = state.pointee.streams.find(number) else { return .none }
         // A server may stop the rest of a request with NO_ERROR after sending a complete response (8.1).
@@ -252,7 +253,7 @@ extension HTTP2Session {
         return .broken(stream)
     }
 
-    private func takeWindow(_ number: UInt32, _ bytes: Int, _ nowMs: UInt64) throws(HTTP2Fault) -> HTTP2Event {
+    private func handleWindowUpdate(_ number: UInt32, _ bytes: Int, _ nowMs: UInt64) throws(HTTP2Fault) -> HTTP2Event {
         if bytes < HTTP2Limits.tinyBytes { try spend(nowMs) }
         if number == 0 {
             let grown = state.pointee.window &+ bytes
@@ -274,22 +275,22 @@ extension HTTP2Session {
         while state.pointee.left > 0 {
             guard bytes.count &- at >= 6 else { return .none }
             let name = UInt16(truncatingIfNeeded: FrameHeader.number(bytes, at: at) >> 16)
-            try takeSetting(name, Int(truncatingIfNeeded: FrameHeader.number(bytes, at: at + 2)))
+            try applySetting(name, Int(truncatingIfNeeded: FrameHeader.number(bytes, at: at + 2)))
             advance(&at, by: 6)
         }
         state.pointee.left = -1
         if state.pointee.frame.has(FrameFlags.acknowledges) { return .none }
-        state.pointee.takesTunnels = state.pointee.takesTunnels ?? false
+        state.pointee.supportsTunnels = state.pointee.supportsTunnels ?? false
         begin(FrameHeader(length: 0, kind: .settings, flags: FrameFlags.acknowledges, stream: 0))
         return .writable
     }
 
-    private func takeSetting(_ name: UInt16, _ value: Int) throws(HTTP2Fault) {
+    private func applySetting(_ name: UInt16, _ value: Int) throws(HTTP2Fault) {
         switch name {
         case HTTP2Setting.push: guard value <= 1 else { throw .settings }
         case HTTP2Setting.connectProtocol:
             guard value <= 1 else { throw .settings }
-            state.pointee.takesTunnels = value == 1
+            state.pointee.supportsTunnels = value == 1
         case HTTP2Setting.frameSize: guard 16_384...16_777_215 ~= value else { throw .settings }
         case HTTP2Setting.streams: state.pointee.streamsMax = min(value, HTTP2Limits.streamsMax)
         case HTTP2Setting.window:
@@ -347,7 +348,7 @@ extension HTTP2Session {
         }
         if !state.pointee.isInside {
             guard try readPadding(bytes, &at) else { return .none }
-            stream.returnRoom(frame.length &- state.pointee.left &+ state.pointee.padding)
+            stream.replenishWindow(frame.length &- state.pointee.left &+ state.pointee.padding)
         }
         let count = min(state.pointee.left &- state.pointee.padding, bytes.count &- at)
         if count > 0 {
@@ -358,7 +359,7 @@ extension HTTP2Session {
             skip(bytes, &at)
             guard state.pointee.left < 0 else { return count > 0 ? .readable(stream) : .none }
             if frame.has(FrameFlags.endStream) {
-                try stream.takeEnd()
+                try stream.handleEnd()
                 return .readable(stream)
             }
         }
@@ -405,7 +406,7 @@ extension HTTP2Session {
             let block = at..<at &+ count
             at &+= state.pointee.left
             state.pointee.left = -1
-            return try takeHeader(bytes.extracting(block))
+            return try handleHeader(bytes.extracting(block))
         }
         let piece = min(count, bytes.count &- at)
         guard state.pointee.header.count &+ piece <= state.pointee.shared.blockBytesMax else { throw .headBytes }
@@ -418,7 +419,7 @@ extension HTTP2Session {
         var block = state.pointee.header
         state.pointee.header = ByteQueue()
         defer { block.free(store) }
-        return try takeHeader(block.bytes.bindMemory(to: UInt8.self).span)
+        return try handleHeader(block.bytes.bindMemory(to: UInt8.self).span)
     }
 
     private func readPriority(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault) {
@@ -431,7 +432,7 @@ extension HTTP2Session {
     }
 
     /// Handles a complete header block.
-    private func takeHeader(_ block: Span<UInt8>) throws(HTTP2Fault) -> HTTP2Event {
+    private func handleHeader(_ block: Span<UInt8>) throws(HTTP2Fault) -> HTTP2Event {
         state.pointee.headerStream = 0
         let shared = state.pointee.shared
         // Decode whatever happens to the stream, because the dynamic table affects all later blocks.
@@ -445,7 +446,7 @@ extension HTTP2Session {
                 if state.pointee.headerEnds { stream.free() }
                 return .none
             }
-            try stream.takeHeader(ends: state.pointee.headerEnds)
+            try stream.handleHeader(ends: state.pointee.headerEnds)
             return .readable(stream)
         }
         if isDropped(number) { return .none }
@@ -459,7 +460,7 @@ extension HTTP2Session {
         guard !state.pointee.dependsOnItself else { throw .dependency }
         let stream = HTTP2Stream(self, number: number)
         do throws(HTTP2Fault) {
-            try stream.takeHeader(ends: state.pointee.headerEnds)
+            try stream.handleHeader(ends: state.pointee.headerEnds)
         } catch {
             stream.fail(error)
             stream.free()

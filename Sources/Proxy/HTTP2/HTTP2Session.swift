@@ -69,7 +69,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
         /// The peer's limit on concurrent streams.
         var streamsMax = HTTP2Limits.streamsMax
         /// Whether the peer supports WebSockets over streams (RFC 8441, 3); nil until its SETTINGS arrive.
-        var takesTunnels: Bool?
+        var supportsTunnels: Bool?
 
         // The peer's remaining flood budgets, in thousandths, and when they were last refilled.
         var controlFrames = HTTP2Limits.controlFramesMax * 1_000

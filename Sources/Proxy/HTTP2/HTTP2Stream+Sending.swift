@@ -14,7 +14,7 @@ extension HTTP2Stream {
         var at = 0
         while at < bytes.count {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[at...])
-            guard let count = take(rest) else { return .failed(EPROTO) }
+            guard let count = sendPart(rest) else { return .failed(EPROTO) }
             if count == 0 { break }
             at += count
         }
@@ -24,7 +24,7 @@ extension HTTP2Stream {
     func send(_ bytes: [UInt8]) -> Transfer { bytes.withUnsafeBytes { send($0) } }
 
     /// Sends the next part. Returns the bytes consumed, 0 if the stream is blocked, or nil for unexpected input.
-    private func take(_ bytes: UnsafeRawBufferPointer) -> Int? {
+    private func sendPart(_ bytes: UnsafeRawBufferPointer) -> Int? {
         switch state.pointee.part {
         case .head: return sendHead(bytes)
         case .open: return sendData(bytes)
@@ -35,8 +35,8 @@ extension HTTP2Stream {
                 if state.pointee.part == .length { end() } else { state.pointee.part = .chunkEnd }
             }
             return count
-        case .chunkSize, .chunkEnd: return takeFraming(bytes)
-        case .trailers: return takeTrailers(bytes)
+        case .chunkSize, .chunkEnd: return consumeFraming(bytes)
+        case .trailers: return collectTrailers(bytes)
         case .done: return nil
         }
     }
@@ -51,8 +51,8 @@ extension HTTP2Stream {
         var isTunnel = false
         if state.pointee.upgrades, let key = HeaderEncoder.webSocketKey(text) {
             // A server without RFC 8441 support gets an ordinary request.
-            guard let takesTunnels = session.state.pointee.takesTunnels else { return wait() }
-            isTunnel = takesTunnels
+            guard let supportsTunnels = session.state.pointee.supportsTunnels else { return wait() }
+            isTunnel = supportsTunnels
             if isTunnel { keepAccept(of: key.map { text[$0] }) }
         }
         var encoder = HeaderEncoder(shared.state.pointee.tables, shared.store, ByteQueue())
@@ -138,7 +138,7 @@ extension HTTP2Stream {
     // MARK: chunks
 
     /// Consumes the framing lines around a chunk's data.
-    private func takeFraming(_ bytes: UnsafeRawBufferPointer) -> Int? {
+    private func consumeFraming(_ bytes: UnsafeRawBufferPointer) -> Int? {
         for (at, byte) in bytes.enumerated() {
             if state.pointee.part == .chunkEnd {
                 if byte == Bytes.lf { (state.pointee.part, state.pointee.left) = (.chunkSize, 0) }
@@ -155,7 +155,7 @@ extension HTTP2Stream {
     }
 
     /// Collects trailer lines up to the empty line.
-    private func takeTrailers(_ bytes: UnsafeRawBufferPointer) -> Int? {
+    private func collectTrailers(_ bytes: UnsafeRawBufferPointer) -> Int? {
         let store = session.state.pointee.shared.store
         for (at, byte) in bytes.enumerated() {
             state.pointee.trailers.append(byte, store)

@@ -143,7 +143,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     /// Accounts for discarded data, and resets the stream if there is too much.
     func forget(_ count: Int) {
         state.pointee.forgotten += count
-        guard state.pointee.forgotten > HTTP2Limits.forgottenBytesMax else { return returnRoom(count) }
+        guard state.pointee.forgotten > HTTP2Limits.forgottenBytesMax else { return replenishWindow(count) }
         session.reset(state.pointee.number, .none)
         free()
     }
@@ -197,11 +197,11 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     // MARK: from the session
 
     /// Handles a decoded header block: the message's headers or its trailers.
-    func takeHeader(ends: Bool) throws(HTTP2Fault) {
+    func handleHeader(ends: Bool) throws(HTTP2Fault) {
         let shared = session.state.pointee.shared
         if state.pointee.hasHead {
             guard ends else { throw .trailers }
-            return try takeEnd(withTrailers: true)
+            return try handleEnd(withTrailers: true)
         }
         let isServer = session.state.pointee.isServer
         let body: HeaderText.Body
@@ -239,7 +239,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     }
 
     /// Handles the end of the peer's message.
-    func takeEnd(withTrailers: Bool = false) throws(HTTP2Fault) {
+    func handleEnd(withTrailers: Bool = false) throws(HTTP2Fault) {
         guard state.pointee.lengthLeft <= 0 else { throw .contentLength }
         state.pointee.isReceived = true
         guard state.pointee.isChunked else { return }
@@ -291,7 +291,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     private func readData(into buffer: UnsafeMutableRawBufferPointer) -> Int {
         guard state.pointee.isChunked else {
             let count = state.pointee.data.move(to: buffer, atMost: .max, store)
-            returnRoom(count)
+            replenishWindow(count)
             return count
         }
         // Write one chunk, `SIZE CR LF … CR LF`, as large as the buffer allows.
@@ -309,7 +309,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         _ = state.pointee.data.move(
             to: UnsafeMutableRawBufferPointer(rebasing: buffer[at..<at + count]), atMost: count, store)
         buffer.storeBytes(of: Self.lineEnd, toByteOffset: at + count, as: UInt16.self)
-        returnRoom(count)
+        replenishWindow(count)
         return at + count + 2
     }
 
@@ -317,7 +317,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     /// Returns consumed data or padding to the receive window. The window grows for a large body that is consumed
     /// promptly.
-    func returnRoom(_ count: Int) {
+    func replenishWindow(_ count: Int) {
         state.pointee.owed += count
         state.pointee.read += count
         guard !state.pointee.isReceived, state.pointee.owed >= state.pointee.windowBytes / 2 else { return }

@@ -68,7 +68,7 @@ struct SourceCounts {
     /// A counted connection, and the slot that counted it.
     struct Connection: BitwiseCopyable, Equatable {
         fileprivate let source: UInt64
-        fileprivate let place: Int32
+        fileprivate let slot: Int32
     }
 
     /// How an attempt to open a connection ended.
@@ -88,14 +88,14 @@ struct SourceCounts {
 
     /// Counts a connection of a source, unless it has `max` already.
     func open(_ source: UInt64, max: Int, nowNs: UInt64) -> Opening {
-        guard let place = place(of: source, nowNs: nowNs) else { return .uncounted }
-        let word = words + place + Self.ways
+        guard let slot = slot(of: source, nowNs: nowNs) else { return .uncounted }
+        let word = words + slot + Self.ways
         var seen = word.pointee.load(ordering: .relaxed)
         while true {
             var count = seen
             if seen >> 32 != source >> 32 {
                 // The count belongs to the slot's previous source, or to one that lost a race for the slot.
-                guard seen & 0xffff_ffff == 0, words[place].load(ordering: .relaxed) == source else {
+                guard seen & 0xffff_ffff == 0, words[slot].load(ordering: .relaxed) == source else {
                     return .uncounted
                 }
                 count = (source >> 32) << 32
@@ -103,14 +103,14 @@ struct SourceCounts {
             if Int(count & 0xffff_ffff) >= max { return .refused }
             let (exchanged, original) = word.pointee.compareExchange(
                 expected: seen, desired: count + 1, ordering: .relaxed)
-            if exchanged { return .counted(Connection(source: source, place: Int32(place))) }
+            if exchanged { return .counted(Connection(source: source, slot: Int32(slot))) }
             seen = original
         }
     }
 
     /// Releases a connection that `open` counted. Call it once per connection.
     func close(_ connection: Connection) {
-        let word = words + Int(connection.place) + Self.ways
+        let word = words + Int(connection.slot) + Self.ways
         var seen = word.pointee.load(ordering: .relaxed)
         // The count is 0 if the source was evicted and has returned meanwhile.
         while seen >> 32 == connection.source >> 32, seen & 0xffff_ffff > 0 {
@@ -122,8 +122,8 @@ struct SourceCounts {
     }
 
     func connections(_ source: UInt64) -> Int {
-        guard let place = find(source) else { return 0 }
-        let word = words[place + Self.ways].load(ordering: .relaxed)
+        guard let slot = find(source) else { return 0 }
+        let word = words[slot + Self.ways].load(ordering: .relaxed)
         return word >> 32 == source >> 32 ? Int(word & 0xffff_ffff) : 0
     }
 
@@ -131,8 +131,8 @@ struct SourceCounts {
 
     /// Counts an event of a source: nil when it is within its rate, else how long it would have to wait, in nanoseconds.
     func take(_ source: UInt64, _ kind: Rate, _ rate: SourceRate, nowNs: UInt64) -> UInt64? {
-        guard let place = place(of: source, nowNs: nowNs) else { return nil }
-        let word = words + place + kind.rawValue * Self.ways
+        guard let slot = slot(of: source, nowNs: nowNs) else { return nil }
+        let word = words + slot + kind.rawValue * Self.ways
         var seen = word.pointee.load(ordering: .relaxed)
         while true {
             guard let next = rate.admit(paidUntilNs: seen, nowNs: nowNs) else {
@@ -151,18 +151,18 @@ struct SourceCounts {
 
     private func find(_ source: UInt64) -> Int? {
         let set = set(of: source)
-        for place in set..<set + Self.ways where words[place].load(ordering: .relaxed) == source { return place }
+        for slot in set..<set + Self.ways where words[slot].load(ordering: .relaxed) == source { return slot }
         return nil
     }
 
     /// Finds or allocates a source's slot; nil if none is available.
-    private func place(of source: UInt64, nowNs: UInt64) -> Int? {
-        if let place = find(source) { return place }
+    private func slot(of source: UInt64, nowNs: UInt64) -> Int? {
+        if let slot = find(source) { return slot }
         // Retry a few times, because another worker may claim the same slot first.
         for _ in 0..<4 {
             guard let victim = victim(in: set(of: source)) else { return nil }
             if let claim = claim(victim, for: source) { return settle(claim) }
-            if let place = find(source) { return place }
+            if let slot = find(source) { return slot }
         }
         return nil
     }
@@ -170,33 +170,33 @@ struct SourceCounts {
     /// A slot that holds a new source's hash, and its previous connection count.
     struct Claim {
         fileprivate let source: UInt64
-        fileprivate let place: Int
+        fileprivate let slot: Int
         fileprivate let count: UInt64
     }
 
     /// Claims a slot; nil if another worker was faster.
-    func claim(_ place: Int, for source: UInt64) -> Claim? {
-        let former = words[place].load(ordering: .relaxed)
-        let count = words[place + Self.ways].load(ordering: .relaxed)
-        let exchanged = words[place].compareExchange(
+    func claim(_ slot: Int, for source: UInt64) -> Claim? {
+        let former = words[slot].load(ordering: .relaxed)
+        let count = words[slot + Self.ways].load(ordering: .relaxed)
+        let exchanged = words[slot].compareExchange(
             expected: former, desired: source, ordering: .sequentiallyConsistent
         ).exchanged
-        return exchanged ? Claim(source: source, place: place, count: count) : nil
+        return exchanged ? Claim(source: source, slot: slot, count: count) : nil
     }
 
     /// Resets a claimed slot's counters for its new source. Other workers may already find the slot and count in it.
     func settle(_ claim: Claim) -> Int {
-        let (source, place) = (claim.source, claim.place)
-        _ = words[place + Self.ways].compareExchange(
+        let (source, slot) = (claim.source, claim.slot)
+        _ = words[slot + Self.ways].compareExchange(
             expected: claim.count, desired: (source >> 32) << 32, ordering: .relaxed)
-        words[place + Rate.connections.rawValue * Self.ways].store(0, ordering: .relaxed)
-        words[place + Rate.requests.rawValue * Self.ways].store(0, ordering: .relaxed)
+        words[slot + Rate.connections.rawValue * Self.ways].store(0, ordering: .relaxed)
+        words[slot + Rate.requests.rawValue * Self.ways].store(0, ordering: .relaxed)
         // If the source has two slots, lookups find the first, so release the later one.
-        for first in set(of: source)..<place where words[first].load(ordering: .sequentiallyConsistent) == source {
-            _ = words[place].compareExchange(expected: source, desired: 0, ordering: .sequentiallyConsistent)
+        for first in set(of: source)..<slot where words[first].load(ordering: .sequentiallyConsistent) == source {
+            _ = words[slot].compareExchange(expected: source, desired: 0, ordering: .sequentiallyConsistent)
             return first
         }
-        return place
+        return slot
     }
 
     /// Returns a free slot of the set, or else that of the least recently active source without connections; nil if all
@@ -204,14 +204,14 @@ struct SourceCounts {
     private func victim(in set: Int) -> Int? {
         var oldest: Int?
         var oldestNs = UInt64.max
-        for place in set..<set + Self.ways {
-            if words[place].load(ordering: .relaxed) == 0 { return place }
-            guard words[place + Self.ways].load(ordering: .relaxed) & 0xffff_ffff == 0 else { continue }
+        for slot in set..<set + Self.ways {
+            if words[slot].load(ordering: .relaxed) == 0 { return slot }
+            guard words[slot + Self.ways].load(ordering: .relaxed) & 0xffff_ffff == 0 else { continue }
             let last = max(
-                words[place + Rate.connections.rawValue * Self.ways].load(ordering: .relaxed),
-                words[place + Rate.requests.rawValue * Self.ways].load(ordering: .relaxed))
+                words[slot + Rate.connections.rawValue * Self.ways].load(ordering: .relaxed),
+                words[slot + Rate.requests.rawValue * Self.ways].load(ordering: .relaxed))
             if last < oldestNs {
-                oldest = place
+                oldest = slot
                 oldestNs = last
             }
         }

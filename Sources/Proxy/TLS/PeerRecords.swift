@@ -44,13 +44,13 @@ struct PeerRecords: BitwiseCopyable {
             case TLSAlert.userCanceled: return .nothing
             case let alert: return .refused(alert: alert)
             }
-        case .handshake: return takeUpdate(content)
+        case .handshake: return readKeyUpdate(content)
         case nil: return .violation(alert: TLSAlert.unexpectedMessage)
         }
     }
 
     /// A message may be divided among records, but nothing follows a key update in its record (RFC 8446, 5.1).
-    private mutating func takeUpdate(_ content: Span<UInt8>) -> Outcome {
+    private mutating func readKeyUpdate(_ content: Span<UInt8>) -> Outcome {
         if content.isEmpty { return .violation(alert: TLSAlert.unexpectedMessage) }
         for place in content.indices {
             if count == Self.update.count {

@@ -104,7 +104,7 @@ public struct TLSCertificate: Sendable, Equatable {
             return
                 "\(file): the certificate has no names (subjectAltName), without which clients refuse it; order one that lists the host names"
         }
-        return issuers.isEmpty && !own.isSelfSigned && own.namesIssuersPlace ? chainIsMissing : nil
+        return issuers.isEmpty && !own.isSelfSigned && own.hasAuthorityInfoAccess ? chainIsMissing : nil
     }
 
     private var chainIsMissing: String {

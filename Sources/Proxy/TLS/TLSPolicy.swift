@@ -79,8 +79,8 @@ enum TLSPolicy {
     /// OpenSSL's reason for refusing to serve this certificate, or nil. Its security level (openssl.cnf) may require
     /// longer keys or stronger signatures.
     static func refusal(of certificate: TLSCertificate) -> String? {
-        trial.withLock { trial in
-            guard let template = trial.template, let identity = TLSIdentity(certificate) else { return nil }
+        validator.withLock { validator in
+            guard let template = validator.template, let identity = TLSIdentity(certificate) else { return nil }
             ERR_clear_error()
             defer { ERR_clear_error() }
             if identity.add(toTemplate: template) { return nil }
@@ -90,10 +90,10 @@ enum TLSPolicy {
 
     /// A shared SSL_CTX that only validates certificates. A site may have thousands of them, and one context for each
     /// would take a second.
-    private struct Trial {
+    private struct Validator {
         let template = try? TLSPolicy.template(TLS_server_method(), versionMin: .v12)
     }
-    private static let trial = Mutex(Trial())
+    private static let validator = Mutex(Validator())
 
     static func failed(_ what: String) -> TLSError {
         defer { ERR_clear_error() }

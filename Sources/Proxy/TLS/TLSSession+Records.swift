@@ -91,7 +91,7 @@ extension TLSSession {
     func seal(_ bytes: UnsafeRawBufferPointer) -> Int32 {
         var rest = bytes
         while !rest.isEmpty {
-            if state.pointee.records?.pointee.keys?.sealing.isWorn == true { renewSealing() }
+            if state.pointee.records?.pointee.keys?.sealing.needsUpdate == true { renewSealing() }
             let part = UnsafeRawBufferPointer(rebasing: rest.prefix(TLSLimits.recordBytesMax))
             guard seal(.data, part) else { return 0 }
             rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(part.count))
@@ -125,7 +125,7 @@ extension TLSSession {
     func receiveRecords(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         if let failure = state.pointee.failure { return .failed(failure.errno) }
         guard let records = state.pointee.records, !buffer.isEmpty else { return .wouldBlock }
-        if !state.pointee.opened.isEmpty { return takeOpened(into: buffer) }
+        if !state.pointee.opened.isEmpty { return readBufferedPlaintext(into: buffer) }
         guard !records.pointee.isClosed else { return .ended }
         guard let input = copenssl_thread_input() else { return .failed(ENOMEM) }
         let window = UnsafeMutableRawBufferPointer(start: input, count: Int(COPENSSL_INPUT_BYTES))
@@ -173,7 +173,7 @@ extension TLSSession {
         return .failed(state.pointee.failure?.errno ?? ECONNRESET)
     }
 
-    private func takeOpened(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
+    private func readBufferedPlaintext(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         let part = UnsafeRawBufferPointer(rebasing: state.pointee.opened.bytes.prefix(buffer.count))
         buffer.copyMemory(from: part)
         let count = part.count
@@ -200,7 +200,7 @@ extension TLSSession {
             let opened = state.pointee.records?.pointee.keys?.opening.open(record.assumingMemoryBound(to: UInt8.self))
             guard let opened else { return fail(TLSAlert.badRecordMAC) }
             let room = UnsafeMutableRawBufferPointer(rebasing: buffer.dropFirst(count))
-            take(opened.kind, opened.content, into: room, &count)
+            handleRecord(opened.kind, opened.content, into: room, &count)
             guard state.pointee.failure == nil, state.pointee.records?.pointee.isClosed == false, count < buffer.count
             else {
                 return
@@ -208,7 +208,7 @@ extension TLSSession {
         }
     }
 
-    private func take(
+    private func handleRecord(
         _ kind: UInt8, _ content: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer, _ count: inout Int
     ) {
         guard let records = state.pointee.records else { return }

@@ -33,7 +33,7 @@ struct TrafficKeys: BitwiseCopyable {
         derive()
     }
 
-    var isWorn: Bool { records >= Self.recordsMax }
+    var needsUpdate: Bool { records >= Self.recordsMax }
 
     /// Derives the next key for a key update (RFC 8446, 7.2).
     mutating func renew() {

@@ -103,7 +103,7 @@ final class X509Certificate: @unchecked Sendable {
     var isSelfSigned: Bool { X509_self_signed(pointer, 0) == 1 }
 
     /// Whether the certificate has an Authority Information Access extension, as those from public CAs do.
-    var namesIssuersPlace: Bool { X509_get_ext_by_NID(pointer, Int32(clamping: NID_info_access), -1) >= 0 }
+    var hasAuthorityInfoAccess: Bool { X509_get_ext_by_NID(pointer, Int32(clamping: NID_info_access), -1) >= 0 }
 }
 
 /// A wrapper of OpenSSL's private key object.
