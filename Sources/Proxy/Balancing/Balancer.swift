@@ -1,11 +1,11 @@
 // Balancer: chooses the server for a request. Pure: no clock of its own, no allocation per choice; the generator for
 // `random` starts from a seed.
 //
-//   roundRobin        weighted fair queuing: a server's next turn is 1/weight after its last one, the earliest turn is next.
+//   roundRobin        weighted fair queuing: a server's next turn is 1/weight after its last, and the earliest wins.
 //                     Over as many choices as the weights' sum each server has exactly its weight, spread evenly
 //   leastConnections  the fewest requests in flight per weight; among equals as roundRobin
 //   random            two are drawn by weight, the one with fewer requests in flight per weight gets it
-//   hash              the key's place on a ring (`HashRing`), with a bound on each server's load; without a key roundRobin
+//   hash              consistent hashing (`HashRing`) with a bound on each server's load; without a key, roundRobin
 //   first             the first in order
 //
 // The first two keep a heap of the active servers (Balancer+Heap), so a choice takes O(log n); the others are in

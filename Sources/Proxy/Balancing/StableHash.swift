@@ -1,4 +1,4 @@
-// StableHash: hashes that are the same on every node and after every restart, for choices that nodes must agree on. Pure.
+// StableHash: hashes that are equal on every node and across restarts, for choices that nodes must agree on. Pure.
 //
 // FNV-1a over the bytes, finished with SplitMix64's mixer (Steele, Lea & Flood, 2014), which spreads the result over
 // all 64 bits. The hash has no key, so a client can find keys that map to one server; the load bound limits the harm.

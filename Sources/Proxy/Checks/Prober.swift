@@ -20,7 +20,7 @@ public struct Prober: ~Copyable {
         var target: ProbeTarget
         var check: CheckState
         var slot: Int?
-        /// Its verdict mirrors that of `check`.
+        /// `view.verdict` mirrors the verdict of `check`.
         var view: ProbeView
         /// With `sameContent`: the last body, as long as the response otherwise passes.
         var content: CheckContent?

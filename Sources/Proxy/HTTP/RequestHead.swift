@@ -1,7 +1,7 @@
 // RequestHead: parses a complete request head into offsets, and refuses what is not plainly HTTP/1.1. Pure.
 //
 // RFC 9112, 3 (request line), 3.2 (target forms and Host), 6.1 and 6.3 (framing), 9.3 (persistence); RFC 9110, 7.2
-// (Host), 7.6.2 (Max-Forwards), 9.3 (methods), 10.1.1 (Expect), 10.1.4 (TE). The head's end has been found before (`HeadScan`).
+// (Host), 7.6.2 (Max-Forwards), 9.3 (methods), 10.1.1 (Expect), 10.1.4 (TE). `HeadScan` finds the head's end first.
 
 enum Method: UInt8 {
     case get, head, post, put, delete, options, trace, patch, other

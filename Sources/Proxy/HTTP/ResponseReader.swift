@@ -174,7 +174,8 @@ public struct ResponseReader: Sendable {
         zip(bytes, "HTTP/".utf8).allSatisfy { $0 == $1 }
     }
 
-    /// `HTTP/1.x SP 3DIGIT [SP reason]`, as `ResponseHead` reads it: with other versions, more spaces, any reason or none.
+    /// Parses `HTTP/1.x SP 3DIGIT [SP reason]` as leniently as `ResponseHead`: other versions, extra spaces, any reason
+    /// or none.
     private static func status(_ line: ArraySlice<UInt8>) -> Int? {
         guard beginsLikeHTTP(line), line.allSatisfy(Bytes.isText), let major = line.byte(5), Bytes.isDigit(major),
             line.byte(6) == UInt8(ascii: "."), let minor = line.byte(7), Bytes.isDigit(minor),

@@ -1,7 +1,7 @@
 // HTTP2Session: one HTTP/2 connection, as client or server. It consumes the peer's bytes and produces events and
 // output. It has no socket and no clock.
 //
-//     read(bytes) ─▶ .opened(stream), .readable(stream), … ─▶ the stream is used like a connection of its own (HTTP2Stream)
+//     read(bytes) ─▶ .opened(stream), .readable(stream), … ─▶ each stream is used like a connection (HTTP2Stream)
 //     output      ─▶ bytes for the peer; `sent` says how many have left
 //
 // A session is a pointer to a small block, without reference counting. Its creator frees it, after its streams. One

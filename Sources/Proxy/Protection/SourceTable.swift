@@ -129,7 +129,7 @@ struct SourceCounts {
 
     // MARK: rates
 
-    /// Counts an event of a source: nil when it is within its rate, else how long it would have to wait, in nanoseconds.
+    /// Counts an event of a source. Returns nil if it is within the rate, or else the time to wait in nanoseconds.
     func take(_ source: UInt64, _ kind: Rate, _ rate: SourceRate, nowNs: UInt64) -> UInt64? {
         guard let slot = slot(of: source, nowNs: nowNs) else { return nil }
         let word = words + slot + kind.rawValue * Self.ways

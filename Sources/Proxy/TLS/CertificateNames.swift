@@ -55,7 +55,7 @@ struct CertificateNames: Sendable {
 
 /// Selects a frontend's certificates for a client.
 struct CertificateChoice: Sendable {
-    /// Its indexes count the settings' certificates, and then their default certificates.
+    /// The certificate indexes in it refer to the settings' certificates, followed by the default certificates.
     let names: CertificateNames
     /// An index into `names.choices` for clients that name no host; nil: they are refused.
     private let unnamed: Int?

@@ -1,4 +1,4 @@
-// Base64: RFC 4648, section 4, for keys and credentials. Strict: the standard alphabet, padded, no stray bits and nothing else.
+// Base64: RFC 4648, section 4, for keys and credentials. Strict: standard alphabet, padding, no stray bits.
 
 public enum Base64 {
     public static func encode(_ bytes: [UInt8]) -> String {
