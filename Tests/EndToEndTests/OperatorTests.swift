@@ -282,7 +282,7 @@ extension OperationTests {
             let force = ["force-leader", "--node", survivor, "--i-accept-two-owners"]
             // Refused while a majority is there; and said to a node that it isn't meant for.
             let early = try cluster.operate(force, at: survivor)
-            #expect(early.code == 1 && early.errors.contains("a majority of the nodes is in touch"), "\(early.errors)")
+            #expect(early.code == 1 && early.errors.contains("the cluster has a quorum"), "\(early.errors)")
             let astray = try cluster.operate(force, at: others[0])
             let address = try lab.network.host(survivor).addresses[0]
             #expect(astray.code == 1 && astray.errors.contains("http://\(address):8084"), "\(astray.errors)")
@@ -317,7 +317,7 @@ extension OperationTests {
             try lab.wait("it ends by itself") { try report(cluster, of: survivor)?.forced == false }
             try cluster.waitUntilSettled()
             let events = try cluster.view(survivor).events
-            #expect(events.contains { $0.kind == "leader-forced" && $0.text.contains("forced no longer") })
+            #expect(events.contains { $0.kind == "leader-forced" && $0.text.contains("no longer forced") })
         }
     }
 }

@@ -36,26 +36,26 @@ import Testing
         // The second began before the first was done, and has seen nothing.
         let outcomes = apply(
             staged([1], upload: 2) + [.publish(document: "site", upload: 2, replacing: 0)], from: 5, to: &table)
-        #expect(outcomes == [.done, .refused("site was changed by another node meanwhile")])
+        #expect(outcomes == [.done, .refused("site was changed by another node at the same time")])
         #expect(table.documents["site"]?.bytes == text)
         // Pieces of two writers never make one document.
         let (first, second) = (staged(text, upload: 3), staged(text, upload: 4))
         let mixed = apply([first[0], second[0], first[1], second[1]], from: 7, to: &table)
-        #expect(mixed == [.done, .done, .refused("site was changed by another node meanwhile"), .done])
+        #expect(mixed == [.done, .done, .refused("site was changed by another node at the same time"), .done])
         #expect(apply([.discard(document: "site", revision: 1)], from: 11, to: &table) != [.done])
     }
 
     @Test func limits() {
         var table = BackendTable()
         let long = apply(staged([UInt8](repeating: 0, count: Limits.documentBytesMax + 1), upload: 1), to: &table)
-        #expect(long.last == .refused("site is longer than 32 KiB") && table == BackendTable())
+        #expect(long.last == .refused("site is larger than 32 KiB") && table == BackendTable())
         for number in 0..<Limits.documentsMax {
             _ = table.apply(
                 Entry(
                     index: 1, term: 1, request: nil,
                     command: .stage(DocumentPiece(name: "d\(number)", upload: 1, offset: 0, bytes: [1]))))
         }
-        #expect(apply(staged([1], upload: 1), to: &table) == [.refused("there is no room for more than 600 documents")])
+        #expect(apply(staged([1], upload: 1), to: &table) == [.refused("the cluster can't store more than 600 documents (certificates and revisions)")])
     }
 
     @Test("a follower writes one, and all nodes have it after a restart") func agreed() throws {

@@ -225,8 +225,8 @@ enum Stored {
     @Test func aTornFirstFrameIsRefused() throws {
         let bytes = StorageFormat.file(StorageImage(identity: "web/n1"))
         for length in 0..<bytes.count { #expect(damage(Array(bytes[..<length])) != nil) }
-        #expect(damage(Array("triad log 2\n".utf8))?.text == "it is of another version")
-        #expect(damage(Array("hello".utf8)) == .init(offset: 0, text: "it doesn't begin as a log does"))
+        #expect(damage(Array("triad log 2\n".utf8))?.text == "it has an unsupported format version")
+        #expect(damage(Array("hello".utf8)) == .init(offset: 0, text: "it is not a Triad log file"))
     }
 
     @Test func contentThatMakesNoSenseIsRefusedDespiteItsChecksum() throws {

@@ -325,7 +325,7 @@ final class Faults: FileLayer {
         var opened = try open()
         #expect(
             opened.notes.map { $0.replacing(scratch.path, with: "TMP") } == [
-                "TMP/data/log: cut 39 bytes off at \(whole.count), of a write that a crash interrupted"
+                "TMP/data/log: discarded 39 bytes at offset \(whole.count), left by a write that a crash interrupted"
             ])
         try opened.file.commit([.append(Stored.entries(4...4))])
         opened.file.close()
@@ -343,9 +343,9 @@ final class Faults: FileLayer {
         scratch.write("data/log", bytes)
         #expect(
             refusal()
-                == "TMP/data/log is damaged at byte \(start): the record there fails its checksum; this node can't know what "
-                + "it promised, so it doesn't start: move TMP/data away, and the node rejoins empty and gets everything from "
-                + "its peers (do that on one node at a time, while a majority of the others runs)")
+                == "TMP/data/log is damaged at byte \(start): the record there fails its checksum; this node may have lost "
+                + "votes or changes, so it doesn't start: move TMP/data away, and the node rejoins empty and gets everything from "
+                + "its peers (one node at a time, while a majority of the others is running)")
         #expect(scratch.bytes("data/log") == bytes, "a damaged log is left as it is")
     }
 
@@ -373,8 +373,8 @@ final class Faults: FileLayer {
         try open().file.close()
         #expect(
             refusal(identity: "web/n2")
-                == "data directory TMP/data belongs to web/n1, and this is web/n2; a node that takes over another's votes "
-                + "could vote twice: give it a directory of its own, or move this one away")
+                == "data directory TMP/data belongs to web/n1, but this node is web/n2; a node that uses another node's state "
+                + "could vote twice: give it its own directory, or move this one away")
     }
 
     @Test(arguments: [
@@ -390,14 +390,14 @@ final class Faults: FileLayer {
             "open", EACCES,
             "TMP/data/lock: open: Permission denied; this process runs as user \(geteuid()): `chown` it to that user, or set another `data` directory (or TRIAD_DATA)"
         ),
-        ("write", ENOSPC, "TMP/data/log.new: write: No space left on device; the disk is full: make room"),
+        ("write", ENOSPC, "TMP/data/log.new: write: No space left on device; the disk is full: free some space"),
         (
             "fdatasync", EIO,
-            "TMP/data/log.new: fdatasync: Input/output error; the disk fails: look at the kernel's log, and move the directory to a sound disk"
+            "TMP/data/log.new: fdatasync: Input/output error; the disk is failing: check the kernel log, and move the directory to a healthy disk"
         ),
         (
             "fsync", EIO,
-            "TMP: fsync: Input/output error; the disk fails: look at the kernel's log, and move the directory to a sound disk"
+            "TMP: fsync: Input/output error; the disk is failing: check the kernel log, and move the directory to a healthy disk"
         ),
     ])
     func failuresAreExplained(_ call: String, _ code: Int32, _ text: String) {
@@ -419,11 +419,11 @@ final class Faults: FileLayer {
         }
         #expect(
             refusal("a/b")
-                == "data directory TMP/a/b can't be used: TMP/a/b: mkdir: No such file or directory; make it first: `mkdir -p TMP/a/b`"
+                == "data directory TMP/a/b can't be used: TMP/a/b: mkdir: No such file or directory; create it first: `mkdir -p TMP/a/b`"
         )
         #expect(
             refusal("file")
-                == "data directory TMP/file can't be used: TMP/file: mkdir: Not a directory; something that is not a directory is in its place: remove that, or set another `data` directory (or TRIAD_DATA)"
+                == "data directory TMP/file can't be used: TMP/file: mkdir: Not a directory; the path is not a directory: remove the file, or set another `data` directory (or TRIAD_DATA)"
         )
     }
 }
@@ -520,7 +520,7 @@ final class Faults: FileLayer {
         storage.look(now: System.bootNanoseconds())
         #expect(storage.takeCompletions().isEmpty, "it has just begun")
         for _ in 0..<3 { storage.look(now: later()) }
-        let reason = "the disk of \(scratch.file("data")) has not answered for 5 s"
+        let reason = "the disk of \(scratch.file("data")) has not responded for 5s"
         #expect(completions(of: storage) { !$0.isEmpty } == [.failed(reason: reason)])
         storage.submit([.append(Stored.entries(1...2))], ticket: 2)
         faults.hang(at: nil)
@@ -537,7 +537,7 @@ final class Faults: FileLayer {
         let storage = try Storage(directory: scratch.file("data"))
         defer { storage.close() }
         storage.submit([.append([Stored.entry(5)])], ticket: 1)
-        let reason = "asked to store an entry of index 5 where 1 to 1 may follow; restart this node"
+        let reason = "internal error: can't store an entry of index 5 where 1 to 1 may follow; restart this node"
         #expect(completions(of: storage) { !$0.isEmpty } == [.failed(reason: reason)])
         storage.submit([.append([Stored.entry(1)])], ticket: 2)
         usleep(20000)

@@ -55,7 +55,7 @@ extension Member {
         }
         let names = (commits.isStuck ? late : failingDisks).map { configuration.name($0) }
         let whose =
-            names.isEmpty ? "disks of a majority" : "disk of node \(names.joined(separator: " and that of node "))"
+            names.isEmpty ? "disks of a majority" : "disk of node \(names.joined(separator: " and of node "))"
         let reason = storageFault.map { " (\($0))" } ?? ""
         return "the \(whose) can't be written\(reason)"
     }
@@ -65,7 +65,7 @@ extension Member {
     // MARK: The own disk
 
     mutating func diskFailed(_ reason: String, now: Instant) {
-        note(.storage, "this node can't write its state (\(reason)): it gives no votes until it can")
+        note(.storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again")
         if role == .leader, !breaks(.leaderNeedsDisk) {
             guard move.handover == nil else { return }
             // Whether the others' disks work shows in what becomes of it.

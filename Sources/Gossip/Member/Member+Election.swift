@@ -115,7 +115,7 @@ extension Member {
         setLeader(leader)
         electionTimer.restart(now: now)
         if wasLeader {
-            note(.leaderLost, "\(configuration.name(me)) no longer leads")
+            note(.leaderLost, "\(configuration.name(me)) is no longer the leader")
             if hasGate, fitness.hasLink { move.strand(for: Self.flowPatience) }
             if fence.heldUntil == nil || breaks(.releaseWithoutDrop) { release() }
         }
@@ -132,7 +132,7 @@ extension Member {
 
     private mutating func becomePreCandidate(now: Instant) {
         if let leader = currentLeader, role == .follower {
-            note(.leaderLost, "\(configuration.name(me)) hears no heartbeat of \(configuration.name(leader))")
+            note(.leaderLost, "\(configuration.name(me)) receives no heartbeat from \(configuration.name(leader))")
         }
         role = .preCandidate
         termLeader = nil
@@ -153,7 +153,7 @@ extension Member {
         vote.give(to: me)
         persistVote()
         ballot = Ballot(me: me, ownTicket: vote.ticket, now: now)
-        note(.termStarted, "\(configuration.name(me)) campaigns in term \(term)")
+        note(.termStarted, "\(configuration.name(me)) starts an election for term \(term)")
         // The requests may leave before the own vote is durable: it isn't counted until then.
         requestVotes(now: now)
     }

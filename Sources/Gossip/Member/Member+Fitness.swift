@@ -91,7 +91,7 @@ extension Member {
         let name = configuration.name(me)
         switch reason {
         case .fitness:
-            note(.handover, "\(name) leads and is less fit than others (\(describe(condition))): it hands over")
+            note(.handover, "\(name) hands over leadership: it is less fit than another node (\(describe(condition)))")
             wantHandover(to: nil, isAutomatic: true)
         case .priority:
             note(.handover, "\(name) hands over to a node of higher priority")
@@ -144,18 +144,18 @@ extension Member {
     private func describe(_ condition: Summary.Condition) -> String {
         var faults: [String] = []
         if configuration.isAside(me) {
-            faults.append(configuration.roster.votes(me) ? "it only votes" : "it is no member any more")
+            faults.append(configuration.roster.votes(me) ? "it only votes" : "it is no longer a member")
         }
         if condition.isOffLink { faults.append("it isn't on the VIP's link") }
         if !fitness.hasLink {
             faults.append("the VIP's interface has no link")
         } else if !condition.answersClients {
-            faults.append("it can't answer clients")
+            faults.append("it can't serve clients")
         }
-        if !condition.reachesGateway { faults.append("its gateway doesn't answer") }
+        if !condition.reachesGateway { faults.append("its gateway doesn't respond") }
         if condition.reach == 0 { faults.append("it reaches no server") }
-        if condition.reach == 1 { faults.append("it reaches few servers") }
+        if condition.reach == 1 { faults.append("it reaches fewer than half of the reachable servers") }
         if !condition.canWrite { faults.append("its disk can't be written") }
-        return faults.isEmpty ? "no fault of its own" : faults.joined(separator: ", ")
+        return faults.isEmpty ? "no local problem was found" : faults.joined(separator: ", ")
     }
 }

@@ -83,7 +83,7 @@ extension Member {
             if !isAlive { noteLoss(of: peer, now: now) }
             dueVerdicts.insertAll()
             fitness.reachChanged()
-            note(isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "there" : "silent")")
+            note(isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")")
         }
     }
 

@@ -83,7 +83,7 @@ extension Member {
         // If nobody takes over, or the next one can't either, it goes on from there at the same pace.
         let isMoving = move.handover != nil
         guard fence.isAddressMissing(for: vipPatience, isMoving: isMoving, now: now) else { return }
-        note(.vipFailed, "\(configuration.name(me)) leads and can't get the VIP: it hands over")
+        note(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
         wantHandover(to: nil, isAutomatic: true)
     }
 
@@ -92,7 +92,7 @@ extension Member {
         case .held:
             if fence.held() { note(.vipAcquired, "\(configuration.name(me)) has the VIP") }
         case .dropped(let order):
-            if holdsAddress { note(.vipReleased, "\(configuration.name(me)) let go of the VIP") }
+            if holdsAddress { note(.vipReleased, "\(configuration.name(me)) released the VIP") }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
             if role != .leader, lastLedTerm > 0 { release() }
         case .failed(let reason):
@@ -120,7 +120,7 @@ extension Member {
     mutating func learnReleased(_ member: MemberID, upTo released: UInt64, now: Instant) {
         guard member != me, self.released.insert(member, upTo: released) else { return }
         guard role == .follower, released == term, currentLeader == member else { return }
-        note(.leaderLost, "\(configuration.name(member)) gave up the lead")
+        note(.leaderLost, "\(configuration.name(member)) gave up leadership")
         termLeader = nil
         // One after the other, so that they don't split the votes.
         let rank = configuration.peers.filter { $0 != member && $0 < me }.count
@@ -155,14 +155,14 @@ extension Member {
     public func forceProblem(now: Instant) -> String? {
         if isBegunByForce(now: now) { return nil }
         if !configuration.hasVIP { return "this cluster has no VIP" }
-        if isForced { return "\(configuration.name(me)) is forced already" }
+        if isForced { return "\(configuration.name(me)) is already forced to own the VIP" }
         if configuration.isAside(me) { return whyAside(me) }
         if hasMajority(now: now) || hasQuorum(now: now) {
             return
-                "a majority of the nodes is in touch: the cluster elects a leader by itself, and `triad handover` moves it"
+                "the cluster has a quorum and elects a leader by itself; use `triad handover` to move leadership"
         }
         if let owner = owner(now: now), owner != me {
-            return "\(configuration.name(owner)) says that it has the VIP"
+            return "\(configuration.name(owner)) reports that it has the VIP"
         }
         if configuration.fencing == .gate, !hasGate { return "fencing is \"gate\", and this node has no gate" }
         return move.hasResigned ? "\(configuration.name(me)) is stopping" : nil
@@ -182,8 +182,8 @@ extension Member {
         forcedHoldAt = now
         note(
             .forced,
-            "\(configuration.name(me)) owns the VIP without a majority, by an operator's order: if other nodes live, "
-                + "there may be two owners")
+            "\(configuration.name(me)) was forced to own the VIP without a quorum: if other nodes are running, "
+                + "there may be two owners (split brain)")
     }
 
     /// A forced owner needs no lease. Its holds are as short as if it had one, so that the fence does its work as always.
@@ -191,7 +191,7 @@ extension Member {
         guard let dueAt = forcedHoldAt else { return }
         if hasMajority(now: now) || hasQuorum(now: now) {
             forcedHoldAt = nil
-            note(.forced, "\(configuration.name(me)) is forced no longer: a majority is in touch again")
+            note(.forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again")
             // As leader it goes on with a lease, if it has one.
             if leaseEnd.map({ now < $0 }) != true { relinquish() }
             return

@@ -25,11 +25,11 @@ extension Member {
     mutating func propose(_ command: Command, _ request: RequestID, now: Instant) {
         if let problem = refusal(of: command) { return emit(.answer(request, .refused(problem))) }
         if let problem = disksProblem(now: now) {
-            let remedy = "nothing was changed: a change has to be on a majority's disks; make room or repair them"
+            let remedy = "nothing was changed: a majority of the nodes must store each change; free disk space or repair the disks"
             return emit(.answer(request, .unacknowledged("\(problem), so \(remedy)")))
         }
         guard proposals.count < Limits.proposalsMax else {
-            return emit(.answer(request, .refused("\(proposals.count) changes are waiting already; try again")))
+            return emit(.answer(request, .refused("\(proposals.count) changes are already pending; try again later")))
         }
         let deadline = now.advanced(by: Self.patience)
         proposals.append(Proposal(request: request, command: command, deadline: deadline))
@@ -39,19 +39,19 @@ extension Member {
     /// Why an operator's change makes no sense here; nil when it does.
     private func refusal(of command: Command) -> String? {
         switch command {
-        case .establish, .verdict, .scale, .locate: "only the leader decides this"
-        case .stage(let piece) where piece.name == Roster.document: "only the leader decides this"
+        case .establish, .verdict, .scale, .locate: "only the leader can make this change"
+        case .stage(let piece) where piece.name == Roster.document: "only the leader can make this change"
         case .setAdmin(let id, _), .remove(let id): isServer(id) ? nil : unknown(id)
         case .stage, .publish, .discard:
             command.wireVersion <= wireVersion
-                ? nil : "this has to wait until all nodes run a version that reads it"
+                ? nil : "not all nodes run a version that supports this change; upgrade them first"
         case .setWeight(let id, let weight):
             (0...Limits.weightMax).contains(weight)
-                ? (isServer(id) ? nil : unknown(id)) : "weight \(weight) is not within 0…\(Limits.weightMax)"
+                ? (isServer(id) ? nil : unknown(id)) : "weight \(weight) must be between 0 and \(Limits.weightMax)"
         case .add(let id, _):
             isServer(id)
-                ? "\(id) exists already"
-                : servers.count < Limits.serversMax ? nil : "there are \(servers.count) servers already"
+                ? "\(id) already exists"
+                : servers.count < Limits.serversMax ? nil : "the limit of \(Limits.serversMax) servers is reached"
         }
     }
 
@@ -59,7 +59,7 @@ extension Member {
 
     private func unknown(_ id: ServerID) -> String {
         let names = servers.prefix(20).map(\.description).joined(separator: ", ")
-        return "there is no server \(id); there are \(names)\(servers.count > 20 ? ", …" : "")"
+        return "there is no server \(id); known servers: \(names)\(servers.count > 20 ? ", …" : "")"
     }
 
     private mutating func dispatchProposal(now: Instant) {
@@ -82,7 +82,7 @@ extension Member {
         for proposal in proposals where now >= proposal.deadline {
             let disks = failingDisks.map { "; the disk of node \(configuration.name($0)) can't be written" }
             let reason =
-                "not acknowledged by a majority within \(Self.patience.components.seconds) s; it may still happen"
+                "not acknowledged by a majority within \(Self.patience.components.seconds)s; the change may still be applied"
                 + disks.joined()
             emit(.answer(proposal.request, .unacknowledged(reason)))
         }
@@ -142,7 +142,7 @@ extension Member {
 
     /// A snapshot tells that a command was applied, not how that ended; `add` and what is about documents can end badly then.
     private func snapshotOutcome(of command: Command) -> Outcome {
-        let unknown = "the change reached the cluster, but its result isn't known here"
+        let unknown = "the change reached the cluster, but this node doesn't know its result"
         if case .add(let id, let address) = command, table[id]?.address != address {
             return .unacknowledged("\(unknown); check \(id)")
         }

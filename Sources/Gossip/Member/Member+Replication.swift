@@ -138,7 +138,7 @@ extension Member {
         persist([.joined(votesFromTerm: votesFromTerm)])
         takeRoster()
         if role == .leader { return }
-        note(.storage, "this node's disk has all that was agreed on: it takes part in elections")
+        note(.storage, "this node has synced the cluster state and takes part in elections")
     }
 
     /// A member that has forgotten whom it voted for must not renew the lease of a leader that its vote deposed: that one
@@ -249,7 +249,7 @@ extension Member {
         case .scale(let backend, let scaling?):
             note(.scaling, "\(backend) should have \(scaling.desired) servers: \(scaling.reason)")
         case .scale(let backend, nil):
-            note(.scaling, "\(backend): how many servers it should have isn't decided any more")
+            note(.scaling, "\(backend) is no longer autoscaled")
         case .locate(let id, let address?): note(.names, "\(id) is at \(address)")
         case .locate(let id, nil): note(.names, "no name leads to \(id) any more")
         }

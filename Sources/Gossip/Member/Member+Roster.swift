@@ -196,12 +196,12 @@ extension Member {
     mutating func describe(_ roster: Roster, after former: Roster) {
         let names = { (members: [MemberID]) in members.map { roster.name($0) }.joined(separator: ", ") }
         let fresh = roster.members.filter { former.member(named: roster.name($0)) == nil }
-        if !fresh.isEmpty { note(.members, "\(names(fresh)): to become a member, gets what was agreed on first") }
+        if !fresh.isEmpty { note(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining") }
         guard former.isChanging, !roster.isChanging else { return }
         let gone = roster.members.filter { !roster.votes($0) }
         note(
             .members,
-            "the members are \(names(roster.voters)) now"
-                + (gone.isEmpty ? "" : "; no longer \(names(gone)), which can be switched off"))
+            "the members are now \(names(roster.voters))"
+                + (gone.isEmpty ? "" : "; \(names(gone)) left the cluster and can be switched off"))
     }
 }

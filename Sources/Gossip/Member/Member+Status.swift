@@ -71,15 +71,15 @@ extension Member {
 
     /// A hand-over to this member (or to anyone) could begin now; else why not.
     public func handoverProblem(to target: MemberID?, now: Instant) -> String? {
-        guard role == .leader else { return "this node does not lead" }
-        if target == me { return "\(configuration.name(me)) leads already" }
+        guard role == .leader else { return "this node is not the leader" }
+        if target == me { return "\(configuration.name(me)) is already the leader" }
         if let problem = disksProblem(now: now) { return "\(problem), so no other node can be elected" }
         if let target, configuration.isAside(target) { return "\(whyAside(target)): it never owns the VIP" }
         if !successors(to: target, now: now).isEmpty { return nil }
         if let target, failingDisks.contains(target) {
             return "\(configuration.name(target)) can't be elected: its disk can't be written"
         }
-        return target.map { "\(configuration.name($0)) has not been heard from" } ?? "no other node has been heard from"
+        return target.map { "\(configuration.name($0)) is unreachable" } ?? "no other node is reachable"
     }
 
     func whyAside(_ member: MemberID) -> String {

@@ -36,7 +36,7 @@ extension Member {
         let candidates = successors(to: target, now: now)
         guard problem == nil, let best = candidates.max(by: { rank($0) < rank($1) }) else {
             move.refuse()
-            return note(.handover, "can't hand over: \(problem ?? "nobody is there")")
+            return note(.handover, "can't hand over: \(problem ?? "no other node is available")")
         }
         move.begin(
             to: best, term: term, keepsFlows: movesKeepFlows(to: best, now: now), patience: timing.electionTimeoutMax,
@@ -60,7 +60,7 @@ extension Member {
     mutating func handoverElapsed(now: Instant) {
         guard let handover = move.handover else { return }
         guard let target = move.elapse(isOnItsWay: isOnItsWay(handover, now: now), now: now) else { return }
-        note(.handover, "\(configuration.name(target)) did not take over; \(configuration.name(me)) goes on")
+        note(.handover, "\(configuration.name(target)) did not take over; \(configuration.name(me)) remains the leader")
         adoptProposals(now: now)
     }
 

@@ -311,7 +311,7 @@ public struct Member: Sendable {
         if storageFault != nil {
             // Storage says `persisted` only after it has written everything that failed before, too.
             storageFault = nil
-            note(.storage, "this node can write its state again")
+            note(.storage, "this node can write its state to disk again")
         }
         log.persisted(ticket: ticket)
         outbox.persisted(ticket: ticket)

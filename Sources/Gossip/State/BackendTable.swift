@@ -154,7 +154,7 @@ public struct BackendTable: Equatable, Sendable {
             }
         case .add(let id, let address):
             if let record = agreed(id), record.origin != .file, !record.isRemoved {
-                return .refused("\(id) exists already, at \(record.address ?? "")")
+                return .refused("\(id) already exists, at \(record.address ?? "")")
             }
             // A server that comes back under an old name is a new server: nothing of the old one applies to it.
             return change(id) {
@@ -219,7 +219,7 @@ public struct BackendTable: Equatable, Sendable {
         }
         guard let scaling else { return .done }
         guard scalings.count < Limits.scalingsMax else {
-            return .refused("the table is full (\(Limits.scalingsMax) scaled backends)")
+            return .refused("the limit of \(Limits.scalingsMax) autoscaled backends is reached")
         }
         scalings.insert(ScalingRecord(backend: backend, scaling: scaling), at: place)
         ownDigest &+= scalings[place].hash
@@ -230,7 +230,7 @@ public struct BackendTable: Equatable, Sendable {
         let place = place(of: id)
         if place == records.count || records[place].id != id {
             guard records.count < Limits.serversMax else {
-                return .refused("the table is full (\(Limits.serversMax) servers)")
+                return .refused("the server table is full (\(Limits.serversMax) servers)")
             }
             records.insert(ServerRecord(id: id), at: place)
         } else {

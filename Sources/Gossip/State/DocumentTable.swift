@@ -84,7 +84,7 @@ public struct DocumentTable: Equatable, Sendable {
         if piece.offset == 0 {
             if isThere { digest &-= staged.remove(at: place).hash }
             guard count < Limits.documentsMax || piece.name == Roster.document else {
-                return .refused("there is no room for more than \(Limits.documentsMax) documents")
+                return .refused("the cluster can't store more than \(Limits.documentsMax) documents (certificates and revisions)")
             }
             staged.insert(StagedDocument(name: piece.name, upload: piece.upload, bytes: []), at: place)
         } else {
@@ -99,8 +99,8 @@ public struct DocumentTable: Equatable, Sendable {
             staged.remove(at: place)
             return .refused(
                 isTooLong
-                    ? "\(piece.name) is longer than \(Limits.documentBytesMax >> 10) KiB"
-                    : "all documents together have \(Limits.documentsBytesMax >> 20) MiB already")
+                    ? "\(piece.name) is larger than \(Limits.documentBytesMax >> 10) KiB"
+                    : "the cluster can't store more than \(Limits.documentsBytesMax >> 20) MiB of documents")
         }
         digest &+= staged[place].hash
         return .done
@@ -142,7 +142,7 @@ public struct DocumentTable: Equatable, Sendable {
         return document
     }
 
-    private static func overtaken(_ name: String) -> String { "\(name) was changed by another node meanwhile" }
+    private static func overtaken(_ name: String) -> String { "\(name) was changed by another node at the same time" }
 }
 
 // MARK: - Bytes

@@ -156,7 +156,7 @@ private final class StorageChannel: Sendable {
             if state.waitingSince == nil { state.waitingSince = System.bootNanoseconds() }
             return state.operations.count > Storage.waitingMax
         }
-        if isTooMuch { giveUp("the disk didn't take \(Storage.waitingMax) operations; restart this node") }
+        if isTooMuch { giveUp("more than \(Storage.waitingMax) operations are waiting for the disk; restart this node") }
         System.signal(work)
     }
 
@@ -242,7 +242,7 @@ private final class StorageChannel: Sendable {
         }
         if hangs {
             let silence = Storage.silenceMax.components.seconds
-            report(.failed(reason: "the disk of \(directory) has not answered for \(silence) s"))
+            report(.failed(reason: "the disk of \(directory) has not responded for \(silence)s"))
         }
     }
 
@@ -304,7 +304,7 @@ private final class StorageWriter: Sendable {
             channel.report(.persisted(ticket: ticket))
             return true
         } catch let error as StorageImage.Disorder {
-            channel.giveUp("asked to store \(error); restart this node")
+            channel.giveUp("internal error: can't store \(error); restart this node")
         } catch {
             if !wasFailing { channel.report(.failed(reason: "\(error)")) }
         }

@@ -232,14 +232,14 @@ struct StorageFile {
         let written = recovery.image.identity
         if !identity.isEmpty, !written.isEmpty, written != identity {
             throw StorageProblem(
-                description: "data directory \(directory) belongs to \(written), and this is \(identity); a node that "
-                    + "takes over another's votes could vote twice: give it a directory of its own, or move this one away"
+                description: "data directory \(directory) belongs to \(written), but this node is \(identity); a node that "
+                    + "uses another node's state could vote twice: give it its own directory, or move this one away"
             )
         }
         if !identity.isEmpty { recovery.image.identity = identity }
         if recovery.tornBytes == 0 { return (recovery.image, []) }
         let note =
-            "\(path): cut \(recovery.tornBytes) bytes off at \(recovery.end), of a write that a crash interrupted"
+            "\(path): discarded \(recovery.tornBytes) bytes at offset \(recovery.end), left by a write that a crash interrupted"
         return (recovery.image, [note])
     }
 
@@ -262,9 +262,9 @@ struct StorageFile {
         } catch {
             throw StorageProblem(
                 description:
-                    "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node can't know what "
-                    + "it promised, so it doesn't start: move \(directory) away, and the node rejoins empty and gets "
-                    + "everything from its peers (do that on one node at a time, while a majority of the others runs)")
+                    "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node may have lost "
+                    + "votes or changes, so it doesn't start: move \(directory) away, and the node rejoins empty and gets "
+                    + "everything from its peers (one node at a time, while a majority of the others is running)")
         }
     }
 
@@ -297,14 +297,14 @@ extension Disk {
     private static func remedy(_ code: Int32, _ directory: String) -> String {
         let elsewhere = "set another `data` directory (or TRIAD_DATA)"
         return switch code {
-        case ENOENT: "make it first: `mkdir -p \(directory)`"
+        case ENOENT: "create it first: `mkdir -p \(directory)`"
         case EACCES, EPERM: "this process runs as user \(geteuid()): `chown` it to that user, or \(elsewhere)"
         case EROFS: "the file system is read-only: mount it writable, or \(elsewhere)"
-        case ENOSPC, EDQUOT: "the disk is full: make room"
-        case ENOTDIR: "something that is not a directory is in its place: remove that, or \(elsewhere)"
-        case EIO: "the disk fails: look at the kernel's log, and move the directory to a sound disk"
-        case EFBIG: "it is far larger than any log: move \(directory) away, and the node rejoins empty from its peers"
-        default: "look at the directory, or \(elsewhere)"
+        case ENOSPC, EDQUOT: "the disk is full: free some space"
+        case ENOTDIR: "the path is not a directory: remove the file, or \(elsewhere)"
+        case EIO: "the disk is failing: check the kernel log, and move the directory to a healthy disk"
+        case EFBIG: "the log file is too large to be valid: move \(directory) away, and the node rejoins empty from its peers"
+        default: "check the directory, or \(elsewhere)"
         }
     }
 }

@@ -142,7 +142,7 @@ enum StorageFormat {
     static func recover(_ bytes: [UInt8]) throws(Damage) -> Recovery {
         guard bytes.starts(with: preamble) else {
             let isOther = bytes.starts(with: Array("triad log ".utf8))
-            throw Damage(offset: 0, text: isOther ? "it is of another version" : "it doesn't begin as a log does")
+            throw Damage(offset: 0, text: isOther ? "it has an unsupported format version" : "it is not a Triad log file")
         }
         var offset = preamble.count
         // A file gets its name only once its first frame is durable, so that one can't be torn.
@@ -239,7 +239,7 @@ enum StorageFormat {
             default: reader.fail()
             }
         }
-        if reader.failed { throw Damage(offset: offset, text: "the record there makes no sense") }
+        if reader.failed { throw Damage(offset: offset, text: "the record there is malformed") }
     }
 
     private static func apply(
