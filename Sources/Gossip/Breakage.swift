@@ -1,8 +1,8 @@
-// Breakage: deliberate faults of the core, by which the simulator shows that it would find such a one.
+// Breakage: bugs that can be injected into the core, to prove that the simulator detects them.
 //
-// They exist only where TRIAD_BREAKAGES is defined (debug builds): elsewhere nothing is ever broken, and the compiler
-// removes the questions. A test looks that a release build doesn't define it. What finds which, and how soon:
-// Tests/Simulation/DESIGN.md.
+// They exist only where TRIAD_BREAKAGES is defined (debug builds). Elsewhere `breaks` is always false and the compiler
+// removes the branches. A test verifies that release builds don't define the flag. Tests/Simulation/DESIGN.md lists
+// which check finds each bug.
 
 #if TRIAD_BREAKAGES
     package enum Breakage: String, CaseIterable, Sendable {
@@ -33,7 +33,7 @@
         case fileDecides = "file-decides"
         case ownTimingBinds = "own-timing-binds"
         case foundsByMajority = "founds-by-majority"
-        /// Not of the core but of the fence's model: a gate's timeout runs past the lease.
+        /// Injected into the simulator's model of the fence, not the core: the gate's timeout exceeds the lease.
         case gateOutlivesLease = "gate-outlives-lease"
     }
 #else
@@ -47,7 +47,7 @@
 #endif
 
 extension ClusterConfiguration {
-    /// Whether a member was made with that fault.
+    /// Whether this bug was injected into the member.
     @inline(__always)
     func breaks(_ breakage: Breakage) -> Bool {
         #if TRIAD_BREAKAGES

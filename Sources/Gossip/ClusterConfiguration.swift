@@ -1,15 +1,15 @@
-// ClusterConfiguration: what a member must know of its cluster, and the relations between its times.
+// ClusterConfiguration: a member's settings, and the constraints between its timeouts.
 
-/// How long things take (Ongaro's dissertation, ch. 3 and 6.4.1). Members need not have the same: a leader says what its rounds bind
-/// others to (`LeaseTerms`).
+/// Election and lease timing (Ongaro's dissertation, ch. 3 and 6.4.1). Members may have different values, because each
+/// heartbeat round carries the leader's `LeaseTerms`.
 public struct Timing: Equatable, Sendable {
-    /// Between two heartbeat rounds of the leader.
+    /// The interval between the leader's heartbeat rounds.
     public var heartbeat: Duration
-    /// How long a round answered by a majority lets the leader own the VIP, from when it was *sent*.
+    /// How long the leader may own the VIP after it *sent* a round that a majority acknowledged.
     public var lease: Duration
-    /// How long a member that answered a round neither votes nor campaigns.
+    /// How long a member neither votes nor campaigns after it acknowledged a round.
     public var electionTimeoutMin: Duration
-    /// Silence after which a member campaigns at the latest; drawn between min and max each time.
+    /// The longest time without a heartbeat before a member campaigns. Each timeout is drawn between min and max.
     public var electionTimeoutMax: Duration
 
     public init(heartbeat: Duration, lease: Duration, electionTimeoutMin: Duration, electionTimeoutMax: Duration) {
@@ -23,33 +23,34 @@ public struct Timing: Equatable, Sendable {
         heartbeat: .milliseconds(30), lease: .milliseconds(150),
         electionTimeoutMin: .milliseconds(200), electionTimeoutMax: .milliseconds(300))
 
-    /// Between two summaries to the same peer.
+    /// The interval between summaries to a peer.
     package var summary: Duration { max(.milliseconds(100), heartbeat * 3) }
-    /// A member not heard of for this long has no say in verdicts and counts as dead.
+    /// After this long without a sign of life, a member counts as unreachable and has no say in server health.
     public var silence: Duration { max(.seconds(1), electionTimeoutMax * 2) }
-    /// How long an address may outlive the lease of a node that stopped whole. `valid_lft 1` was measured to last 1.00
-    /// to 1.25 s (the kernel rounds its check up to a whole second when that is near), and a line in `ip`'s hands may
-    /// renew it up to 31 ms after the lease.
+    /// How long an address may outlive the lease on a frozen machine. `valid_lft 1` lasts 1.00 to 1.25 s, because the
+    /// kernel rounds its timer up to a nearby whole second. A command already sent to `ip` may renew the address up to
+    /// 31 ms after the lease.
     public static let addressLifetime: Duration = .milliseconds(1300)
-    /// How late after its writing the kernel may still take in a line that opens the gate: the fence is killed then. Such a
-    /// line's timeout counts from its execution, so a gate may be open this much longer than the lease.
+    /// The longest allowed delay between writing a command that opens the gate and its execution; after that the fence
+    /// is killed. The command's timeout starts on execution, so the gate may stay open this much longer than the lease.
     public var lineGrace: Duration { electionTimeoutMin / 5 }
-    /// What answers to this member's rounds mean.
+    /// The lease terms of this member's rounds.
     var bond: LeaseTerms { LeaseTerms(lease: lease, promise: electionTimeoutMin) }
 }
 
-/// What keeps a VIP from having two owners when a node stops whole, and how much a new leader waits for it.
+/// How a frozen machine is kept from remaining a second owner of the VIP, and how long a new leader waits for it.
 public enum Fencing: String, Sendable, CaseIterable {
     /// `gate` on nodes that can, `wait` on the others.
     case auto
-    /// The kernel stops answering for the VIP at the lease's end; a node that can't do that never owns it.
+    /// nftables rules stop the kernel from answering for the VIP when the lease ends. A node without them never owns
+    /// it.
     case gate
-    /// Until the old address's kernel lifetime has run out, unless the old owner released it.
+    /// Wait until the old address's kernel lifetime has expired, unless the old owner released it.
     case wait
-    /// Not at all beyond the old lease: accepts an overlap of up to a second when a node freezes whole.
+    /// Wait only for the old lease. Accepts an overlap of up to a second when a whole machine freezes.
     case trust
 
-    /// A fence may use the gate.
+    /// The fence may use the gate in this mode.
     public var allowsGate: Bool { self == .auto || self == .gate }
 }
 
@@ -57,11 +58,11 @@ public enum Fencing: String, Sendable, CaseIterable {
 public struct LeadershipRules: Equatable, Sendable {
     /// A follower must have been strictly fitter for this long.
     public var fitnessHold: Duration
-    /// An equally fit follower of higher priority must have been there for this long.
+    /// An equally fit follower of higher priority must have been reachable for this long.
     public var preemptHold: Duration
-    /// By member; equal ones (the default) never preempt.
+    /// By member index. Equal priorities (the default) never preempt.
     public var priorities: [Int]
-    /// By member: it votes and never owns the VIP. Empty: none does so only; nor does anyone where all would.
+    /// By member index: the member is a witness, which votes but never owns the VIP. Ignored if true for all members.
     public var votesOnly: [Bool]
 
     public init(
@@ -84,29 +85,29 @@ public struct LeadershipRules: Equatable, Sendable {
 }
 
 public struct ClusterConfiguration: Sendable {
-    /// Who belongs to the cluster: by its log or, before that says anything, by this node's file.
+    /// The members according to the log or, until the log has a roster, to this node's configuration.
     public internal(set) var roster: Roster
     public let me: MemberID
-    /// Who should, by this node's file; sorted by name. Empty: it has no opinion.
+    /// The nodes that this node's configuration lists, sorted by name. Empty: it proposes no members.
     public internal(set) var wanted: [Roster.Node] = []
     public let timing: Timing
     public let fencing: Fencing
     /// Without a VIP there is a leader, but nothing to own.
     public internal(set) var hasVIP: Bool
-    /// Digest of the node's configuration file, told to peers so that drift shows.
+    /// Digest of the node's configuration file, sent to peers to detect drift.
     public var digest: UInt64
-    /// The same for each section of the file, in an order that all nodes share; tells what differs.
+    /// A digest for each section of the file, in an order that all nodes share, to show which sections differ.
     public var sections: [UInt32]
     public var leadership: LeadershipRules
-    /// The servers that the file names.
+    /// The servers that the configuration lists.
     public var servers: [ServerID]
-    /// What this member speaks; simulations have members of an earlier version.
+    /// This member's wire version. The simulator lowers it to model older nodes.
     package var wireVersion = WireVersion.current
     #if TRIAD_BREAKAGES
         package var breakage: Breakage?
     #endif
 
-    /// A cluster that nothing is agreed on yet.
+    /// The configuration of a new cluster whose log has no roster yet.
     /// - Parameter members: sorted; 1, 3, 5 or 7.
     public init(
         members: [String], me: MemberID, timing: Timing, fencing: Fencing, hasVIP: Bool, digest: UInt64,
@@ -120,7 +121,7 @@ public struct ClusterConfiguration: Sendable {
     }
 
     /// - Parameters:
-    ///   - roster: with a seat for this node: `Roster.atStart`.
+    ///   - roster: must include this node; see `Roster.atStart`.
     ///   - wanted: sorted by name.
     public init(
         roster: Roster, me: MemberID, wanted: [Roster.Node] = [], timing: Timing, fencing: Fencing, hasVIP: Bool,
@@ -141,11 +142,11 @@ public struct ClusterConfiguration: Sendable {
         self.servers = servers.sorted()
     }
 
-    /// Everyone but this member, whether or not they vote.
+    /// All other members, whether or not they vote.
     public var peers: [MemberID] { roster.members.filter { $0 != me } }
 
     public func name(_ member: MemberID) -> String { roster.name(member) }
 
-    /// It doesn't take the VIP, nor does anybody hand over to it: it only votes, or not even that (yet, or any more).
+    /// The member never takes the VIP or receives a handover: it is a witness, or it is joining or leaving.
     func isAside(_ member: MemberID) -> Bool { leadership.votesOnly(member) || !roster.votes(member) }
 }

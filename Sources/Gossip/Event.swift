@@ -1,10 +1,10 @@
-// Event and Effect: everything that goes into a member and comes out of it.
+// Event and Effect: the inputs and outputs of a member.
 //
-// The contract with the shell: after each `step`, take effects with `nextEffect` until nil and carry them out in
-// order; then step again no later than `deadline`. Effects that must follow a disk write aren't handed out before
-// `.persisted` says that it is durable, so a shell never has to think about order between disk and network.
+// After each `step`, the runtime calls `nextEffect` until it returns nil, and carries out the effects in order. It
+// steps again no later than `deadline`. An effect that depends on a disk write is withheld until `.persisted` reports
+// that write, so the runtime never has to order disk and network operations.
 
-/// What a member is in the election (dissertation, ch. 3 and 9.6).
+/// A member's Raft role (Ongaro's dissertation, ch. 3 and 9.6).
 public enum Role: String, Sendable, CaseIterable {
     case follower
     case preCandidate = "pre-candidate"
@@ -19,7 +19,7 @@ public enum Role: String, Sendable, CaseIterable {
     }
 }
 
-/// One result of this node's own checks.
+/// One result of this node's own health checks.
 public struct Observation: Equatable, Sendable {
     public let server: ServerID
     public let health: Health
@@ -32,87 +32,88 @@ public struct Observation: Equatable, Sendable {
     }
 }
 
-/// What the fence process says about the VIP on this node.
+/// A report from the fence, the process that adds and removes the VIP on this node.
 public enum FenceReport: Equatable, Sendable {
     /// The address is on the interface.
     case held
-    /// The address is gone, by order, by expiry or because the fence itself ended; and every order up to this one
-    /// had been taken in before. (A report that crosses a newer `hold` on its way says nothing about that one.)
+    /// The address is gone, because of an order, an expired hold or the fence's exit. The fence had processed all
+    /// orders up to `order`; the report says nothing about a newer `hold`.
     case dropped(order: UInt64)
-    /// `ip` or `nft` failed; the fence goes on trying.
+    /// `ip` or `nft` failed. The fence keeps retrying.
     case failed(String)
-    /// They work again.
+    /// `ip` and `nft` work again.
     case recovered
-    /// Whether the kernel's gate enforces every hold of this fence. Said once by each fence, before it holds anything.
+    /// Whether the gate (nftables rules that expire with the lease) enforces every hold. Each fence reports this once,
+    /// before its first hold.
     case gate(isUsable: Bool)
 }
 
 public enum Event: Sendable {
-    /// Time passed; `deadline` asked for it.
+    /// The member's `deadline` has passed.
     case tick
-    /// An authentic, fresh message of a peer.
+    /// An authenticated, fresh message from a peer.
     case message(Message, from: MemberID, boot: UInt64)
-    /// That member's main process is gone, by its fence's word, and its connections with it.
+    /// A peer's fence reports that its main process has exited, which ended its connections.
     case ended(MemberID)
     /// All operations up to this ticket are on disk.
     case persisted(ticket: UInt64)
-    /// The disk refuses or hangs: this member gives no votes until the next `persisted`.
+    /// The disk fails or hangs. This member doesn't vote until the next `persisted`.
     case storageFailed(reason: String)
-    /// An operator's change, asked of this node.
+    /// An operator submitted a change to this node.
     case propose(Command, RequestID)
-    /// Results of this node's own checks that changed.
+    /// Results of this node's own health checks that have changed.
     case observed([Observation])
     /// A connection to this server failed while forwarding.
     case suspect(ServerID)
     case fence(FenceReport)
-    /// What this node can do for clients, besides reaching servers (which its views tell).
+    /// This node's ability to serve clients, apart from reaching servers, which its view covers.
     case fitness(answersClients: Bool, reachesGateway: Bool)
-    /// Whether the VIP's interfaces have a link, so that clients can reach this node. Told as soon as it changes.
+    /// Whether the VIP's interfaces have a link, so that clients can reach this node. Sent as soon as it changes.
     case link(isUp: Bool)
-    /// These members aren't neighbours on the VIP's interface: no packets can be passed on to them or by them.
+    /// These members aren't on the link of the VIP's interface, so packets can't be forwarded to or from them.
     case offLink([MemberID])
-    /// Whether the VIP's subnet is on this node's interface: where it isn't, no client finds the VIP.
+    /// Whether the VIP's subnet is on this node's interface. If it isn't, clients can't reach the VIP here.
     case vipLink(isHere: Bool)
-    /// The others know a life of this node that its disk doesn't: it goes on under this number, which is later and durable.
+    /// Peers remember a run of this node that its disk doesn't. The node continues under this higher, durable boot id.
     case forgotten(boot: UInt64)
-    /// The connections that were kept after `.yield` are over, or out of time.
+    /// The connections that were kept after `.yield` have ended or timed out.
     case drained
-    /// An operator makes this last survivor own the VIP without a majority; see `forceProblem`.
+    /// An operator forces this last survivor to own the VIP without a majority; see `forceProblem`.
     case forceLeader
-    /// An operator wants a planned move. Reaches the leader from any node; may be repeated.
+    /// An operator requests a handover. Any node forwards the request to the leader. It may be repeated.
     case requestHandover(to: MemberID?)
-    /// As leader, ready for it: give leadership to this member, or to the fittest.
+    /// As leader: the runtime is ready to transfer leadership to this member (nil: to the fittest).
     case handover(to: MemberID?)
-    /// Give up leadership and VIP although nobody can take over; never campaign again.
+    /// Give up leadership and the VIP even without a successor, and never campaign again.
     case resign
-    /// The time of day, for what people read. Milliseconds since 1970.
+    /// The wall-clock time in milliseconds since 1970, used only for display.
     case wallClock(Int64)
-    /// Which wire version a member said that it speaks, in that life.
+    /// The wire version that a member announced in the run with this boot id.
     case speaks(MemberID, boot: UInt64, version: Int)
-    /// As leader: how many servers a backend should have; nil: that isn't decided any more. What can't be appended now
-    /// is dropped: whoever wants it says it again.
+    /// As leader: the desired number of servers for a backend; nil ends autoscaling. A decision that can't be appended
+    /// now is dropped, so the caller must repeat it.
     case scale(backend: String, Scaling?)
-    /// As leader: where names lead now, for servers where that is new.
+    /// As leader: servers whose addresses have changed in DNS.
     case locate([LocatedServer])
     /// The configuration file was read again.
     case reconfigured(servers: [ServerID], digest: UInt64, sections: [UInt32], leadership: LeadershipRules)
-    /// The nodes that it names, sorted by name.
+    /// The nodes that the configuration file lists, sorted by name.
     case wanted([Roster.Node])
-    /// The cluster has got its first VIP, or lost its last one.
+    /// The cluster's first VIP was added, or its last one was removed.
     case vips(hasAny: Bool)
 }
 
-/// How an operator's change ended.
+/// The outcome of an operator's change.
 public enum Outcome: Equatable, Sendable {
     /// Committed and applied.
     case done
     /// Nothing was changed, for this reason.
     case refused(String)
-    /// Not committed in time; it may still be.
+    /// Not committed in time. The change may still be applied.
     case unacknowledged(String)
 }
 
-/// Something worth telling people, in the cluster's one vocabulary of event kinds.
+/// An entry for the event log that operators read.
 public struct Note: Equatable, Sendable {
     public enum Kind: String, Sendable {
         case leaderElected = "leader-elected"
@@ -136,7 +137,7 @@ public struct Note: Equatable, Sendable {
 
     public let kind: Kind
     public let text: String
-    /// When it happened, by the wall clock, milliseconds since 1970; 0: now.
+    /// The wall-clock time of the event in milliseconds since 1970; 0 means now.
     public let atMs: Int64
 
     public init(kind: Kind, text: String, atMs: Int64 = 0) {
@@ -144,12 +145,12 @@ public struct Note: Equatable, Sendable {
     }
 }
 
-/// Where packets go that belong to no connection of this member (Member+Flows).
+/// The next hop for packets that belong to none of this member's connections (Member+Flows).
 public struct FlowRoute: Equatable, Sendable {
-    /// For what one member sent.
+    /// A different next hop for packets that a particular member forwarded.
     public struct Detour: Equatable, Sendable {
         public var from: MemberID
-        /// nil: there is nobody left to ask, so they stay here.
+        /// nil: no other member is left to try, so the packets are handled locally.
         public var to: MemberID?
 
         public init(from: MemberID, to: MemberID?) {
@@ -166,7 +167,7 @@ public struct FlowRoute: Equatable, Sendable {
         self.detours = detours
     }
 
-    /// Where a packet goes that `sender` (nil: a client) sent; nil: it stays here.
+    /// The next hop for a packet from `sender` (nil: a client). Returns nil if the packet is handled locally.
     public func next(from sender: MemberID?) -> MemberID? {
         guard let detour = detours.first(where: { $0.from == sender }) else { return next }
         return detour.to
@@ -176,29 +177,29 @@ public struct FlowRoute: Equatable, Sendable {
 public enum Effect: Equatable, Sendable {
     case send(Message, to: MemberID)
     case persist([StorageOperation], ticket: UInt64)
-    /// The fence may keep the VIP until then. Sent with every renewed lease. Orders to the fence are numbered.
+    /// The fence may keep the VIP until this time. Sent with every lease renewal. Orders to the fence are numbered.
     case hold(until: Instant, term: UInt64, order: UInt64)
-    /// The fence must let go of the VIP now.
+    /// The fence must remove the VIP now.
     case drop(order: UInt64)
-    /// In a planned move: the fence must stop answering for the VIP now, and goes on serving the connections it has until
-    /// `.drop` or a new `.hold`. The shell drains them, then steps `.drained`.
+    /// The fence must stop answering ARP for the VIP now, and keep existing connections until `.drop` or a new `.hold`.
+    /// The runtime drains them, then steps `.drained`.
     case yield(order: UInt64)
-    /// TCP packets for the VIP of no connection that began on this node go on to members that drain; nil: none do.
+    /// Forward TCP packets for the VIP that belong to no local connection to draining members. nil stops forwarding.
     case forward(to: FlowRoute?)
-    /// Servers came or went, or more changed of them than can be told one by one.
+    /// Servers were added or removed, or too many changed to report individually.
     case tableChanged
-    /// The admin state, weight or verdict of this one changed.
+    /// This server's admin state, weight or agreed health changed.
     case serverChanged(ServerID)
     /// A document was published or discarded.
     case documentsChanged
-    /// Somebody got a seat, lost it, votes now or votes no more, or is reached elsewhere: `Member.configuration.roster`.
+    /// A member was added or removed, or its voting status or address changed. See `Member.configuration.roster`.
     case membersChanged
-    /// Members have other seats than this process knows them by. All that says so is on disk: it has to start again.
+    /// The process must restart, because the members were renumbered. The new numbering is already on disk.
     case startAgain
     case answer(RequestID, Outcome)
     case note(Note)
-    /// Probe this server at once: someone's connection to it failed.
+    /// Check this server at once, because some node's connection to it failed.
     case probeNow(ServerID)
-    /// This member leads and somebody wants it to hand over: drain, then step `.handover`.
+    /// A handover was requested from this leader. The runtime drains connections, then steps `.handover`.
     case handoverWanted(to: MemberID?)
 }

@@ -1,7 +1,7 @@
-// Instant: a point on this node's monotonic clock, handed in by the shell (or by a simulator).
-// The module never reads a clock. Instants of two nodes can't be compared; only spans travel.
+// Instant: a point on this node's monotonic clock, supplied by the runtime or the simulator.
+// This module never reads a clock. Instants of different nodes can't be compared, so messages carry only durations.
 
-/// Nanoseconds on the node's own clock (CLOCK_BOOTTIME in the shell).
+/// Nanoseconds on the node's own clock (CLOCK_BOOTTIME in the runtime).
 public struct Instant: InstantProtocol, Hashable, Sendable {
     public var nanoseconds: UInt64
 
@@ -22,7 +22,7 @@ public struct Instant: InstantProtocol, Hashable, Sendable {
 }
 
 extension Duration {
-    /// Whole nanoseconds. 285 years are the most, whatever a peer or a file says.
+    /// Whole nanoseconds, clamped to 285 years so that no value from a peer or a file can overflow.
     public var nanoseconds: Int64 {
         let (seconds, attoseconds) = components
         guard seconds.magnitude < 9_000_000_000 else { return seconds < 0 ? -.longest : .longest }

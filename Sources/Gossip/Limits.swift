@@ -3,38 +3,37 @@
 public enum Limits {
     /// Nodes that vote.
     public static let membersMax = 7
-    /// Members together with those that are to take their places, since all of the most may be replaced at once; and one for a node
-    /// that is neither.
+    /// Member indices: enough to replace the largest cluster's nodes all at once, plus one for a local non-member.
     public static let seatsMax = 2 * membersMax + 1
     /// Bytes of a backend's, server's or node's name.
     public static let nameBytesMax = 64
     public static let addressBytesMax = 64
-    /// A verdict's or view's reason, in UTF-8 bytes; longer ones are cut.
+    /// The reason for a server's health, in UTF-8 bytes. Longer ones are truncated.
     public static let reasonBytesMax = 96
     public static let weightMax = 256
     public static let datagramBytesMax = 1200
     /// Servers of all backends together, run-time ones included.
     public static let serversMax = 4096
-    /// Backends whose number of servers is agreed.
+    /// Autoscaled backends.
     public static let scalingsMax = 256
     /// Entries kept in the log before a snapshot replaces the applied ones.
     public static let logEntriesMax = 512
-    /// Documents, those that are being written included: 256 certificates, what they are ordered with, and accounts.
+    /// Documents, including unfinished ones: enough for 256 certificates, their order data and ACME accounts.
     public static let documentsMax = 600
     public static let documentBytesMax = 32 << 10
-    /// Of all documents together.
+    /// The total size of all documents.
     public static let documentsBytesMax = 4 << 20
-    /// Of a document in one log entry: it leaves room for the entry around it.
+    /// Document bytes in one log entry, leaving room for the entry's other fields.
     public static let pieceBytesMax = 880
     /// A snapshot's bytes; enough for `serversMax` records and all documents.
     public static let snapshotBytesMax = 8 << 20
     /// Proposals of one node that wait to be committed.
     public static let proposalsMax = 256
 
-    /// Entries that a leader adds to its log ahead of what is committed; what would be more waits.
+    /// Uncommitted entries in a leader's log. Further changes wait.
     public static let uncommittedMax = 1024
-    /// Entries of a peer's log that a candidate keeps before it can take them: what one leader leaves uncommitted, and what
-    /// each of those after it adds to announce itself. With a longer one it stays behind until another one leads.
+    /// Offered entries that a candidate buffers: one leader's uncommitted entries, plus each later leader's first
+    /// entry. A candidate that needs more stays behind until another member leads.
     public static let offeredEntriesMax = 2 * uncommittedMax
 
     /// Letters, digits, `-`, `_` and `.`, 1…64 bytes: safe in a URL path, a log line and a metric label.
@@ -50,7 +49,7 @@ public enum Limits {
             }
     }
 
-    /// `text` cut to `reasonBytesMax`, never within a character.
+    /// Truncates `text` to `reasonBytesMax` at a character boundary.
     public static func cut(_ text: String) -> String {
         var text = text
         while text.utf8.count > reasonBytesMax { text.removeLast() }

@@ -1,13 +1,13 @@
-// Losses: how often something went away of late, be it a link or a member, and how long it has to stay before it is relied
-// on again: twice as long with each loss that is remembered. Pure.
+// Losses: flap damping for a link or a member. Counts recent outages, and doubles the time for which the link or member
+// must be stable with each one. Pure.
 
 public struct Losses: Equatable, Sendable {
-    /// How long one is remembered.
+    /// How long an outage is remembered.
     private let memory: Duration
-    /// The latest, oldest first.
+    /// The times of recent outages, oldest first.
     private var times: [Instant] = []
 
-    /// With so many a trial has its full length.
+    /// This many outages are enough to reach the longest delay.
     private static let countMax = 12
 
     public init(memory: Duration) { self.memory = memory }
@@ -17,13 +17,13 @@ public struct Losses: Equatable, Sendable {
         times = times.suffix(Self.countMax - 1) + [now]
     }
 
-    /// How many there were in the last `span`; nil: as far as they are remembered.
+    /// The number of outages in the last `span`, or all remembered ones if `span` is nil.
     public func count(within span: Duration? = nil, now: Instant) -> Int {
         times.count { $0.duration(to: now) < span ?? memory }
     }
 
-    /// How long it has to stay.
-    /// - Parameter first: after a single loss.
+    /// How long the link or member must be stable before it is trusted again.
+    /// - Parameter first: the delay after a single outage.
     public func trial(_ first: Duration, atMost longest: Duration, now: Instant) -> Duration {
         min(first * (1 << max(0, count(now: now) - 1)), max(first, longest))
     }

@@ -1,14 +1,14 @@
-// Campaign: when this member asks for votes, whom it has given its own, and whose it has. Pure values for
-// Member+Election.swift and Member+Backoff.swift, which say what they are for.
+// Campaign: the election timer, the votes received and this member's own vote. Pure values that Member+Election.swift
+// and Member+Backoff.swift use.
 
-/// When this member campaigns unless it hears a leader. The generator for its timeouts is the only one of a member.
+/// The time at which this member campaigns unless it hears a leader. Holds the member's only random generator.
 struct ElectionTimer: Sendable {
     private var random: SplitMix64
     private let timing: Timing
     private(set) var endsAt: Instant
-    /// It has waited a little longer than drawn, for another one's campaign.
+    /// The current timeout was already extended for another member's campaign.
     private var hasMadeWay = false
-    /// Since when it lets members go first that can serve clients.
+    /// Since when this member has deferred to members that can serve clients.
     private var deferredSince: Instant?
 
     init(seed: UInt64, timing: Timing, now: Instant) {
@@ -18,7 +18,7 @@ struct ElectionTimer: Sendable {
         restart(now: now)
     }
 
-    /// Draws anew how long this member waits.
+    /// Draws a new random timeout.
     mutating func restart(now: Instant) {
         hasMadeWay = false
         endsAt = now.advanced(by: random.duration(timing.electionTimeoutMin, timing.electionTimeoutMax))
@@ -26,21 +26,22 @@ struct ElectionTimer: Sendable {
 
     mutating func end(at instant: Instant) { endsAt = instant }
 
-    /// Another one asked first, so it goes first. Once for each timeout: it may hear no answer, ever.
+    /// Extends the timeout for a candidate that asked first. Only once per timeout, because that candidate may never
+    /// receive a reply.
     mutating func makeWay(until instant: Instant) {
         guard !hasMadeWay else { return }
         hasMadeWay = true
         endsAt = max(endsAt, instant)
     }
 
-    /// Whether better members still get time to be elected, which they do for `patience` from the first call on.
+    /// Whether this member still defers to better ones. The `timeout` runs from the first call.
     mutating func isDeferring(for patience: Duration, now: Instant) -> Bool {
         let since = deferredSince ?? now
         deferredSince = since
         return now < since.advanced(by: patience)
     }
 
-    /// There is a leader.
+    /// Called once there is a leader.
     mutating func endDeferring() { deferredSince = nil }
 }
 
@@ -48,14 +49,14 @@ struct ElectionTimer: Sendable {
 struct Ballot: Sendable {
     /// When the campaign began.
     let openedAt: Instant
-    /// The write of the candidate's own vote; it counts once durable.
+    /// The write ticket of the candidate's own vote, which counts only once it is durable.
     let ownTicket: UInt64
-    /// When to ask again those who haven't answered.
+    /// When to repeat the request to peers that haven't granted their vote.
     var askAgainAt: Instant
     private var granted: [Bool]
-    /// Whose vote of this term is another one's.
+    /// By member: it refused its vote in this term.
     private var refused: [Bool]
-    /// What each voter said about earlier leaders, on this member's clock; nil: it hasn't voted.
+    /// By voter: its recent acknowledgements of earlier leaders, on this member's clock; nil if it hasn't voted.
     private(set) var statements: [[AnswerRecord.Answer]?]
 
     init(me: MemberID, ownTicket: UInt64 = 0, now: Instant) {
@@ -77,7 +78,7 @@ struct Ballot: Sendable {
 
     func has(_ member: MemberID) -> Bool { granted[member.index] }
 
-    /// Neither yes nor no.
+    /// The member has neither granted nor refused its vote.
     func isOpen(_ member: MemberID) -> Bool { !granted[member.index] && !refused[member.index] }
 }
 
@@ -86,10 +87,10 @@ struct OwnVote: Sendable {
     private(set) var candidate: MemberID?
     /// The term or vote changed and isn't handed to storage yet.
     private(set) var isDirty = false
-    /// The write of the last one.
+    /// The ticket of the latest write.
     private(set) var ticket: UInt64 = 0
 
-    /// - Parameter recovered: what the disk held for the present term.
+    /// - Parameter recovered: the vote on disk for the current term.
     init(recovered: MemberID?) { candidate = recovered }
 
     mutating func beginTerm() {
@@ -99,7 +100,7 @@ struct OwnVote: Sendable {
 
     mutating func give(to candidate: MemberID) { self.candidate = candidate }
 
-    /// As `StorageOperation.forgotten` does on disk.
+    /// Clears the vote in memory, as `StorageOperation.forgotten` does on disk.
     mutating func forget() { candidate = nil }
 
     mutating func writing(ticket: UInt64) {

@@ -1,31 +1,30 @@
-// FenceOrders: what this member's fence was told last, and what it has said since. Pure.
+// FenceOrders: the last order to the fence (the process that adds and removes the VIP), and its reports. Pure.
 //
-// Orders are numbered. A report that crossed a newer order on its way says nothing about that one: only `dropped` for
-// the last order means that this member owns nothing any more.
+// Orders are numbered, because a report may cross a newer order in transit. Only `dropped` for the latest order proves
+// that this member no longer has the VIP.
 
 struct FenceOrders: Sendable {
     /// The number of the last order.
     private var last: UInt64 = 0
-    /// The end of the last hold, until the fence says that the address is gone.
+    /// The end of the last hold. Cleared when the fence reports that the address is gone.
     private(set) var heldUntil: Instant?
-    /// The end of a hold that the fence has refused. It is asked for the next one, not for the same again: that would be as often as
-    /// it can answer.
+    /// The end of a hold that the fence refused. That hold isn't repeated, which would cause a busy loop.
     private(set) var refusedEnd: Instant?
-    /// The fence was told to let go, and not to hold since.
+    /// The fence was ordered to release the VIP, and no hold has followed.
     private(set) var isRelinquishing = false
-    /// The fence says that the address is on this node.
+    /// The fence reports that the address is on this node.
     private(set) var holdsAddress = false
-    /// It has said that the kernel's gate enforces its holds.
+    /// The fence reports that the gate (nftables rules that expire with the lease) enforces its holds.
     private(set) var hasGate = false
-    /// `ip` or `nft` fail.
+    /// The fence's `ip` or `nft` commands are failing.
     private(set) var isFailing = false
-    /// Since when it has been told to hold without getting the address.
+    /// Since when the fence has had a hold order without adding the address.
     private(set) var missingSince: Instant?
 
-    /// Neither told to hold, nor is the address here.
+    /// There is no hold, and the address isn't on this node.
     var isIdle: Bool { heldUntil == nil && !holdsAddress }
 
-    // MARK: Orders, each with its number
+    // MARK: Orders (each returns its number)
 
     mutating func hold(until end: Instant) -> UInt64 {
         (heldUntil, refusedEnd) = (end, nil)
@@ -33,13 +32,13 @@ struct FenceOrders: Sendable {
         return number()
     }
 
-    /// To drop the address, or to yield it and keep the connections.
+    /// Records an order to drop the address, or to yield it and keep the connections.
     mutating func relinquish() -> UInt64 {
         isRelinquishing = true
         return number()
     }
 
-    /// To drop the address that was only kept for connections.
+    /// Records an order to drop an address that was kept only for draining.
     mutating func endDrain() -> UInt64 { number() }
 
     private mutating func number() -> UInt64 {
@@ -49,14 +48,14 @@ struct FenceOrders: Sendable {
 
     // MARK: Reports
 
-    /// - Returns: false when that is no news.
+    /// - Returns: true if the address wasn't held before.
     mutating func held() -> Bool {
         defer { holdsAddress = true }
         return !holdsAddress
     }
 
-    /// The address is gone, and every order up to this one was taken in before.
-    /// - Returns: whether that ends the last hold.
+    /// The fence reports that the address is gone, having processed all orders up to `order`.
+    /// - Returns: whether the report ends the last hold.
     mutating func dropped(order: UInt64, trustsStale: Bool) -> Bool {
         holdsAddress = false
         guard order == last || trustsStale else { return false }
@@ -68,17 +67,17 @@ struct FenceOrders: Sendable {
 
     mutating func recovered() { isFailing = false }
 
-    /// - Returns: false when that is no news.
+    /// - Returns: whether the gate's state changed.
     mutating func gate(isUsable: Bool) -> Bool {
         defer { hasGate = isUsable }
         return hasGate != isUsable
     }
 
-    // MARK: An address that doesn't come
+    // MARK: Failure to add the address
 
     mutating func beganToLead() { missingSince = nil }
 
-    /// As leader: true when the fence was told to hold for `patience` in vain; and again after as long.
+    /// As leader: returns true each time the fence has failed to add the address for another `timeout`.
     mutating func isAddressMissing(for patience: Duration, isMoving: Bool, now: Instant) -> Bool {
         guard heldUntil != nil || refusedEnd.map({ now < $0 }) == true, !holdsAddress, !isMoving else {
             missingSince = nil

@@ -1,16 +1,16 @@
-// Fitness: what this member can do for clients, as its shell and its checks say. Pure.
+// Fitness: how well this member can serve clients, according to the runtime and the health checks. Pure.
 
 struct Fitness: Sendable {
-    /// Workers and listeners do their work.
+    /// The workers and listeners are working.
     private var answersClients = true
     private var reachesGateway = true
-    /// The VIP's interfaces have one: clients can reach this node.
+    /// The VIP's interfaces have a link, so clients can reach this node.
     private(set) var hasLink = true
     /// The VIP's subnet isn't on this node's interface.
     private var isOffVIPLink = false
-    /// Servers that it reaches, as `Summary.Condition.reach`.
+    /// The share of servers that this member reaches, encoded as in `Summary.Condition.reach`.
     private var reach = 0
-    /// A view, a verdict or the servers changed since they were counted.
+    /// A view, an agreed health or the server list changed since `reach` was computed.
     private(set) var isReachStale = true
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
@@ -25,7 +25,7 @@ struct Fitness: Sendable {
         self.reachesGateway = reachesGateway
     }
 
-    /// - Returns: false when that is no news.
+    /// - Returns: whether the link state changed.
     mutating func link(isUp: Bool) -> Bool {
         defer { hasLink = isUp }
         return hasLink != isUp
@@ -35,8 +35,8 @@ struct Fitness: Sendable {
 
     mutating func reachChanged() { isReachStale = true }
 
-    /// One server more or less must not move the VIP: it counts whether this member reaches none, few or enough.
-    /// - Parameter reachable: servers that some member reaches.
+    /// Reduces the count to none, few or enough, so that a single server doesn't move the VIP.
+    /// - Parameter reachable: the number of servers that any member reaches.
     mutating func count(reached: Int, of reachable: Int) {
         reach = reached * 2 >= reachable ? 2 : reached > 0 ? 1 : 0
         isReachStale = false

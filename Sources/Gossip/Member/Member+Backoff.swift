@@ -1,26 +1,27 @@
-// Member+Backoff: when a campaign that is due waits.
+// Member+Backoff: postpones a campaign that is due, for two reasons.
 //
-// For disks. No vote counts before it is durable, and a busy or distant disk takes longer for that than an election
-// timeout. Who gives up in the meantime asks for a vote in the next term, which has to be written as well, and so on for
-// ever. So nobody begins a campaign while its own vote is being written; a candidate stays in its term for as long as votes
-// that may still elect it are; and its voters wait with it, as long as it hears them, and welcome no other campaign. That needs no
-// message of its own: a voter that is in the candidate's term, knows no leader there and hasn't refused is writing its vote,
-// whatever its version. A disk that hangs ends the wait: storage says so after some seconds, and such a voter refuses.
+// Slow disks. A vote counts only once it is durable, which can take longer than an election timeout on a busy or remote
+// disk. A candidate that timed out would request new votes in the next term, which are just as slow, and so on forever.
+// So no member starts a campaign while its own vote is being written. A candidate stays in its term while votes that
+// may elect it are being written. Its voters wait too, as long as it hears them, and refuse other pre-votes. This needs
+// no extra message and works with every version: a voter that is in the candidate's term, knows no leader and hasn't
+// refused must be writing its vote. A hung disk ends the wait, because storage reports a failure after a few seconds
+// and the voter then refuses.
 //
-// For better owners. Who can't serve clients (its fence or its interface fails, it isn't on the VIP's link, it only votes)
-// lets members go first that can, and campaigns only when none of them has come to lead within `deference`.
+// Better owners. A member can't serve clients if its fence or interface fails, it is off the VIP's link, or it is a
+// witness. Such a member campaigns only if no member that can serve clients is elected within `deference`.
 
 extension Member {
-    /// How long members that can serve clients get to be elected before one that can't tries.
+    /// How long a member that can't serve clients waits for a better one to be elected.
     static var deference: Duration { .seconds(2) }
 
-    /// How long a candidate waits for others' disks at most: as long as storage does (`Storage.silenceMax` in Node).
+    /// The longest that a candidate waits for voters' disks. Equals `Storage.silenceMax` in Node.
     static var writingMax: Duration { .seconds(5) }
 
-    /// The own term and vote aren't durable yet.
+    /// This member's term and vote aren't durable yet.
     var isWritingVote: Bool { !isDurable(vote.ticket) }
 
-    /// Whether a campaign that is due has to wait. It is due again soon.
+    /// Returns true, and rearms the election timer, if a due campaign must wait.
     mutating func postponesCampaign(now: Instant) -> Bool {
         if awaitsDisks(now: now) {
             electionTimer.restart(now: now)
@@ -40,7 +41,7 @@ extension Member {
         return isOpen && now < ballot.openedAt.advanced(by: Self.writingMax)
     }
 
-    /// As candidate: who is writing its vote, perhaps for this member.
+    /// As candidate: the peers that are writing a vote, possibly for this member.
     private func votersWriting(now: Instant) -> [MemberID] {
         configuration.peers.filter { peer in
             guard role == .candidate, ballot.isOpen(peer), let summary = present(peer, now: now) else { return false }
@@ -49,13 +50,13 @@ extension Member {
         }
     }
 
-    /// Whose disks an election waits for now, this member's own included.
+    /// The members whose disks the current election is waiting for, including this member.
     public func disksAwaited(now: Instant) -> [MemberID] {
         guard role != .leader, currentLeader == nil else { return [] }
         return votersWriting(now: now) + (isWritingVote ? [me] : [])
     }
 
-    /// Who has this member's vote, and still waits for its own disk or for other voters'.
+    /// The candidate that has this member's vote and is still waiting for its own disk or other voters' disks.
     public func candidateAwaited(now: Instant) -> MemberID? {
         guard role != .leader, currentLeader == nil, let candidate = vote.candidate, candidate != me else {
             return nil
@@ -63,13 +64,13 @@ extension Member {
         return isCampaigning(candidate, in: term, now: now) && isHearing(candidate) ? candidate : nil
     }
 
-    /// That member hears this one, by its last summary: otherwise no vote reaches it.
+    /// The peer's last summary shows that it receives this member's messages, so a vote would reach it.
     func isHearing(_ peer: MemberID) -> Bool {
         guard let summary = peers[peer.index].summary else { return false }
         return summary.echo > 0 && summary.echoAge < timing.summary * 3
     }
 
-    /// Another one's campaign has this member's vote, or will have it once that is written: a third one would only end it.
+    /// This member has voted, or is writing a vote, for another candidate. A new campaign would only disrupt that one.
     func isEngaged(besides candidate: MemberID, now: Instant) -> Bool {
         guard role == .follower, currentLeader == nil, vote.candidate.map({ $0 != candidate }) ?? false else {
             return false
@@ -77,41 +78,42 @@ extension Member {
         return isWritingVote || candidateAwaited(now: now) != nil
     }
 
-    /// As leader: the successor writes the end of the log, or its own vote, or waits for others'.
+    /// As leader: the successor is making progress. It is writing the last entries or its vote, or waiting for votes.
     func isOnItsWay(_ handover: PlannedMove.Handover, now: Instant) -> Bool {
         let target = peers[handover.target.index]
         guard isHeard(handover.target, now: now), let summary = target.summary else { return false }
         if summary.role == .candidate, summary.term > term {
             return now < handover.startedAt.advanced(by: Self.writingMax)
         }
-        // Operators' changes wait meanwhile, so not for a disk that may never answer.
+        // Operators' changes are blocked during a handover, so limit the wait for a disk that may never respond.
         return target.progress.matchIndex < log.lastIndex && now < handover.startedAt.advanced(by: .seconds(2))
     }
 
-    /// That member counts votes in that term, as it said last.
+    /// The member's recent summary shows it as a candidate in that term.
     func isCampaigning(_ candidate: MemberID, in term: UInt64, now: Instant) -> Bool {
         guard let summary = present(candidate, now: now) else { return false }
         return summary.role == .candidate && summary.term == term
     }
 
-    /// What that member says now. Three summaries' time: one may be lost, and who has died or was cut off since must not be waited for.
+    /// The member's summary, if it is less than three intervals old. That tolerates a lost summary without waiting for
+    /// a dead or partitioned member.
     private func present(_ member: MemberID, now: Instant) -> Summary? {
         let peer = peers[member.index]
         return peer.summaryAt.map { $0.duration(to: now) < timing.summary * 3 } == true ? peer.summary : nil
     }
 
-    /// This member can't serve clients as the owner of the VIP, and one that is there can.
+    /// This member couldn't serve clients as the VIP's owner, and a reachable member could.
     private func hasBetterOwner(now: Instant) -> Bool {
         configuration.hasVIP && !toldCondition.canOwn
             && successors(to: nil, now: now).contains {
                 guard let summary = peers[$0.index].summary else { return false }
-                // Who led until a moment ago is gone, or says soon what it is now.
+                // A peer whose last summary says leader is either gone or about to report its new role.
                 return summary.role != .leader && summary.condition.canOwn && !summary.isRecovering
             }
     }
 }
 
 extension Summary.Condition {
-    /// Clients find the VIP there, and are answered.
+    /// Clients could reach the VIP on that member and would be served.
     fileprivate var canOwn: Bool { answersClients && !isOffLink }
 }

@@ -1,12 +1,13 @@
-// Member+CatchUp: what a member gets that lags too far for the log, or can't hear the leader.
+// Member+CatchUp: syncs a member that is behind the start of the log or can't reach the leader.
 //
-// What is committed is the same everywhere, so any peer that knows more may bring it. Where the log begins too late, a
-// snapshot of the table takes the place of its entries; it is sent in chunks, each after the one before has arrived.
+// Committed entries are identical everywhere, so any peer that is further ahead may send them. If the entries were
+// compacted, the peer sends a snapshot of the table instead, one acknowledged chunk at a time.
 
 extension Member {
-    /// A member's term is never behind its log. Else it would take entries of a deposed leader behind those that replaced them, and
-    /// tell that leader that their logs match. A term with entries has had its leader: a candidate that went on in it might find
-    /// its votes enough among the members that those entries name.
+    /// Keeps this member's term at least as high as its log's. Otherwise it would append a deposed leader's entries
+    /// after the ones that replaced them, and report a match. A candidate also steps down on seeing entries of its own
+    /// term: that term has had a leader, and the candidate's votes might form a majority of the roster in those
+    /// entries.
     mutating func learn(entriesTerm: UInt64, now: Instant) {
         guard entriesTerm > term || entriesTerm == term && role == .candidate else { return }
         becomeFollower(term: entriesTerm, leader: nil, now: now)
@@ -14,7 +15,7 @@ extension Member {
 
     // MARK: Snapshots
 
-    /// - Parameter trailing: entries that stay behind it.
+    /// - Parameter trailing: how many applied entries stay in the log.
     mutating func takeSnapshot(trailing: UInt64) {
         guard let snapshot = currentSnapshot() else { return }
         persist([.snapshot(snapshot, discardsLog: false)])
@@ -26,7 +27,7 @@ extension Member {
         return Snapshot(lastIndex: appliedIndex, lastTerm: term, bytes: table.encode())
     }
 
-    /// Sends the next chunk to a peer whose next entry is gone from the log. Leaders and followers alike.
+    /// Sends the next snapshot chunk to a peer whose next entry was compacted. Followers do this too.
     mutating func continueSnapshot(to peer: MemberID) {
         if let version = peers[peer.index].wireVersion, version < table.wireVersion { return }
         if peers[peer.index].progress.snapshot == nil, let snapshot = currentSnapshot() {
@@ -79,7 +80,7 @@ extension Member {
 
     // MARK: Without the leader
 
-    /// Sends what is committed here to a peer that lags and doesn't hear the leader.
+    /// Sends committed entries to a lagging peer that can't reach the leader.
     mutating func catchUp(_ peer: MemberID, from applied: UInt64) {
         guard applied < appliedIndex else { return }
         if applied < log.baseIndex { return continueSnapshot(to: peer) }
@@ -90,7 +91,7 @@ extension Member {
     }
 
     mutating func receive(_ committed: Committed, now: Instant) {
-        // Only what follows directly on what is committed here; a leader has no need of it.
+        // Accept only entries that directly follow the commit index. A leader doesn't need them.
         let fresh = committed.entries.filter { $0.index > commitIndex }
         guard role != .leader, let first = fresh.first, first.index == commitIndex + 1 else { return }
         for (offset, entry) in fresh.enumerated() where entry.index != first.index + UInt64(offset) { return }
@@ -99,7 +100,7 @@ extension Member {
         commitIndex = first.index + UInt64(fresh.count) - 1
         verifiedIndex = max(verifiedIndex, commitIndex)
         applyCommitted(now: now)
-        // Each summary is answered with one datagram of entries: who still lags doesn't wait for the next one's time.
+        // Each summary fetches one datagram of entries, so send the next one at once while still behind.
         if freshSummaries(now: now).contains(where: { $0.applied > appliedIndex }) { nextSummary = now }
     }
 }

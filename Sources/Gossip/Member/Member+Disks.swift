@@ -1,23 +1,24 @@
-// Member+Disks: what goes on while disks are full, fail or stand still. DESIGN.md ("Without a disk") says what may, and why.
+// Member+Disks: behaviour while disks are full, failing or stalled. See "Without a disk" in DESIGN.md.
 //
-// A member whose disk fails gives no votes. All else it does as with a slow one: it takes entries, applies what a majority has,
-// and says how much of it is on its own disk. A leader leads on, and hands over once a member whose disk works can be elected.
+// A member with a failing disk doesn't vote. Otherwise it acts as with a slow disk: it accepts entries, applies the
+// committed ones, and reports its durable index. A leader continues, and hands over once a member with a working disk
+// can be elected.
 //
-//              for `patience`, what a leader appended isn't on a majority's disks
-//   agreeing ───────────────────────────────────────────────────────────────────────▶ stuck: operators' changes are refused,
-//       ▲                                                                                │   verdicts are presumed
-//       └──────────────────────────────────── it is committed ───────────────────────────┘
+//                no commit for `CommitWatch.timeout`
+//   committing ─────────────────────────────────────▶ stuck: operators' changes are refused, and the leader
+//       ▲                                               │    applies server health locally ("presumes" it)
+//       └────────────── an entry is committed ──────────┘
 
-/// As leader: whether a majority's disks take what it appends.
+/// As leader: detects that appended entries aren't reaching a majority's disks.
 struct CommitWatch: Sendable {
-    /// Two writes of a slow disk, the one under way and the next, and some more.
+    /// Covers two writes of a slow disk (the current one and the next), plus a margin.
     private static let patience = Duration.seconds(2)
 
     private var waitingSince: Instant?
     private(set) var isStuck = false
 
-    /// - Parameter isWaiting: something isn't committed yet.
-    /// - Returns: true when it has just got stuck.
+    /// - Parameter isWaiting: the log has uncommitted entries.
+    /// - Returns: true at the moment when commits become stuck.
     mutating func look(isWaiting: Bool, now: Instant) -> Bool {
         guard isWaiting else {
             self = CommitWatch()
@@ -32,22 +33,22 @@ struct CommitWatch: Sendable {
 }
 
 extension Member {
-    // MARK: Whose disks work
+    // MARK: Failing disks
 
-    /// Members whose disks can't be written, as far as this one knows. A leader other than this member doesn't say.
+    /// The voters whose disks are known to be unwritable. A leader's summaries don't carry this flag.
     public var failingDisks: [MemberID] {
         configuration.roster.voters.filter {
             $0 == me ? storageFault != nil : peers[$0.index].summary?.condition.canWrite == false
         }
     }
 
-    /// Too few disks take votes and changes: nobody can be elected, and nothing agreed on.
+    /// Too few disks work to elect a leader or commit a change.
     public var lacksDisks: Bool {
         let failing = failingDisks
         return commits.isStuck || !configuration.roster.isMajority { !failing.contains($0) }
     }
 
-    /// Why nothing can be agreed on now, with the disks that are in the way; nil when it can.
+    /// A message that names the disks that block commits; nil if enough disks work.
     public func disksProblem(now: Instant) -> String? {
         guard lacksDisks else { return nil }
         let late = configuration.roster.voters.filter {
@@ -62,13 +63,13 @@ extension Member {
 
     private func isLate(_ peer: MemberID) -> Bool { peers[peer.index].progress.matchIndex < log.lastIndex }
 
-    // MARK: The own disk
+    // MARK: This member's disk
 
     mutating func diskFailed(_ reason: String, now: Instant) {
         note(.storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again")
         if role == .leader, !breaks(.leaderNeedsDisk) {
             guard move.handover == nil else { return }
-            // Whether the others' disks work shows in what becomes of it.
+            // This entry is committed only if the other members' disks work.
             appendAsLeader(.establish, request: nil)
             sendAppends(now: now)
         } else if role != .follower {
@@ -78,20 +79,20 @@ extension Member {
 
     // MARK: Without a majority's disks
 
-    /// As leader, in every step.
+    /// Called in every step of a leader.
     mutating func watchCommits(now: Instant) {
         if commits.look(isWaiting: commitIndex < log.lastIndex, now: now) { dueVerdicts.insertAll() }
-        // By then the log says of every server what the members see.
+        // The log has caught up with the members' views of every server.
         if !commits.isStuck, dueVerdicts.isEmpty, appliedIndex == log.lastIndex { endPresumptions() }
     }
 
-    /// As leader: something was committed.
+    /// As leader: the commit index advanced.
     mutating func commitProgressed() {
         if commits.isStuck { dueVerdicts.insertAll() }
         commits = CommitWatch()
     }
 
-    /// Acts on what a majority of the members sees, as long as it can't be agreed on.
+    /// Applies the majority view of server health locally while it can't be committed.
     mutating func presumeVerdicts(now: Instant) {
         let live = liveVoters(now: now)
         for server in dueVerdicts.take(of: servers) {
@@ -109,9 +110,9 @@ extension Member {
         if table.endPresumptions() { tableChanged() }
     }
 
-    /// As leader, whom no majority has answered for too long, and who stays since nobody could be elected in its place: whether
-    /// it sends no rounds. Who heard them would wait for it, and look for no other leader once the disks are back. It goes on
-    /// when a majority says that it hears this member.
+    /// Whether a leader that has lost its quorum must suspend heartbeats. Such a leader stays in office because too few
+    /// disks work to elect another. Followers that received its heartbeats would not elect a replacement after their
+    /// disks recover. Heartbeats resume when a majority reports that it hears this member.
     mutating func standsAlone(now: Instant) -> Bool {
         guard now >= quorumDeadline else {
             aloneSince = nil
@@ -122,7 +123,7 @@ extension Member {
         return !configuration.roster.isMajority { peer in
             if peer == me { return true }
             guard let summaryAt = peers[peer.index].summaryAt, summaryAt > since else { return false }
-            // One that has forgotten its vote may have deposed this leader with it.
+            // A recovering peer may have cast, and forgotten, a vote that deposed this leader.
             return summaryAt.duration(to: now) < timing.summary * 3 && isHearing(peer)
                 && peers[peer.index].summary?.isRecovering == false
         }

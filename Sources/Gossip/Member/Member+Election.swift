@@ -1,16 +1,19 @@
-// Member+Election: who leads. Raft's election with pre-vote, check-quorum and stickiness.
+// Member+Election: Raft's leader election with pre-vote, check-quorum and leader stickiness.
 //
 //              election timeout            majority of pre-votes          majority of votes, own vote durable
 //   follower ─────────────────▶ pre-candidate ─────────────────▶ candidate ─────────────────▶ leader
 //      ▲   ▲                        │                               │  ▲                        │
 //      │   └── heartbeat of the term's leader, or a higher term ────┘  │ timeoutNow (transfer)  │
-//      └────────── a higher term, or no majority answers for electionTimeoutMax ───────────────┘ (unless nobody could be elected)
+//      └────────── a higher term, or no majority responds for electionTimeoutMax ──────────────┘
+//                  (unless no other member could be elected)
 //
-// Promises: a member that answered a round of a leader, or has just started, neither votes nor campaigns for
-// electionTimeoutMin, whatever its term is by then (stickiness; the lease rests on it). Exceptions: the leader asked
-// for the transfer, or is known to have let go. No vote leaves before it is durable. Who starts with an empty disk has
-// forgotten what it voted and acknowledged: it takes no part until a leader has brought it up to date, unless all members are
-// here and too few remember more (a new cluster). When a campaign that is due waits: Member+Backoff.swift.
+// A member that acknowledged a heartbeat round, or has just started, promises neither to vote nor to campaign for
+// electionTimeoutMin, even if its term changes. The lease depends on this stickiness. The promise is void if the leader
+// requested a transfer or is known to have released the VIP. No vote is sent before it is durable.
+//
+// A member that starts with an empty disk may have lost votes and acknowledged entries. It stays out of elections until
+// a leader has synced it, unless all members are reachable and too few of them have any state (a new cluster).
+// Member+Backoff.swift decides when a campaign is postponed.
 
 extension Member {
     /// The leader of this term, if it is known.
@@ -20,12 +23,13 @@ extension Member {
         !move.hasResigned && mayVote && configuration.roster.votes(me) && (!isRecovering || !someoneRemembers)
     }
 
-    /// Whether or not it is a member by its own log, which may be behind the candidate's.
+    /// Doesn't require membership, because this member's log may be behind the candidate's.
     private var mayVote: Bool {
         storageFault == nil && !isMisplaced && (!isRecovering || knowsAll || breaks(.votesForgetful))
     }
 
-    /// Who has to be here before anything begins anew: those that vote by the log, if there is one, and those that the file names.
+    /// The nodes that must be reachable to bootstrap: the voters in the log, if any, and the nodes in the
+    /// configuration.
     var founders: [MemberID] {
         configuration.roster.members.filter { member in
             configuration.roster.votes(member)
@@ -33,9 +37,10 @@ extension Member {
         }
     }
 
-    /// Too few members remember enough to elect a leader, and all of them are here: what they know together is all there is left
-    /// to know. So a new cluster begins, and so one goes on that has lost most of its disks. Whoever isn't here may be a cluster
-    /// that these were added to. A vote on this member's disk shows that all were here in its last life.
+    /// Lets a recovering member vote once all members are reachable and too few have state to elect a leader. Together
+    /// they then hold all remaining state. This bootstraps a new cluster, and revives one that lost most of its disks.
+    /// All are required because an unreachable node may belong to an existing cluster that these nodes were added to. A
+    /// vote on this member's disk proves that all were reachable in its previous run.
     mutating func countMemories(now: Instant) {
         let roster = configuration.roster
         guard isRecovering, !knowsAll, roster.votes(me), !roster.isMajority(remembers) else { return }
@@ -49,7 +54,7 @@ extension Member {
         trustMemories()
     }
 
-    /// Else each of two files might begin a cluster of its own.
+    /// Whether a member's configuration lists the same nodes. Two different lists might each bootstrap a cluster.
     func hasSameFile(_ member: MemberID) -> Bool {
         let peer = peers[member.index]
         if member == me || configuration.wanted.isEmpty || peer.wireVersion.map({ $0 < WireVersion.members }) ?? false {
@@ -65,13 +70,13 @@ extension Member {
         takeRoster()
     }
 
-    /// A new cluster begins once all its nodes are here: those that haven't been heard. Empty where that isn't what it waits for.
+    /// The unreachable nodes that a new cluster needs before it bootstraps. Empty if it isn't waiting to bootstrap.
     public func awaitedFounders(now: Instant) -> [MemberID] {
         guard isRecovering, !knowsAll, !someoneRemembers, configuration.roster.votes(me) else { return [] }
         return founders.filter { $0 != me && !isFresh(peers[$0.index].summaryAt, now: now) }
     }
 
-    /// By an operator's word it begins without them, here and at all that are here.
+    /// Bootstraps without the missing nodes at an operator's request, and tells the reachable peers to do the same.
     mutating func begin() {
         begins = currentLeader == nil
         if !begins { return }
@@ -79,23 +84,24 @@ extension Member {
         for peer in configuration.peers where speaksOfMembers(peer) { send(.begin, to: peer) }
     }
 
-    /// Who has forgotten what it stored leaves the lead to a member that hasn't.
+    /// Some voter still has its state. A recovering member then doesn't campaign.
     private var someoneRemembers: Bool { configuration.roster.voters.contains { remembers($0) } }
 
     private func remembers(_ member: MemberID) -> Bool { peers[member.index].summary?.isRecovering == false }
 
-    /// It remembers, and has had a summary of this member's present life: it knows what its vote is worth (`areEnough`).
+    /// The candidate has its state and has received a summary from this run, so it knows that this member is recovering
+    /// and counts the vote accordingly (`areEnough`).
     private func knowsBetter(_ candidate: MemberID, now: Instant) -> Bool {
         guard remembers(candidate), let echo = peers[candidate.index].summary?.echo else { return false }
         return echo > 0 && echo >= startedAt.nanoseconds / 1000 && echo <= now.nanoseconds / 1000
     }
 
-    /// The next one that this member may campaign in: also its own vote may be in somebody's hands (`votesFromTerm`).
+    /// The next term in which this member may campaign. `votesFromTerm` also applies to its vote for itself.
     private var nextTerm: UInt64 { max(term + 1, votesFromTerm) }
 
     // MARK: Transitions
 
-    /// - Parameter leader: the leader of that term, if its heartbeat brought us here.
+    /// - Parameter leader: the leader of that term, if its heartbeat caused this transition.
     mutating func becomeFollower(term newTerm: UInt64, leader: MemberID?, now: Instant) {
         let wasLeader = role == .leader
         role = .follower
@@ -154,7 +160,8 @@ extension Member {
         persistVote()
         ballot = Ballot(me: me, ownTicket: vote.ticket, now: now)
         note(.termStarted, "\(configuration.name(me)) starts an election for term \(term)")
-        // The requests may leave before the own vote is durable: it isn't counted until then.
+        // The requests may be sent before this member's own vote is durable, because that vote isn't counted until
+        // then.
         requestVotes(now: now)
     }
 
@@ -182,8 +189,8 @@ extension Member {
 
     private func isElected(now: Instant) -> Bool { areEnough(now: now, votes: ballot.has) }
 
-    /// Who has forgotten can't tell whether this log has all that was committed with its help. Where a majority takes such votes,
-    /// it takes those of all that are here and remember, too.
+    /// Whether these votes elect this member. A recovering voter can't check that the log has every entry that it
+    /// helped to commit. If the majority depends on such votes, all live voters that have their state must agree too.
     func areEnough(now: Instant, votes: (MemberID) -> Bool) -> Bool {
         guard configuration.roster.isMajority(votes) else { return false }
         let hasForgotten = { (member: MemberID) in peers[member.index].summary?.isRecovering == true }
@@ -192,13 +199,13 @@ extension Member {
     }
 
     mutating func campaignElapsed(now: Instant) {
-        // Whose vote was missing may be gone by now.
+        // A voter whose vote was still needed may have become unreachable.
         countVotes(now: now)
         if role == .leader { return }
         let due = max(electionTimer.endsAt, promisedUntil)
         if now >= due {
-            // Who wakes this late was stopped, and with the whole machine perhaps the leader too: its next round gets the
-            // chance to arrive. Once, or a node that is always late would never campaign.
+            // A timer this late means that the process was frozen, possibly together with the leader. Wait for the next
+            // heartbeat, but only once: otherwise a node that is always late would never campaign.
             if currentLeader != nil, !hadGrace, now >= due.advanced(by: timing.heartbeat) {
                 hadGrace = true
                 return electionTimer.end(at: now.advanced(by: timing.heartbeat * 2))
@@ -208,10 +215,10 @@ extension Member {
         if role != .follower, now >= ballot.askAgainAt { requestVotes(now: now) }
     }
 
-    /// Asks everyone who hasn't granted yet; repeated each heartbeat, since datagrams get lost.
+    /// Requests the votes that are still missing. Repeated every heartbeat interval, because datagrams get lost.
     private mutating func requestVotes(now: Instant) {
         ballot.askAgainAt = now.advanced(by: timing.heartbeat)
-        // Who is asked in a planned move deposes the leader: not while this member's own disk keeps it from taking over.
+        // In a transfer the first request deposes the leader, so wait until this member's own vote is durable.
         if move.isTakingOver, isWritingVote { return }
         let isPreVote = role == .preCandidate
         let request = VoteRequest(
@@ -234,16 +241,17 @@ extension Member {
         if request.isPreVote {
             let isWelcome = request.term > term && !isPromised && mayVote && !isEngaged(besides: candidate, now: now)
             let granted = isWelcome && isCovered
-            // Whoever asks first goes first: two campaigns at once would split the votes, and neither would win.
+            // Let the first candidate go first. Two simultaneous campaigns would split the vote.
             if granted { electionTimer.makeWay(until: now.advanced(by: timing.heartbeat * 2)) }
             if isWelcome, !isCovered, let offer = offer(for: request) { send(offer, to: candidate) }
             let reply = VoteReply(term: granted ? request.term : term, isPreVote: true, granted: granted, answers: [])
             return send(.voteReply(reply), to: candidate)
         }
-        // A promise kept means as well: not even the term moves, or a node that returns would depose a leader.
+        // A promise also keeps the term unchanged. Otherwise a returning node would depose the leader.
         if request.term > term, isPromised || !mayVote { return }
         if request.term > term, !isFree {
-            // The vote for this term may be given away: let the candidate try the next one at once.
+            // This member may already have voted in that term. Refuse, so that the candidate tries the next one at
+            // once.
             let reply = VoteReply(term: request.term, isPreVote: false, granted: false, answers: [])
             return send(.voteReply(reply), to: candidate)
         }
@@ -254,7 +262,7 @@ extension Member {
             let reply = VoteReply(term: term, isPreVote: false, granted: false, answers: [])
             return send(.voteReply(reply), to: candidate)
         }
-        // Who campaigned for a transfer in vain, or led, can have come to this term within its promise.
+        // A former leader, or the target of a failed transfer, can be in this term while its promise still holds.
         if isPromised, !breaks(.voteUnstickyInTerm) { return }
         grantVote(to: candidate, now: now)
     }
@@ -263,7 +271,8 @@ extension Member {
         if vote.candidate != candidate {
             vote.give(to: candidate)
             persistVote()
-            // Once: one that hears nobody asks again and again, and must not keep its voters from campaigning.
+            // Only for the first request: a candidate that receives nothing keeps asking, and must not block its
+            // voters' own campaigns.
             electionTimer.restart(now: now)
         } else {
             persistVoteIfDirty()
@@ -278,7 +287,7 @@ extension Member {
     }
 
     mutating func receive(_ reply: VoteReply, from voter: MemberID, now: Instant) {
-        // Late answers don't take a follower away from its leader.
+        // Late replies must not separate a follower from its leader.
         guard role != .follower else { return }
         let isPreGrant = reply.isPreVote && reply.granted
         if reply.term > term, !isPreGrant {
@@ -298,7 +307,7 @@ extension Member {
         }
     }
 
-    /// Somebody else asked for this term's votes, too. Who is first among the members tries again first.
+    /// Handles a split vote. Members retry in the order of their indices.
     private mutating func refused(_ reply: VoteReply, by voter: MemberID, now: Instant) {
         guard role == .candidate, !reply.isPreVote, reply.term == term else { return }
         ballot.refuse(voter)
@@ -309,7 +318,8 @@ extension Member {
 
     private func statement(_ reply: VoteReply, now: Instant) -> [AnswerRecord.Answer] {
         reply.answers.filter { $0.leader != me }.map {
-            // The age was taken when the vote was given; the reply's way makes the answer look later, never earlier.
+            // The age was measured when the vote was granted. Network delay makes the acknowledgement look later, which
+            // is safe.
             AnswerRecord.Answer(
                 leader: $0.leader, term: $0.term, isGated: $0.isGated, bond: $0.bond ?? timing.bond,
                 at: now.advanced(by: .zero - $0.age))
@@ -321,7 +331,7 @@ extension Member {
         becomeLeader(now: now)
     }
 
-    /// The own term and vote became durable.
+    /// Called when this member's term and vote have become durable.
     mutating func votePersisted(now: Instant) {
         if move.isTakingOver { requestVotes(now: now) }
         countVotes(now: now)
@@ -334,17 +344,17 @@ extension Member {
             ticket: persist([.vote(term: term, votedFor: vote.candidate.map { configuration.name($0) })]))
     }
 
-    /// A new term alone needs no haste: without a vote in it, forgetting it is harmless.
+    /// Writes a changed term lazily. Losing a term in which no vote was granted is harmless.
     mutating func persistVoteIfDirty() {
         if vote.isDirty, storageFault == nil { persistVote() }
     }
 
     // MARK: Leading
 
-    /// A majority has answered lately enough that no other leader can be (check-quorum).
+    /// A majority has responded so recently that no other leader can exist (check-quorum).
     func leadsWithQuorum(now: Instant) -> Bool { role == .leader && now < quorumDeadline }
 
-    /// When this leader steps down unless a majority answers.
+    /// When this leader steps down unless a majority responds.
     var quorumDeadline: Instant {
         lease.quorumDeadline(configuration.roster, patience: timing.electionTimeoutMax)
     }
@@ -352,7 +362,7 @@ extension Member {
     mutating func leaderElapsed(now: Instant) {
         watchCommits(now: now)
         if now >= quorumDeadline, !breaks(.noCheckQuorum) {
-            // It was stopped, and so couldn't hear any answer: one more round before it gives up.
+            // The leader was frozen and couldn't receive replies. It sends one more round before it steps down.
             if aloneSince == nil, !hadGrace, now >= nextHeartbeat.advanced(by: timing.heartbeat) {
                 hadGrace = true
                 lease.giveGrace(until: now.advanced(by: timing.electionTimeoutMin))

@@ -1,25 +1,25 @@
-// Member+Fitness: a leader that should not lead hands over. DESIGN.md ("Who should lead") says why.
+// Member+Fitness: a leader hands over to a fitter or preferred follower. See "Who should lead" in DESIGN.md.
 //
-// Members gossip their condition: whether they answer clients (fence, workers, listeners), whether they reach their
-// gateway, and how many servers. A leader that has been strictly less fit than a follower for `fitnessHold` hands over
-// to the fittest. A leader that came to lead that way stays for `holdDown` unless it can't answer clients at all, so
-// that two nodes with failing checks don't pass the VIP to and fro. A link that is down is certain: it is told at once,
-// and needs no `fitnessHold`. Priorities (none by default) move the lead to an equally fit follower of higher priority
-// after `preemptHold`, and later each time that this one has gone away again.
+// Members gossip their condition: whether they can serve clients (fence, workers, listeners), whether they reach their
+// gateway, and how many servers they reach. A leader that has been strictly less fit than a follower for `fitnessHold`
+// hands over to the fittest one. The successor then stays for `holdDown` unless it can't serve clients at all, so that
+// the VIP doesn't flap between two nodes with failing checks. A lost link is unambiguous: it is announced at once and
+// skips `fitnessHold`. Priorities (none by default) move leadership to an equally fit follower of higher priority after
+// `preemptHold`. That delay grows each time the follower goes away.
 //
-// A member that only votes (a witness) never takes the VIP. It leads where nobody else can, so that changes are agreed on and
-// others are brought up to date, and hands over to the first that may own the VIP.
+// A witness (`votesOnly`) never takes the VIP. It leads only when no other member can, so that changes are committed
+// and other members are synced, and hands over to the first member that may own the VIP.
 
 extension Member {
     static var holdDown: Duration { .seconds(10) }
 
-    /// A leader without a link goes on for one summary more: where a whole switch died, the others tell it meanwhile.
+    /// A leader without a link waits for one summary interval. If the whole switch failed, its peers report that too.
     private var hold: Duration {
         fitness.hasLink
             ? configuration.leadership.fitnessHold : min(timing.summary, configuration.leadership.fitnessHold)
     }
 
-    /// How fit this member is, as it tells its peers.
+    /// This member's fitness.
     public var condition: Summary.Condition {
         var condition = fitness.condition(
             fence: fence, isGateNeeded: configuration.hasVIP && configuration.fencing == .gate)
@@ -27,16 +27,16 @@ extension Member {
         return condition
     }
 
-    /// The same for peers: who only votes is of no use to clients, which a leader understands whose file doesn't say so, or
-    /// whose version doesn't know it.
+    /// The condition that is sent to peers. A witness reports that it can't serve clients, so that a leader avoids it
+    /// even if the leader's configuration or version doesn't know about `votesOnly`.
     var toldCondition: Summary.Condition {
         var told = condition
         if configuration.isAside(me) { told.answersClients = false }
         return told
     }
 
-    /// Who may take over, of those heard lately whose disks work: `target`, or any but those off the VIP's link where another
-    /// one isn't.
+    /// The reachable members with working disks that may take over, limited to `target` if given. Members that are off
+    /// the VIP's link are included only if all candidates are.
     func successors(to target: MemberID?, now: Instant) -> [MemberID] {
         let heard = configuration.peers.filter {
             isHeard($0, now: now) && (target == nil || $0 == target) && !configuration.isAside($0)
@@ -52,7 +52,8 @@ extension Member {
         nextSummary = now
     }
 
-    /// Own observations against what anyone who is heard from reaches: what a dead member saw last says nothing.
+    /// Compares the servers that this member reaches with those that any live member reaches. Dead members' views are
+    /// ignored.
     mutating func countReach() {
         guard fitness.isReachStale else { return }
         let live = views.indices.filter { $0 != me.index && peers[$0].wasAlive }
@@ -71,10 +72,10 @@ extension Member {
         fitness.count(reached: reached, of: reachable)
     }
 
-    /// As leader: looks whether another member should lead, and hands over when it has long enough.
+    /// As leader: hands over once another member has been fitter or preferred for long enough.
     mutating func moveOn(now: Instant) {
         guard move.handover == nil, !move.hasResigned else { return }
-        // With its own disk in doubt, the others' have to have proved that they work.
+        // If this member's disk is failing, a commit must first prove that the other disks work.
         if lacksDisks || storageFault != nil && commitIndex < log.lastIndex { return preemption.end() }
         let mine = toldCondition
         let followers = successors(to: nil, now: now).filter { peers[$0.index].summary != nil }
@@ -102,14 +103,15 @@ extension Member {
 
     private static var preemptHoldMax: Duration { .seconds(600) }
 
-    /// How long a preferred follower has to be there. One that keeps going away would take the VIP with it each time.
+    /// How long a preferred follower must be stable before it takes over. Backs off, so that a flapping node doesn't
+    /// take the VIP down with it each time.
     func preemptHold(for member: MemberID, now: Instant) -> Duration {
         let (hold, losses) = (configuration.leadership.preemptHold, peers[member.index].losses)
         if losses.count(now: now) < 2 { return hold }
         return losses.trial(max(hold, .seconds(1)), atMost: Self.preemptHoldMax, now: now)
     }
 
-    /// As leader: the preferred followers that have to wait for longer, with how often they went away in the last hour.
+    /// As leader: the preferred followers whose preemption is delayed, with their outages in the last hour.
     public func heldBack(now: Instant) -> [(member: MemberID, losses: Int, wait: Duration)] {
         guard role == .leader else { return [] }
         return configuration.peers.compactMap { peer in
@@ -122,15 +124,14 @@ extension Member {
     }
 
     private func patience(_ mine: Summary.Condition, priority: Duration) -> Preemption.HoldTimes {
-        // One that only votes hands over at once, but again only after a while if nobody could take over.
+        // A witness hands over at once. After a failed handover it waits before it retries.
         let isAtOnce = configuration.isAside(me) && move.failedTarget == nil
         return Preemption.HoldTimes(
             fitness: isAtOnce ? .zero : hold, priority: priority,
             hasHoldDown: !isAtOnce && mine.answersClients && !mine.isOffLink)
     }
 
-    /// Who should take over first: the fittest, not the one that has just failed to if there is another, the preferred, the
-    /// most up to date.
+    /// Orders successors by fitness, then by not having failed the last handover, then by priority, then by log length.
     func rank(_ member: MemberID) -> (Summary.Condition, Int, Int, UInt64) {
         let condition =
             peers[member.index].summary?.condition

@@ -1,50 +1,50 @@
-// Member+Flows: connections that outlive a move of the VIP, planned or not.
+// Member+Flows: keeps client connections alive across a planned or unplanned VIP move.
 //
-//   n1 leads ──timeoutNow, keepsFlows──▶ n2 campaigns, leads: forwards to n1 what began elsewhere
-//      │ n2's first heartbeat: `.yield`: n1 answers no ARP any more, serves what still reaches it
+//   n1 leads ──timeoutNow, keepsFlows──▶ n2 campaigns and leads; it forwards packets of unknown connections to n1
+//      │ on n2's first heartbeat, `.yield`: n1 stops answering ARP and serves the packets that still reach it
 //      ▼
-//   n1 drains, says so in its summaries (drainedTerm: the term it led) ── `.drained` ──▶ summary says 0, n2 stops
-//      │ once everybody must have heard that: what came to n1 meanwhile may have been for an earlier owner
+//   n1 drains, and its summaries carry the term it led (drainedTerm) ── `.drained` ──▶ drainedTerm is 0, n2 stops
+//      │ once all peers must know; until then n1 may have to forward packets for an earlier owner
 //      ▼
 //   `.drop`
 //
-// Who lost the lead because it stood still for a moment, or wasn't heard, has connections as well. The new leader expects
-// that, and sends it what nobody else knows from the first moment, for as long as an election may take; the old one
-// says that it drains as soon as it is awake, and yields when it hears its successor. A packet on the way to one that is
-// still asleep, or dead, is lost and sent again; a reset would be final.
+// A leader that was deposed after a brief stall or packet loss also has live connections. So a new leader forwards
+// unknown packets to its predecessor from the start, for one election timeout. The old leader announces that it drains
+// as soon as it runs again, and yields when it hears its successor. A packet sent to a frozen or dead node is lost and
+// retransmitted, whereas a reset would end the connection.
 //
-// Moves may follow each other before the first one's connections are over. Then each node that has some of an earlier
-// term passes on what it doesn't know to the one that drains a still earlier term: the owner first, then down the terms.
-// Terms only go down on the way, so no packet goes in circles.
+// The VIP may move again while connections are still draining. The nodes then form a chain: the owner first, then the
+// draining nodes by descending term. Each forwards unknown packets to the next. Terms only decrease, so packets can't
+// loop.
 //
-// A node that comes to own the VIP again is at the head of the chain and, until its next summary, lower down, too: what it
-// owned before, clients send to the node before it until they hear who owns the VIP, and that one must pass it back. So
-// each node looks at who sent a packet. What comes from a node further down goes on below that one, for it has been
-// there; what comes from one further up goes on below this node, past those that have led since: they are further up, too.
-// n1, n3 and n2 own the VIP one after the other, then n1 again:
+// A node that owns the VIP again is at the head of the chain and, until its next summary, also further down. Clients
+// send to the previous owner until they learn of the move, and that node must pass their packets back. So the next hop
+// depends on the sender. A packet from a node further down continues below that node, which has already seen it. A
+// packet from a node further up continues below this node, and skips nodes that have led since, because they are
+// further up too. For example, n1, n3 and n2 own the VIP in turn, then n1 again:
 //
 //   client ─▶ n1, owner again ──▶ n2 ─ (from n1: not back to it) ─▶ n3
-//   client ─▶ n2, which it takes for the owner ──▶ n1, if it is n1's ─ (from n2: what is below that) ─▶ n3
+//   client ─▶ n2, by a stale ARP entry ──▶ n1, which serves its own ─ (from n2: continue below n2) ─▶ n3
 
 extension Member {
-    /// In a move to this member (nil: to anyone) connections can go on: both have a gate, one to be silent behind, one to
-    /// forward with, and they are neighbours. Without a link here nothing that is forwarded arrives.
+    /// Whether connections survive a move to `target` (nil: any successor). Both nodes must be on the same link and
+    /// have a gate: the old owner to suppress ARP, the new one to forward. This node's link must be up.
     public func movesKeepFlows(to target: MemberID?, now: Instant) -> Bool {
         let candidates = successors(to: target, now: now)
         return hasGate && fitness.hasLink && configuration.hasVIP && !candidates.isEmpty
             && candidates.allSatisfy(isGatedNeighbour)
     }
 
-    /// It can forward to this member, and this member to it.
+    /// The peer has a gate and is on the same link, so packets can be forwarded in both directions.
     func isGatedNeighbour(_ peer: MemberID) -> Bool {
         peers[peer.index].summary?.condition.hasGate ?? false && !offLink.contains(peer)
     }
 
-    /// How long packets still go to a draining member that isn't heard of, and connections are worth keeping for a member
-    /// that lost the VIP. Their clients send again and again meanwhile.
+    /// How long packets are still forwarded to an unreachable draining member, and how long a member that lost the VIP
+    /// keeps its connections. Clients retransmit during this time.
     static var flowPatience: Duration { .seconds(3) }
 
-    /// As the new leader after a planned move: what the old one keeps is forwarded from the first moment.
+    /// As the new leader after a planned move: forwards to the draining members from the start.
     mutating func takeOverFlows(by transfer: PlannedMove.Transfer) {
         for peer in configuration.peers {
             let known = peers[peer.index].flows.drainedTerm
@@ -52,7 +52,7 @@ extension Member {
         }
     }
 
-    /// The same after any other election, for what the last leader may keep.
+    /// As the new leader after any other election: assumes that the previous leader still has connections.
     mutating func expectFlows(now: Instant) {
         guard let last = configuration.peers.max(by: { peers[$0.index].flows.ledTerm < peers[$1.index].flows.ledTerm }),
             peers[last.index].flows.mayHaveMore(than: lastLedTerm), isGatedNeighbour(last)
@@ -60,13 +60,13 @@ extension Member {
         peers[last.index].flows.expect(until: now.advanced(by: timing.electionTimeoutMax))
     }
 
-    /// The term whose connections this member is about to keep: deposed, it hasn't heard its successor yet. Were
-    /// it silent about that, a summary of these milliseconds would end the forwarding that has just begun.
+    /// The term whose connections this deposed member will keep once it hears its successor; 0 for none. Summaries must
+    /// already report it, or the successor would stop the forwarding that it has just started.
     var yieldingTerm: UInt64 {
         hasGate && move.keepsFlows(of: lastLedTerm, isHolding: fence.heldUntil != nil) ? lastLedTerm : 0
     }
 
-    /// Tells the fence where packets go that belong to no connection of this node, when that changes.
+    /// Sends the fence the route for packets of unknown connections whenever that route changes.
     mutating func forwardFlows(now: Instant) {
         for peer in configuration.peers { peers[peer.index].flows.elapse(now: now) }
         guard hasGate else { return }
@@ -77,10 +77,10 @@ extension Member {
     }
 
     private func flowRoute(now: Instant) -> FlowRoute? {
-        // The votes are still out, but the fence needs a moment to be ready for what it takes over.
+        // A transfer's target sets its route while votes are pending, because the fence needs time to install it.
         let transfer = move.transfer
         let isHead = role == .leader || transfer?.keepsFlows ?? false
-        // Deposed in a move, it stays the owner until it hears its successor, and what reaches it goes where it went.
+        // A leader that is deposed in a move keeps the VIP and its route until it hears its successor.
         let below = isHead ? term : max(move.servedTerm, fence.heldUntil == nil ? 0 : lastLedTerm)
         let drained = configuration.peers.map { peer -> (peer: MemberID, term: UInt64) in
             let known = peers[peer.index].flows.drainedTerm
@@ -97,25 +97,25 @@ extension Member {
             if let place = chain.firstIndex(of: sender), !hasRisen(sender) {
                 return chain[(place + 1)...].first { !hasRisen($0) }
             }
-            // With nobody else to ask, one that has risen may know more.
+            // If no other node is left, try one that has led since.
             return chain.first { $0 != sender && !hasRisen($0) } ?? (chain.contains(sender) ? sender : nil)
         }
         let detours = configuration.peers.map { FlowRoute.Detour(from: $0, to: next($0)) }.filter { $0.to != first }
         return FlowRoute(first, detours: detours)
     }
 
-    /// What its kernel and fence serve is served while its main process stands still.
+    /// The peer may still serve connections. Its kernel and fence keep working while its main process is stalled.
     private func mayServe(_ peer: MemberID, now: Instant) -> Bool {
         peers[peer.index].flows.isExpected
             || peers[peer.index].aliveAt.map { $0.duration(to: now) < max(Self.flowPatience, timing.silence) } ?? false
     }
 
-    /// This member serves or passes on packets for the VIP, which another one owns.
+    /// This member serves or forwards packets for a VIP that another member owns.
     public var keepsFlows: Bool { move.keepsFlows }
 
-    /// The kept connections are over.
+    /// The connections that were kept after a move have ended.
     mutating func drained(now: Instant) {
-        // Three summaries: one may be lost.
+        // Wait three summary intervals, because a summary may be lost.
         if move.drained(until: now.advanced(by: timing.summary * 3)) { nextSummary = now }
     }
 

@@ -1,33 +1,34 @@
-// Member+Gossip: summaries, views, who is alive, verdicts, suspicion.
+// Member+Gossip: summaries, health views, peer liveness, agreed server health and suspected servers.
 //
-// A summary goes to each peer every 100 ms (more with slow heartbeats) and says what is known here: each view's
-// version, how long ago each member gave a sign of life, how far the log is applied. Whoever knows more sends it.
-// Changes of the own view are pushed at once; the summaries repair what got lost and reach around broken links.
+// Each peer gets a summary every 100 ms (less often with slow heartbeats). The summary lists the version of each view
+// (one member's health check results), the time since each member was last alive, and the applied log index. A peer
+// that has newer data sends it. A member pushes changes of its own view at once; summaries repair lost datagrams and
+// route around broken links.
 
 extension Member {
-    // MARK: Who is there
+    // MARK: Liveness
 
     mutating func heard(from peer: MemberID, boot: UInt64, now: Instant) {
         peers[peer.index].heardAt = now
         if boot > peers[peer.index].boot {
-            // Back before it was missed.
+            // The peer restarted before it was reported unreachable.
             if peers[peer.index].wasAlive { noteLoss(of: peer, now: now) }
-            // It may have come back with less than it had: its disk was replaced, or damaged and moved away.
+            // The peer may have lost entries, if its disk was replaced or its damaged data directory was moved away.
             peers[peer.index].progress.reset(lastIndex: log.lastIndex)
             peers[peer.index].wireVersion = nil
         }
         peers[peer.index].boot = boot
         noteAlive(peer, at: now)
         if boot > views[peer.index].boot {
-            // What it saw before its restart is no view any more: it has no say until it looked again.
+            // Discard the view from before the restart. The peer has no say in server health until it checks again.
             views[peer.index] = View(boot: boot)
             dueVerdicts.insertAll()
             fitness.reachChanged()
         }
     }
 
-    /// This node's disk doesn't know of a life that the others remember: it was replaced, went back to an earlier state, or a copy
-    /// of it ran elsewhere. What it promised and acknowledged there is as lost as with an empty disk.
+    /// Enters recovery because peers remember a run of this node that its disk doesn't. The disk was replaced or
+    /// restored, or a clone ran elsewhere. That run's votes and acknowledgements are lost, as with an empty disk.
     mutating func forget(boot: UInt64, now: Instant) {
         self.boot = max(self.boot, boot)
         views[me.index].boot = self.boot
@@ -44,18 +45,18 @@ extension Member {
         if at > peers[peer.index].aliveAt ?? Instant(nanoseconds: 0) { peers[peer.index].aliveAt = at }
     }
 
-    /// False for a seat that nobody has; a message may name any.
+    /// False for an unoccupied seat, which a message may name. True for nil.
     func isMember(_ member: MemberID?) -> Bool { member.map { configuration.roster.members.contains($0) } ?? true }
 
-    /// Who has a say in verdicts.
+    /// The members whose views count toward agreed health.
     func liveVoters(now: Instant) -> [MemberID] { configuration.roster.voters.filter { isAlive($0, now: now) } }
 
-    /// Heard from directly, lately.
+    /// A message came directly from the member recently.
     func isHeard(_ member: MemberID, now: Instant) -> Bool {
         member == me || isFresh(peers[member.index].heardAt, now: now)
     }
 
-    /// Heard from lately, directly or through a peer.
+    /// The member was heard recently, directly or through a peer.
     public func isAlive(_ member: MemberID, now: Instant) -> Bool {
         member == me || isFresh(peers[member.index].aliveAt, now: now)
     }
@@ -68,7 +69,7 @@ extension Member {
         peers.compactMap { isFresh($0.summaryAt, now: now) ? $0.summary : nil }
     }
 
-    /// The leader that this member hears itself.
+    /// The leader whose heartbeats this member receives directly.
     private func heardLeader(now: Instant) -> MemberID? {
         if role == .leader { return me }
         guard role == .follower, let termLeader, let heardAt = termLeader.heardAt else { return nil }
@@ -83,11 +84,13 @@ extension Member {
             if !isAlive { noteLoss(of: peer, now: now) }
             dueVerdicts.insertAll()
             fitness.reachChanged()
-            note(isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")")
+            note(
+                isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")"
+            )
         }
     }
 
-    /// Once for each time that it goes away: what others say of its last signs of life may bring it back for a moment.
+    /// Counts each outage once. Delayed gossip from other peers can make the peer look alive again for a moment.
     private mutating func noteLoss(of peer: MemberID, now: Instant) {
         guard peers[peer.index].losses.count(within: timing.silence * 2, now: now) == 0 else { return }
         peers[peer.index].losses.note(now: now)
@@ -152,7 +155,7 @@ extension Member {
         let view = views[origin.index]
         guard origin != peer, view.boot > 0, known.boot <= view.boot else { return }
         let after = known.boot == view.boot ? known.version : 0
-        // A few at a time; the next summary asks for more.
+        // Send a few at a time. The next summary triggers more.
         for delta in view.deltas(origin: origin, after: after, bytesMax: Self.viewBytesMax).prefix(4) {
             send(.views(delta), to: peer)
         }
@@ -181,12 +184,12 @@ extension Member {
         fitness.reachChanged()
     }
 
-    /// What a member sees of a server, as far as this one has heard.
+    /// A member's latest known health check result for a server.
     public func view(of server: ServerID, by member: MemberID) -> ViewEntry? { views[member.index][server] }
 
-    // MARK: Verdicts
+    // MARK: Agreed health
 
-    /// As leader: where a majority of the members heard from says otherwise than the table, the table follows.
+    /// As leader: appends a verdict for each server whose agreed health differs from the majority view.
     mutating func decideVerdicts(now: Instant) {
         guard role == .leader else { return dueVerdicts.removeAll() }
         if commits.isStuck { return presumeVerdicts(now: now) }
@@ -209,7 +212,7 @@ extension Member {
         if proposed > 0 { sendAppends(now: now) }
     }
 
-    /// What the log says beyond what is applied.
+    /// The latest verdict for each server that is in the log but not yet applied, sorted by server.
     private var pendingVerdicts: [(server: ServerID, health: Health)] {
         var pending: [(server: ServerID, health: Health)] = []
         for verdict in unapplied.compactMap(\.command.verdict) {
@@ -225,15 +228,16 @@ extension Member {
 
     private var unapplied: ArraySlice<Entry> { log.entries.suffix(Int(log.lastIndex - appliedIndex)) }
 
-    /// As leader: not before all that earlier leaders decided is applied, and not while the log must stand still for a
-    /// hand-over. Nor while followers can't write what there is already.
+    /// As leader: new decisions may be appended. They wait until all earlier leaders' entries are applied, during a
+    /// handover, and while followers can't write the existing entries.
     private var mayDecide: Bool {
         log.term(at: appliedIndex) == term && move.handover == nil && !commits.isStuck
             && Int(log.lastIndex - appliedIndex) < Limits.uncommittedMax
     }
 
-    /// Up, down or to be drained when a majority of the live members says so. A server without a verdict yet is judged by those
-    /// who have looked; later on, live members that haven't yet (just started) count as not agreeing.
+    /// The health (up, down or drain) that a majority of the live members reports, with its reason. For a server with
+    /// no agreed health, only members that have checked it count. After that, a member that hasn't checked yet (it has
+    /// just started) counts as disagreeing.
     func majorityView(of server: ServerID, live: [MemberID]) -> (Health, String)? {
         let record = table[server]
         if record?.admin == .maint { return nil }
@@ -252,7 +256,7 @@ extension Member {
 
     // MARK: Scaling
 
-    /// Puts a decision into the log that says otherwise than the last one, where all members can read it.
+    /// Appends an autoscaling decision if it differs from the last one and all members can read it.
     mutating func scale(_ backend: String, _ scaling: Scaling?, now: Instant) {
         guard role == .leader, hasQuorum(now: now), mayDecide, Limits.isName(backend) else { return }
         let command = Command.scale(backend: backend, scaling)
@@ -264,9 +268,9 @@ extension Member {
         sendAppends(now: now)
     }
 
-    // MARK: Names
+    // MARK: DNS results
 
-    /// Puts servers' new addresses into the log, where all members can read them.
+    /// Appends servers' changed addresses if all members can read them.
     mutating func locate(_ places: [LocatedServer], now: Instant) {
         guard role == .leader, hasQuorum(now: now), mayDecide, let first = places.first,
             Command.locate(first.server, address: first.address).wireVersion <= wireVersion
@@ -294,7 +298,7 @@ extension Member {
 }
 
 extension [(server: ServerID, health: Health)] {
-    /// In an array that is sorted by server.
+    /// Binary search. The array must be sorted by server.
     fileprivate func health(of server: ServerID) -> Health? {
         let place = partitioningIndex { $0.server < server }
         return place < count && self[place].server == server ? self[place].health : nil
@@ -317,7 +321,7 @@ extension Command {
         return nil
     }
 
-    /// The one server that it changes; nil when it makes one come or go, or is about a backend.
+    /// The single existing server that the command changes. nil if it adds or removes one, or isn't about a server.
     var changedServer: ServerID? {
         switch self {
         case .setAdmin(let server, _), .setWeight(let server, _), .verdict(let server, _, _, _): server
@@ -325,7 +329,7 @@ extension Command {
         }
     }
 
-    /// It is about documents, and no server.
+    /// The command changes only documents.
     var isOfDocuments: Bool {
         switch self {
         case .stage, .publish, .discard: true

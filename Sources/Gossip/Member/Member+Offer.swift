@@ -1,29 +1,29 @@
-// Member+Offer: entries for a candidate that nobody can vote for because its log is behind.
+// Member+Offer: sends log entries to a candidate that can't win votes because its log is behind.
 //
-// Under a partial partition the only member that reaches a majority may lack entries that the others have and nobody
-// has committed; then nobody could ever lead (the constrained election of Ng, Haridi & Carbone, "Omni-Paxos", 2023).
-// So who refuses a pre-vote for this reason alone sends what is missing, and the candidate takes it if that log's end is
-// newer than its own. That is as harmless as hearing the leader who wrote it: whatever was or will be committed up to
-// the candidate's own last term is in every log that ends in a later term, or further on in the same one (dissertation,
-// 3.6.3). Nothing is acknowledged by it. Committed entries go another way (`catchUp`).
+// In a partial partition, the only member that reaches a majority may lack uncommitted entries that the others have. No
+// leader could then be elected (the constrained election of Ng, Haridi & Carbone, "Omni-Paxos", 2023). So a voter that
+// refuses a pre-vote only for this reason sends the missing entries, and the candidate adopts them if they end in a
+// newer entry than its own log. This is as safe as receiving them from the leader that wrote them: every entry that is
+// or will be committed up to the candidate's last term is in every log that ends in a later term, or later in the same
+// term (dissertation, 3.6.3). An offer acknowledges nothing. Committed entries are sent by `catchUp`.
 //
-// Often one datagram holds it all, or enough to be newer; the next pre-vote then asks for the rest. Where the logs part
-// and what makes the other one newer comes datagrams later, the candidate keeps what it was offered beside its log, and
-// asks for what follows:
+// One datagram often holds all entries, or enough to make the log newer; the next pre-vote then fetches the rest. If
+// the logs diverge and the newer entries are several datagrams away, the candidate buffers the offers and requests
+// more:
 //
 //   candidate                                   voter
-//      │ ── pre-vote: my log ends with 9@2 ──────▶ │ ends with 80@3, and can't tell where the two part
+//      │ ── pre-vote: my log ends with 9@2 ──────▶ │ ends with 80@3, and can't tell where the logs diverge
 //      │ ◀──────── offer: 5@1 … 24@1 ───────────── │
-//      │ ── offer wanted after 24 ───────────────▶ │ at once, or when a pre-vote's offer begins again: some got lost
+//      │ ── offer wanted after 24 ───────────────▶ │ at once, or when offers restart because some were lost
 //      │ ◀──────── offer: 25@1 … 44@1 ──────────── │
 //      ⋮                                           ⋮
 //      │ ◀──────── offer: 65@1 … 80@3 ──────────── │
-//      takes 5 to 80 in one go
+//      adopts 5 to 80 in one step
 
-/// A part of another's log that isn't newer than the own one yet.
+/// Buffered entries from a peer's log that aren't yet newer than this member's log.
 struct OfferedTail: Sendable {
     var offer: Offer
-    /// When it last grew; what doesn't is given up, since the other's log may have become another.
+    /// When the buffer last grew. A buffer that stops growing is replaced, because the peer's log may have changed.
     var grewAt: Instant
     var askedAt: Instant
 
@@ -33,7 +33,7 @@ struct OfferedTail: Sendable {
 extension Member {
     // MARK: The voter
 
-    /// - Parameter request: a pre-vote refused for nothing but its log.
+    /// - Parameter request: a pre-vote that was refused only because the candidate's log is behind.
     func offer(for request: VoteRequest) -> Message? {
         let isPrefix = request.lastIndex >= commitIndex && log.term(at: request.lastIndex) == request.lastTerm
         return offer(after: isPrefix ? request.lastIndex : commitIndex)
@@ -46,7 +46,7 @@ extension Member {
             ? nil : .offer(Offer(previousIndex: previous, previousTerm: previousTerm, entries: entries))
     }
 
-    /// A leader's own rounds bring all there is.
+    /// A leader ignores the request, because its appends deliver all entries.
     mutating func receiveOfferWanted(after index: UInt64, from candidate: MemberID) {
         guard role != .leader, index >= commitIndex, let offer = offer(after: index) else { return }
         send(offer, to: candidate)
@@ -64,17 +64,17 @@ extension Member {
             return keep(OfferedTail(offer: tail, grewAt: now, askedAt: now), from: sender, now: now)
         }
         forgetOffers()
-        // What differs from this log within what is committed here is of a leader that lost: `catchUp` tells its author.
+        // An offer that conflicts with committed entries comes from a deposed leader. `catchUp` corrects the sender.
         guard log.term(at: tail.previousIndex) == tail.previousTerm else { return }
         learn(entriesTerm: last.term, now: now)
         insert(tail.entries)
         electionTimer.end(at: now)
     }
 
-    /// It is in this log, or where nothing else can be: what is committed is looked at once it is followed by something new.
+    /// The entry is in this log, or its index is committed. A committed index is compared once new entries follow it.
     private func isHere(_ index: UInt64, term: UInt64) -> Bool { index <= commitIndex || log.term(at: index) == term }
 
-    /// The offer with what it follows on, from a place on that is in this log; nil when it follows on nothing.
+    /// Prepends the buffered entries so that the offer starts at an entry of this log. nil if there is a gap.
     private func joined(_ offer: Offer, from sender: MemberID) -> Offer? {
         if isHere(offer.previousIndex, term: offer.previousTerm) { return offer }
         guard let kept = peers[sender.index].offered?.offer, isHere(kept.previousIndex, term: kept.previousTerm),
@@ -87,7 +87,7 @@ extension Member {
             entries: kept.entries[...place] + offer.entries)
     }
 
-    /// Keeps what can't be taken yet, and asks for what follows it.
+    /// Buffers entries that can't be adopted yet, and requests the next ones.
     private mutating func keep(_ tail: OfferedTail, from sender: MemberID, now: Instant) {
         guard tail.offer.entries.count <= Limits.offeredEntriesMax else { return }
         if let kept = peers[sender.index].offered, kept.end >= tail.end,

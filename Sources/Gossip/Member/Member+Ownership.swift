@@ -1,34 +1,35 @@
-// Member+Ownership: what the fence is told, and what the others are told about it. See Ownership.swift for why.
+// Member+Ownership: orders to the fence (the process that adds and removes the VIP), and release notices to peers.
+// Ownership.swift has the safety argument.
 //
-// The fence is told `hold until T` with every renewed lease and needs no word to stop: it drops at T by itself.
-// A member that no longer leads keeps the VIP until its lease ends or it hears the new leader, whichever is first:
-// so a planned move has no gap while votes are counted and written.
+// Each lease renewal sends the fence `hold until T`. The fence drops the VIP at T without a further order. A deposed
+// leader keeps the VIP until its lease ends or it hears the new leader, whichever comes first. So a planned move has no
+// gap while votes are written and counted.
 
 extension Member {
-    /// The fence says that the address is on this node.
+    /// The fence reports that the VIP is on this node.
     public var holdsAddress: Bool { fence.holdsAddress }
 
-    /// The fence has said that the kernel's gate enforces its holds.
+    /// The fence reports that the gate (nftables rules that expire with the lease) enforces its holds.
     public var hasGate: Bool { fence.hasGate }
 
-    /// The end of the lease while this member leads; nil before a majority has answered a round.
+    /// The end of the lease while this member leads; nil until a majority has acknowledged a heartbeat round.
     public var leaseEnd: Instant? {
         guard role == .leader else { return nil }
         let length = breaks(.leaseBeyondElection) ? timing.electionTimeoutMin * 2 : timing.lease
         return lease.majorityAnswered(configuration.roster)?.advanced(by: length)
     }
 
-    /// How long an earlier owner may have gone on after a member's last answer to it.
+    /// How long an earlier leader may have kept the VIP after this acknowledgement.
     private func ownershipTail(_ answer: AnswerRecord.Answer) -> Duration {
-        // Its leader has said whether there is a gate, whatever the file here says: files differ while they are being
-        // changed. Only what a restart has forgotten is what the file makes of it.
+        // Trust the leader's own statement about its gate, because configurations differ during a change. The local
+        // configuration decides only for acknowledgements that were forgotten in a restart.
         let isGated = answer.isGated || (answer.leader == nil && configuration.fencing == .gate)
         if isGated { return answer.bond.lease + answer.bond.gateTail }
         return answer.bond.lease + (configuration.fencing == .trust ? .zero : Timing.addressLifetime)
     }
 
-    /// As leader: when the VIP is no earlier owner's any more; nil when there is nobody to wait for. Also without a VIP:
-    /// an earlier leader may know of one that this member is about to hear of.
+    /// As leader: when all earlier owners have certainly lost the VIP; nil if there is none to wait for. This applies
+    /// even without a VIP, because an earlier leader may know of one that this member hasn't learned of yet.
     var barrierEnd: Instant? {
         guard role == .leader else { return nil }
         return barrier.end(configuration.roster, released: released) { ownershipTail($0) }
@@ -36,7 +37,7 @@ extension Member {
 
     mutating func renewHold(now: Instant) {
         if let barrierEnd, now < barrierEnd, !breaks(.barrierIgnored) { return }
-        // Forgotten as soon as it is over, lease or not: else its end would stay the earliest deadline.
+        // Clear an expired barrier even without a lease. Otherwise its end would remain the earliest deadline.
         barrier.lift()
         guard configuration.hasVIP, let leaseEnd, now < leaseEnd, leaseEnd != fence.heldUntil,
             leaseEnd != fence.refusedEnd
@@ -50,7 +51,7 @@ extension Member {
         emit(.hold(until: leaseEnd, term: term, order: fence.hold(until: leaseEnd)))
     }
 
-    /// The VIP goes now, if it is here; its connections stay, if they may.
+    /// Gives up the VIP now, if this member has it. Existing connections are kept where possible.
     mutating func relinquish() {
         if let currentLeader, currentLeader != me, !isGatedNeighbour(currentLeader) { move.abandon() }
         guard fence.heldUntil != nil || move.isStranded, !fence.isRelinquishing else { return }
@@ -60,7 +61,7 @@ extension Member {
         emit(kept > 0 ? .yield(order: order) : .drop(order: order))
     }
 
-    /// With the last VIP all that this member holds or keeps ends.
+    /// Removing the last VIP also ends any hold and any draining.
     mutating func vipsChanged(hasAny: Bool, now: Instant) {
         configuration.hasVIP = hasAny
         if hasAny { return }
@@ -70,17 +71,17 @@ extension Member {
         drained(now: now)
     }
 
-    /// There is a VIP, or something is left of the last one.
+    /// The cluster has a VIP, or the last one is still held or draining here.
     public var needsFence: Bool { configuration.hasVIP || !fence.isIdle || keepsFlows }
 
-    /// How long a leader that may own the VIP tries to get it before it asks another node to.
+    /// How long a leader tries to add the VIP before it hands over.
     private var vipPatience: Duration { max(.seconds(3), timing.lease * 10) }
 
     var vipGivenUpAt: Instant? { fence.missingSince?.advanced(by: vipPatience) }
 
-    /// A leader whose fence can't put the address on (no such interface, `ip` fails or hangs) is of no use to clients.
+    /// Hands over if the fence can't add the VIP, because the interface is missing or `ip` fails or hangs.
     mutating func giveUpWithoutVIP(now: Instant) {
-        // If nobody takes over, or the next one can't either, it goes on from there at the same pace.
+        // If no node takes over, or the successor fails too, the attempts repeat at the same interval.
         let isMoving = move.handover != nil
         guard fence.isAddressMissing(for: vipPatience, isMoving: isMoving, now: now) else { return }
         note(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
@@ -104,38 +105,39 @@ extension Member {
     }
 
     private mutating func gateChanged(_ isUsable: Bool, now: Instant) {
-        // What was answered to a leader behind a gate doesn't cover one without. It needs new answers, not a new leader.
+        // Acknowledgements given to a gated leader don't cover an ungated one. Renew the lease without an election.
         guard fence.gate(isUsable: isUsable), role == .leader, !isUsable else { return }
         if !breaks(.lostGateTrusted) { lease.forget() }
         lease.giveGrace(until: now.advanced(by: timing.electionTimeoutMin))
     }
 
-    /// Tells everyone that this member owns nothing any more in the terms it led.
+    /// Announces that this member has released the VIP for all terms in which it led.
     mutating func release() {
         _ = released.insert(me, upTo: lastLedTerm)
         broadcast(.released(term: lastLedTerm))
     }
 
-    /// A member let go: promises to it are void. If it was the leader, nobody has to wait for it.
+    /// Records that a member released the VIP, which voids promises to it. If it was the leader, the election starts
+    /// early.
     mutating func learnReleased(_ member: MemberID, upTo released: UInt64, now: Instant) {
         guard member != me, self.released.insert(member, upTo: released) else { return }
         guard role == .follower, released == term, currentLeader == member else { return }
         note(.leaderLost, "\(configuration.name(member)) gave up leadership")
         termLeader = nil
-        // One after the other, so that they don't split the votes.
+        // Stagger the campaigns to avoid a split vote.
         let rank = configuration.peers.filter { $0 != member && $0 < me }.count
         electionTimer.end(at: now.advanced(by: timing.heartbeat * rank / 2))
     }
 
-    /// This member keeps its promise neither to vote nor to campaign until then (Ownership.swift, 2).
+    /// Until this time the member has promised neither to vote nor to campaign (Ownership.swift, fact 2).
     var promisedUntil: Instant {
-        // A member that has just started may have answered a round right before it stopped.
+        // A member that has just started may have acknowledged a round right before it stopped.
         let countsForgotten = !breaks(.noPromiseAfterStart)
         return answers.promiseEnd(of: me, released: released, countsForgotten: countsForgotten)
             ?? Instant(nanoseconds: 0)
     }
 
-    /// This member answers a round: it promises, and remembers whom and for how long.
+    /// Records that this member acknowledges a leader's round, and the lease terms of that promise.
     mutating func noteAnswer(to leader: MemberID, isGated: Bool, bond: LeaseTerms, now: Instant) {
         answers.note(leader: leader, term: term, isGated: isGated, bond: bond, at: now)
         pruneAnswers(now: now)
@@ -143,15 +145,15 @@ extension Member {
 
     mutating func pruneAnswers(now: Instant) { answers.prune(now: now, released: released) }
 
-    /// After a start this member doesn't know what it promised. So it promises no more than what its disk says that it may have.
+    /// A restart loses the promises in memory. So a member accepts no longer lease terms than its disk records.
     func mayPromise(_ bond: LeaseTerms) -> Bool { (log.durableRoster?.bond ?? startBond).covers(bond) }
 
     // MARK: Forced ownership
 
-    /// An operator made this member own the VIP without a majority.
+    /// An operator forced this member to own the VIP without a majority.
     public var isForced: Bool { forcedHoldAt != nil }
 
-    /// Why an operator may not make this member own the VIP without a majority; nil when he may.
+    /// Why `triad force-leader` is refused on this member; nil if it is allowed.
     public func forceProblem(now: Instant) -> String? {
         if isBegunByForce(now: now) { return nil }
         if !configuration.hasVIP { return "this cluster has no VIP" }
@@ -168,12 +170,12 @@ extension Member {
         return move.hasResigned ? "\(configuration.name(me)) is stopping" : nil
     }
 
-    /// So many members are alive that they could elect a leader.
+    /// Enough members are alive to elect a leader.
     public func hasMajority(now: Instant) -> Bool {
         configuration.roster.isMajority { isAlive($0, now: now) }
     }
 
-    /// A new cluster waits for some of its nodes, and the others are enough.
+    /// A new cluster is waiting for missing nodes but has a majority, so forcing only bootstraps it.
     private func isBegunByForce(now: Instant) -> Bool { !awaitedFounders(now: now).isEmpty && hasMajority(now: now) }
 
     mutating func forceLeader(now: Instant) {
@@ -186,19 +188,20 @@ extension Member {
                 + "there may be two owners (split brain)")
     }
 
-    /// A forced owner needs no lease. Its holds are as short as if it had one, so that the fence does its work as always.
+    /// A forced owner needs no lease. Its holds are still one lease long, so that the fence works as usual.
     mutating func renewForcedHold(now: Instant) {
         guard let dueAt = forcedHoldAt else { return }
         if hasMajority(now: now) || hasQuorum(now: now) {
             forcedHoldAt = nil
-            note(.forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again")
-            // As leader it goes on with a lease, if it has one.
+            note(
+                .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again")
+            // A leader that has a lease keeps the VIP.
             if leaseEnd.map({ now < $0 }) != true { relinquish() }
             return
         }
         guard now >= dueAt else { return }
         forcedHoldAt = now.advanced(by: timing.heartbeat)
-        // Whoever gets this member's vote waits until its fence has let go.
+        // A candidate that gets this member's vote must wait until this fence has released the VIP.
         lastLedTerm = max(lastLedTerm, term)
         answers.note(leader: me, term: term, isGated: hasGate, bond: timing.bond, at: now)
         let end = now.advanced(by: timing.lease)

@@ -1,8 +1,8 @@
-// Member+Proposals: an operator's change, asked of any node, on its way into the log and back.
+// Member+Proposals: carries an operator's change from any node into the log, and reports the outcome.
 //
-// The node that was asked keeps the change until it sees it applied, and asks the leader again (through a peer if
-// need be) until then. One change of a node is under way at a time, so they can't overtake each other, and the
-// table remembers each node's last one, so that a repeated one changes nothing (dissertation, 6.3).
+// The receiving node resends the change to the leader, through a peer if necessary, until it has applied the change
+// itself. Each node has one change in flight at a time, which preserves their order. The table records each node's last
+// request, so a duplicate has no effect (dissertation, 6.3).
 
 struct Proposal: Sendable {
     let request: RequestID
@@ -12,7 +12,7 @@ struct Proposal: Sendable {
 }
 
 extension Member {
-    /// How long an operator waits for the cluster's word.
+    /// How long a change may wait to be committed and applied.
     private static var patience: Duration { .seconds(5) }
     private static var repeatInterval: Duration { .milliseconds(100) }
 
@@ -25,7 +25,8 @@ extension Member {
     mutating func propose(_ command: Command, _ request: RequestID, now: Instant) {
         if let problem = refusal(of: command) { return emit(.answer(request, .refused(problem))) }
         if let problem = disksProblem(now: now) {
-            let remedy = "nothing was changed: a majority of the nodes must store each change; free disk space or repair the disks"
+            let remedy =
+                "nothing was changed: a majority of the nodes must store each change; free disk space or repair the disks"
             return emit(.answer(request, .unacknowledged("\(problem), so \(remedy)")))
         }
         guard proposals.count < Limits.proposalsMax else {
@@ -36,7 +37,7 @@ extension Member {
         if proposals.count == 1 { dispatchProposal(now: now) }
     }
 
-    /// Why an operator's change makes no sense here; nil when it does.
+    /// Why an operator's change is invalid; nil if it is valid.
     private func refusal(of command: Command) -> String? {
         switch command {
         case .establish, .verdict, .scale, .locate: "only the leader can make this change"
@@ -70,7 +71,7 @@ extension Member {
         } else if let leader = currentLeader, isHeard(leader, now: now) {
             send(.request(head.request, head.command, hops: 2), to: leader)
         } else {
-            // Someone who hears the leader passes it on; it is applied once however often it arrives.
+            // A peer that knows the leader forwards the request. Duplicates are applied only once.
             for peer in configuration.peers where isHeard(peer, now: now) {
                 send(.request(head.request, head.command, hops: 2), to: peer)
             }
@@ -92,7 +93,7 @@ extension Member {
         }
     }
 
-    /// As a new leader, or one whose hand-over failed: what waits here goes into the log.
+    /// Appends the pending local change after an election or a failed handover.
     mutating func adoptProposals(now: Instant) { dispatchProposal(now: now) }
 
     mutating func receiveRequest(
@@ -124,7 +125,7 @@ extension Member {
         sendAppends(now: now)
     }
 
-    /// An entry was applied: perhaps the one an operator here waits for.
+    /// Completes the pending local change if this applied entry carries it.
     mutating func applied(_ entry: Entry, _ outcome: Outcome, now: Instant) {
         guard let head = proposals.first, entry.request == head.request else { return }
         proposals.removeFirst()
@@ -132,7 +133,7 @@ extension Member {
         dispatchProposal(now: now)
     }
 
-    /// A snapshot took the place of entries: the change that an operator here waits for may have been among them.
+    /// Completes the pending local change if an installed snapshot includes it.
     mutating func snapshotApplied(now: Instant) {
         guard let head = proposals.first, table.hasApplied(head.request) else { return }
         proposals.removeFirst()
@@ -140,7 +141,7 @@ extension Member {
         dispatchProposal(now: now)
     }
 
-    /// A snapshot tells that a command was applied, not how that ended; `add` and what is about documents can end badly then.
+    /// A snapshot shows that a command was applied, but not its outcome. `add` and document commands may have failed.
     private func snapshotOutcome(of command: Command) -> Outcome {
         let unknown = "the change reached the cluster, but this node doesn't know its result"
         if case .add(let id, let address) = command, table[id]?.address != address {

@@ -1,6 +1,6 @@
-// Member+Replication: the log from the leader to everyone, commit, apply.
+// Member+Replication: replicates the leader's log, and commits and applies entries.
 //
-// A follower answers a round at once with what is durable, and again when more became durable, so that a slow disk
+// A follower replies to each append at once with its durable index, and again when that index advances. So a slow disk
 // delays commits but never heartbeats.
 
 extension Member {
@@ -18,9 +18,9 @@ extension Member {
         takeRoster()
     }
 
-    /// One round to everyone: heartbeat, entries and commit index in one.
+    /// Sends one heartbeat round, with entries and the commit index, to all peers.
     mutating func sendAppends(now: Instant) {
-        // A round went unanswered: the next ones come faster, since each may be the one that saves the lease.
+        // After an unacknowledged round, send faster so that the lease doesn't expire.
         let answered = lease.majorityAnswered(configuration.roster)
         let isThin = answered.map { $0.duration(to: now) > timing.heartbeat * 3 / 2 } ?? false
         nextHeartbeat = now.advanced(by: isThin ? timing.heartbeat / 3 : timing.heartbeat)
@@ -33,7 +33,7 @@ extension Member {
         var next = peers[peer.index].progress.nextIndex
         if next <= log.baseIndex {
             continueSnapshot(to: peer)
-            // The heartbeat still goes out, at a place the peer can't refuse for lack of entries.
+            // Still send the heartbeat, at the end of the log and without entries.
             next = log.lastIndex + 1
         }
         let previous = next - 1
@@ -49,7 +49,7 @@ extension Member {
 
     mutating func receive(_ reply: AppendReply, from peer: MemberID, now: Instant) {
         learnReleased(peer, upTo: reply.released, now: now)
-        // A late answer to what it sent as a leader must not take a follower away from the leader it made a promise to.
+        // A late reply to a former leader must not separate it from the leader to which it has since made a promise.
         if reply.term > term, role != .follower { return becomeFollower(term: reply.term, leader: nil, now: now) }
         guard role == .leader, reply.term == term else { return }
         if reply.round > 0 {
@@ -66,18 +66,18 @@ extension Member {
                 if move.handover?.target == peer { pushHandover() }
             }
             peers[peer.index].progress.proceed(after: match)
-            // Who lags gets the rest as fast as it can store it, not a datagram for each heartbeat.
+            // Send a lagging peer the rest as fast as it stores entries, instead of one datagram per heartbeat.
             if hasMore, role == .leader, peers[peer.index].progress.nextIndex <= log.lastIndex {
                 sendAppend(to: peer, round: 0, now: now)
             }
         } else {
-            // What is committed there is in this log too, so the next append from there on can't be refused. What it held
-            // beyond that it may have given up since for what another one offered (`Member+Offer`).
+            // Resume after the peer's commit index, where the logs must match. The peer may have replaced later entries
+            // with offered ones (`Member+Offer`).
             peers[peer.index].progress.refused(match: min(reply.match, log.lastIndex))
         }
     }
 
-    /// Commits what a majority has durable, if it is of this term (dissertation, 3.6.2).
+    /// Commits the entries that are durable on a majority, if the last of them is from this term (dissertation, 3.6.2).
     private mutating func advanceCommit(now: Instant) {
         guard role == .leader else { return }
         let own = breaks(.countsUnsynced) ? log.lastIndex : log.durableIndex
@@ -86,7 +86,7 @@ extension Member {
         commitIndex = agreed
         commitProgressed()
         applyCommitted(now: now)
-        // Two sets of voters have to agree for no longer than necessary.
+        // Keep joint consensus as short as possible.
         if configuration.roster.isChanging || !mayPromise(timing.bond) { tendRoster(now: now) }
         sendAppends(now: now)
     }
@@ -95,7 +95,7 @@ extension Member {
 
     mutating func receive(_ append: Append, from sender: MemberID, now: Instant) {
         if append.term < term {
-            // The leader that asked this member to take over leads on until its vote is durable.
+            // During a transfer the old leader continues until this member's own vote is durable.
             if move.isTakingOver, isWritingVote { return }
             let reply = AppendReply(
                 term: term, round: 0, accepted: false, match: 0, released: released.terms[me.index])
@@ -109,7 +109,7 @@ extension Member {
         hadGrace = false
         electionTimer.endDeferring()
         electionTimer.restart(now: now)
-        // The new leader is there: whatever is left of an own lease ends.
+        // Another member leads, so give up the rest of this member's lease.
         relinquish()
         let bond = breaks(.ownTimingBinds) ? timing.bond : append.bond ?? timing.bond
         noteAnswer(to: sender, isGated: append.isGated, bond: bond, now: now)
@@ -117,9 +117,9 @@ extension Member {
         if accepted {
             commitIndex = max(commitIndex, min(append.commit, verifiedIndex))
             applyCommitted(now: now)
-            // What the leader says is committed may be old news until it has committed something of its own term.
+            // The leader's commit index may be stale until it has committed an entry of its own term.
             let isCurrent = append.commit > 0 && log.term(at: append.commit) == append.term
-            // As long as the log doesn't say who the members are, the leader has to mean the same ones.
+            // Until the log has a roster, the leader must number the members as this member does.
             let isKnown = log.roster != nil || append.countsAlike
             if isRecovering, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
         }
@@ -130,10 +130,10 @@ extension Member {
         send(.appendReply(reply), to: sender)
     }
 
-    /// All that was ever committed is on this disk again.
+    /// Ends recovery: every committed entry is on this disk again.
     mutating func join() {
         isRecovering = false
-        // In the first term of a new cluster there is nothing to have forgotten, and its first failover should be quick.
+        // In a new cluster's first term no vote can have been lost, and skipping a term would slow the first failover.
         if term > 1, role != .leader { votesFromTerm = max(votesFromTerm, term + 2) }
         persist([.joined(votesFromTerm: votesFromTerm)])
         takeRoster()
@@ -141,15 +141,15 @@ extension Member {
         note(.storage, "this node has synced the cluster state and takes part in elections")
     }
 
-    /// A member that has forgotten whom it voted for must not renew the lease of a leader that its vote deposed: that one
-    /// has stepped down by the end of `silence`, or stays silent (`standsAlone`).
+    /// Whether this member may acknowledge rounds. A recovering member must not renew the lease of a leader that its
+    /// forgotten vote deposed. After `silence`, that leader has stepped down or suspended heartbeats (`standsAlone`).
     private func isAnswering(now: Instant) -> Bool {
         !isRecovering || knowsAll || now >= startedAt.advanced(by: timing.silence)
     }
 
-    /// Takes over the leader's entries; false when the log doesn't match before them.
+    /// Stores the leader's entries. Returns false if the log doesn't match at the preceding index.
     private mutating func store(_ append: Append) -> Bool {
-        // What is committed here is in every later leader's log, so it matches without looking.
+        // Committed entries are in every later leader's log, so they need no comparison.
         let isKnown = append.previousIndex <= commitIndex
         guard isKnown || log.term(at: append.previousIndex) == append.previousTerm else { return false }
         insert(append.entries.filter { $0.index > commitIndex })
@@ -158,7 +158,7 @@ extension Member {
         return true
     }
 
-    /// Puts entries into the log where they are missing or differ, and has them written.
+    /// Adds missing entries, replaces conflicting ones, and requests the write.
     mutating func insert(_ entries: [Entry]) {
         let fresh = entries.drop {
             log.term(at: $0.index) == $0.term || (breaks(.keepsConflicts) && $0.index <= log.lastIndex)
@@ -171,7 +171,7 @@ extension Member {
         takeRoster()
     }
 
-    /// More of the log is durable: as leader that may commit, as follower it is worth an answer.
+    /// The durable index advanced. A leader tries to commit, and a follower reports the index.
     mutating func durableIndexMoved(now: Instant) {
         if role == .leader { return advanceCommit(now: now) }
         guard role == .follower, let currentLeader else { return }
@@ -209,7 +209,7 @@ extension Member {
         }
         if hasNewSet { tableChanged() } else { for server in changed { serverChanged(server) } }
         if table.documents.revisions != revisions { emit(.documentsChanged) }
-        // Once nothing of a later version is in the table, nothing of it stays on disk either: that is the way back.
+        // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
         if hadLater, table.wireVersion == WireVersion.oldest { return takeSnapshot(trailing: 0) }
         if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax) { takeSnapshot(trailing: Self.trailingEntries) }
     }
@@ -230,7 +230,7 @@ extension Member {
         emit(.tableChanged)
     }
 
-    /// The same for one server, whose record isn't new: what comes of it doesn't grow with the number of servers.
+    /// `tableChanged` for one existing server, at a cost that doesn't depend on the number of servers.
     private mutating func serverChanged(_ server: ServerID) {
         dueVerdicts.insert(server)
         fitness.reachChanged()

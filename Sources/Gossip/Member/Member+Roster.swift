@@ -1,20 +1,24 @@
-// Member+Roster: who belongs to the cluster, and how that changes.
+// Member+Roster: cluster membership and its changes.
 //
-// Files only propose. A node says so as long as its file names others than the members, and goes on with what was agreed. Once a
-// majority of the members names the same nodes, the leader gets there, with one entry of the log after the other (Roster):
+// A configuration file only proposes members. A node advertises its file's node list while that differs from the
+// members, and keeps using the agreed roster. Once a majority of the members lists the same nodes, the leader applies
+// the change, one log entry per step (Roster):
 //
-//   nodes that come get a seat ──▶ all of them have the log ──▶ both sets of voters count ──▶ the new one does ──▶ who left has
-//   heard it, or is silent: its seat is free
+//   1. New nodes get a seat (a member index) and sync the log without voting.
+//   2. The old and the new voters both count (joint consensus).
+//   3. Only the new voters count.
+//   4. A removed node's seat is freed once the node has learned of its removal or is unreachable.
 //
-// So nothing changes before those who are to vote can, and a new node never keeps the others from deciding. A leader that is to go
-// hands over when it votes no more, like any node that only votes. It begins nothing before it has committed an entry of its own term
-// (dissertation, 4.1), nor while an earlier owner of the VIP may be left, whom the next majority might not have heard of.
+// So the voters don't change before the new ones are ready, and a new node never blocks a quorum. A leader that is
+// being removed hands over once it no longer votes, as a witness does. A leader starts no change before it has
+// committed an entry of its own term (dissertation, 4.1), nor while an earlier VIP owner may remain, because the next
+// majority might not know of that owner.
 
 extension Member {
-    // MARK: What counts
+    // MARK: The roster in effect
 
-    /// The last word in the log counts, committed or not (dissertation, 4.1). Who has forgotten what it stored, or hears none of those
-    /// that it knows, may have an old one: it listens to the nodes of its file as well.
+    /// Adopts the last roster in the log, committed or not (dissertation, 4.1). A member that is recovering or reaches
+    /// no known member may have a stale roster, so it also listens to the nodes in its configuration.
     mutating func takeRoster() {
         guard !isMisplaced, let latest = log.roster, !breaks(.fileDecides) else { return }
         let before = configuration.roster
@@ -32,7 +36,7 @@ extension Member {
             peers[index].progress.reset(lastIndex: log.lastIndex)
             views[index] = View(boot: 0)
             lease.forget(member)
-            // Whoever has its seat now doesn't have its vote.
+            // The vote was not for the node that now has this seat.
             if vote.candidate == member { votesFromTerm = max(votesFromTerm, term + 1) }
         }
         dueVerdicts.insertAll()
@@ -40,15 +44,16 @@ extension Member {
         emit(.membersChanged)
     }
 
-    /// Who joins has counted the seats by its file, and so may one that was away while they were given to others.
+    /// Requests a restart once the roster that renumbers the members is durable. This happens to a joining node, which
+    /// numbered them from its configuration, and to a node that was away while seats were reassigned.
     mutating func startAgainIfMisplaced() {
         if isMisplaced, log.rosterIndex <= log.durableIndex { emit(.startAgain) }
     }
 
-    /// So long nobody of those that it knows has been heard, and they may all have been replaced meanwhile.
+    /// After this long without contact with any known member, assume that all of them may have been replaced.
     private static var lostAfter: Duration { .seconds(5) }
 
-    /// With each summary: whether this member knows anybody who is there.
+    /// Updates `isLost`. Called with each round of summaries.
     mutating func lookAround(now: Instant) {
         guard let roster = log.roster, roster.members.contains(where: { $0 != me }) else { return }
         let since = now.advanced(by: .zero - Self.lostAfter)
@@ -60,25 +65,25 @@ extension Member {
         takeRoster()
     }
 
-    /// Up to which term each member is known to have let go of the VIP.
+    /// For each member, the term up to which it is known to have released the VIP.
     var releasedTerms: [UInt64] { Array(released.terms.prefix(configuration.roster.count)) }
 
-    /// The log says who the members are.
+    /// A roster has been committed and applied.
     public var hasAgreedMembers: Bool { table.documents.bytes(ofUnfinished: Roster.document) != nil }
 
-    // MARK: What files want
+    // MARK: Proposed members
 
     mutating func fileChanged(_ nodes: [Roster.Node], now: Instant) {
         configuration.wanted = nodes
-        // Also that it wants no other members any more.
+        // Sent even if the list equals the members, to withdraw an earlier proposal.
         tell(wanted: nodes)
-        // Who has nothing yet knows the members by its file alone, and numbers them for its process's life.
+        // A node without state numbers the members from its configuration, and the numbers are fixed until a restart.
         let hasNothing = log.roster == nil && isRecovering && !knowsAll && term == 0
         if hasNothing, nodes != configuration.roster.nodes { return emit(.startAgain) }
         takeRoster()
     }
 
-    /// What this node's file says goes to all as long as it isn't so, or nobody knows better.
+    /// Advertises the configured node list while it differs from the members or this member is recovering.
     mutating func tellWanted(now: Instant) {
         if let nodes = wanted(by: me, now: now) ?? (isRecovering ? configuration.wanted : nil) { tell(wanted: nodes) }
     }
@@ -96,21 +101,21 @@ extension Member {
         peers[peer.index].wireVersion ?? WireVersion.oldest >= WireVersion.members
     }
 
-    /// The nodes that this member's file names, where they aren't the members; nil: they are, or nothing is known of it.
+    /// The nodes that a member's configuration lists. nil if they equal the members or are unknown.
     public func wanted(by member: MemberID, now: Instant) -> [Roster.Node]? {
         let told = peers[member.index].wanted.flatMap { isFresh($0.at, now: now) ? $0.nodes : nil }
         let nodes = member == me ? configuration.wanted : told ?? []
         return nodes.isEmpty || nodes == configuration.roster.nodes ? nil : nodes
     }
 
-    /// What the files of a majority name alike; nil: what there is already, or each something else.
+    /// The node list that a majority proposes. nil if no list that differs from the members has a majority.
     public func wantedByMajority(now: Instant) -> [Roster.Node]? {
         let wishes = configuration.roster.voters.compactMap { wanted(by: $0, now: now) }
         return wishes.first { wish in configuration.roster.isMajority { wanted(by: $0, now: now) == wish } }
     }
 
-    /// Nodes that a majority wants to vote and for which the change waits. All that come need the log first. Of those that are to vote
-    /// a majority has to be there and to want the same: else the next majority would change it back.
+    /// The nodes for which a proposed membership change is waiting. Every new node must sync the log first. A majority
+    /// of the future voters must also be ready and propose the same list, or they would revert the change.
     public func awaitedNodes(now: Instant) -> [String] {
         guard let wanted = wantedByMajority(now: now) else { return [] }
         let roster = configuration.roster
@@ -124,9 +129,10 @@ extension Member {
         }.map(\.0)
     }
 
-    // MARK: The way there
+    // MARK: Applying a change
 
-    /// As leader, ten times a second and after each step: the next one, if there is any.
+    /// As leader: appends the next step of a membership change, if any. Called with each round of summaries and after
+    /// each committed step.
     mutating func tendRoster(now: Instant) {
         guard role == .leader, hasAppliedOwnTerm, log.rosterIndex <= appliedIndex, move.handover == nil,
             !commits.isStuck, wireVersion >= WireVersion.documents || replacesTheDead(now: now)
@@ -134,7 +140,8 @@ extension Member {
         let known = log.roster ?? configuration.roster
         var next = known
         next.bond = nextBond(after: known.bond, now: now)
-        // The first entry says what there is, and so does one after a leader that can't read it has removed the last.
+        // The first entry records the existing members unchanged. It is repeated if a leader of an older version has
+        // discarded the roster.
         let isThere = table.documents.roster != nil
         if isThere, barrierEnd.map({ now >= $0 }) ?? true { advance(&next, now: now) }
         guard next != known || !isThere, next.fits else { return }
@@ -142,8 +149,9 @@ extension Member {
         sendAppends(now: now)
     }
 
-    /// Nobody knows what a node speaks that hasn't been heard since this process began. It may be dead, and has to be replaceable then.
-    /// Or only others hear it, because its file doesn't name this leader: it learns of the leader by the first entry.
+    /// Allows a membership change although some voters' wire versions are unknown. A node that hasn't been heard since
+    /// this process started may be dead, and must be replaceable. Or its configuration doesn't list this leader, so
+    /// that only other members hear it; the first roster entry then introduces the leader.
     private func replacesTheDead(now: Instant) -> Bool {
         wantedByMajority(now: now) != nil
             && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) || !isHeard($0, now: now) }
@@ -151,7 +159,7 @@ extension Member {
 
     private mutating func advance(_ roster: inout Roster, now: Instant) {
         if roster.isChanging { return roster.endChange() }
-        // Of the members that are here each has to understand what follows.
+        // Every live voter must support membership changes.
         guard liveVoters(now: now).allSatisfy({ $0 == me || speaksOfMembers($0) }) else { return }
         let wanted = wantedByMajority(now: now)
         if let wanted {
@@ -160,7 +168,7 @@ extension Member {
             if roster != before { return }
             if awaitedNodes(now: now).isEmpty, roster.nodes != wanted { return roster.beginChange(to: wanted) }
         }
-        // By now a new leader has heard what files want.
+        // Give a new leader time to receive its peers' proposals.
         guard now >= lease.begunAt.advanced(by: timing.silence) else { return }
         let leaving = roster.members.first { member in
             member != me && !roster.votes(member) && isInformed(member, now: now)
@@ -169,7 +177,7 @@ extension Member {
         if let leaving { roster.free(leaving) }
     }
 
-    /// It has all there is, and would vote at once.
+    /// The member has synced the log up to the current roster and could vote at once.
     private func isReady(_ member: MemberID, now: Instant) -> Bool {
         if member == me { return !isRecovering }
         let peer = peers[member.index]
@@ -177,26 +185,28 @@ extension Member {
             && max(peer.progress.matchIndex, peer.summary?.applied ?? 0) >= log.rosterIndex
     }
 
-    /// It knows that it is no member any more, and serves no connections that others pass on to it; or it isn't there.
+    /// The removed member is unreachable, or it knows of its removal and no longer drains forwarded connections.
     private func isInformed(_ member: MemberID, now: Instant) -> Bool {
         let peer = peers[member.index]
         return !isAlive(member, now: now)
             || peer.summary?.applied ?? 0 >= log.rosterIndex && peer.flows.drainedTerm == 0
     }
 
-    /// Longer ones at once: this leader has no lease before a majority may promise as much. Shorter ones when nothing promised under
-    /// the longer ones counts any more.
+    /// The lease terms for the next roster. Longer terms apply at once, because this leader has no lease until a
+    /// majority may promise that long. Shorter terms apply once all promises under the longer ones have expired.
     private func nextBond(after known: LeaseTerms, now: Instant) -> LeaseTerms {
         let own = timing.bond
         if !known.covers(own) { return known.joined(with: own) }
         return now >= lease.begunAt.advanced(by: known.promise + known.lease) && barrierEnd == nil ? own : known
     }
 
-    /// - Parameter former: what there was before.
+    /// Reports the difference between two rosters as events.
     mutating func describe(_ roster: Roster, after former: Roster) {
         let names = { (members: [MemberID]) in members.map { roster.name($0) }.joined(separator: ", ") }
         let fresh = roster.members.filter { former.member(named: roster.name($0)) == nil }
-        if !fresh.isEmpty { note(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining") }
+        if !fresh.isEmpty {
+            note(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
+        }
         guard former.isChanging, !roster.isChanging else { return }
         let gone = roster.members.filter { !roster.votes($0) }
         note(

@@ -1,25 +1,25 @@
-// Member+Status: what people and the shell may ask a member. Reads only.
+// Member+Status: read-only queries for the runtime and the status report.
 
 /// One peer as this member knows it.
 public struct PeerStatus: Equatable, Sendable {
     public let member: MemberID
     public let isAlive: Bool
-    /// Since the last message straight from it.
+    /// Time since the last message directly from the peer.
     public let lastHeard: Duration?
     public let roundTrip: Duration?
-    /// As it said last; nil before it said anything.
+    /// From the peer's last summary; nil before the first one.
     public let role: Role?
     public let applied: UInt64?
     public let configuration: UInt64?
-    /// Digests of its configuration's sections; empty before it said anything.
+    /// Digests of the sections of the peer's configuration; empty before its first summary.
     public let sections: [UInt32]
     public let condition: Summary.Condition?
-    /// It still serves connections of a VIP that it gave away.
+    /// The peer still serves connections from before it handed over the VIP.
     public let isDraining: Bool
 }
 
 extension Member {
-    /// The leader as far as this member knows, through a peer if it doesn't hear it itself.
+    /// The known leader, learned from peers' summaries if this member receives no heartbeats.
     public func knownLeader(now: Instant) -> MemberID? {
         if let currentLeader { return currentLeader }
         return freshSummaries(now: now).filter { $0.term >= term }.max { $0.term < $1.term }?.leader
@@ -48,17 +48,17 @@ extension Member {
         }
     }
 
-    /// Whether a member that only votes answers clients is nobody's worry: it says no.
+    /// A witness always reports that it can't serve clients. Hide that, because it isn't a problem.
     private func shownCondition(of member: MemberID) -> Summary.Condition? {
         var condition = peers[member.index].summary?.condition
         if configuration.isAside(member) { condition?.answersClients = true }
         return condition
     }
 
-    /// As leader: it has applied everything that was agreed before its time.
+    /// This member leads and has applied all entries from earlier terms.
     public var hasAppliedOwnTerm: Bool { role == .leader && log.term(at: appliedIndex) == term }
 
-    /// All live members have applied the log up to there.
+    /// All live members have applied the log up to `index`.
     public func isEverywhere(_ index: UInt64, now: Instant) -> Bool {
         appliedIndex >= index
             && configuration.peers.allSatisfy {
@@ -66,10 +66,10 @@ extension Member {
             }
     }
 
-    /// When that member was last heard itself; nil when never.
+    /// When the last message came directly from the member; nil if none has.
     public func heardAt(_ member: MemberID) -> Instant? { peers[member.index].heardAt }
 
-    /// A hand-over to this member (or to anyone) could begin now; else why not.
+    /// Why a handover to `target` (nil: any member) can't start now; nil if it can.
     public func handoverProblem(to target: MemberID?, now: Instant) -> String? {
         guard role == .leader else { return "this node is not the leader" }
         if target == me { return "\(configuration.name(me)) is already the leader" }
@@ -87,17 +87,17 @@ extension Member {
             + (configuration.roster.votes(member) ? " only votes (votesOnly)" : " isn't a member")
     }
 
-    /// This member leads, may own the VIP, and its fence hasn't got it for a while.
+    /// This member leads and may own the VIP, but its fence has failed to add it for more than 500 ms.
     public func lacksVIP(now: Instant) -> Bool {
         role == .leader && fence.missingSince.map { $0.duration(to: now) > .milliseconds(500) } ?? false
     }
 
-    /// Neither the lead nor the VIP is here (any more).
+    /// This member neither leads nor holds the VIP.
     public var isIdle: Bool { role != .leader && fence.isIdle }
 
-    /// This member gave the VIP away in a planned move and goes on serving the connections it had.
+    /// This member has given up the VIP and still serves its existing connections.
     public var isDraining: Bool { move.drainedTerm > 0 }
 
-    /// Why this member gives no votes; nil when its storage works.
+    /// The storage error that keeps this member from voting; nil while storage works.
     public var storageProblem: String? { storageFault }
 }

@@ -1,16 +1,16 @@
-// Member+Transfer: planned moves of the lead (dissertation, 3.10). PlannedMove has the states.
+// Member+Transfer: planned leadership transfers, or handovers (dissertation, 3.10). PlannedMove holds the state.
 //
-//   anybody ── handoverRequest ──▶ leader: its shell drains, if it must, and steps `.handover`
-//                                    │ no new entries from here on; as soon as the target has the whole log:
-//                                    └── timeoutNow ──▶ target campaigns at once, and is voted for in spite of promises
+//   any member ── handoverRequest ──▶ leader: the runtime drains connections if needed, then steps `.handover`
+//                                       │ appends no more entries; once the target has the whole log:
+//                                       └── timeoutNow ──▶ the target campaigns at once; voters ignore their promises
 //
-// If the target isn't elected in time, the leader leads on. Who resigns doesn't ask whether anybody takes over.
+// If the target isn't elected in time, the leader continues. A member that resigns steps down even without a successor.
 
 extension Member {
     mutating func requestHandover(to target: MemberID?, now: Instant) {
         if role == .leader { return wantHandover(to: target, isAutomatic: false) }
         if let leader = currentLeader { return send(.handoverRequest(to: target), to: leader) }
-        // Somebody who hears the leader passes it on.
+        // A peer that knows the leader forwards the request.
         for peer in configuration.peers where isHeard(peer, now: now) { send(.handoverRequest(to: target), to: peer) }
     }
 
@@ -22,14 +22,14 @@ extension Member {
         }
     }
 
-    /// As leader: the shell prepares the move.
-    /// - Parameter isAutomatic: nobody asked for it.
+    /// As leader: asks the runtime to prepare a handover.
+    /// - Parameter isAutomatic: no operator requested the handover.
     mutating func wantHandover(to target: MemberID?, isAutomatic: Bool) {
         move.want(isAutomatic: isAutomatic)
         emit(.handoverWanted(to: target))
     }
 
-    /// The shell is ready for a planned move. The reason for refusing shows as a note.
+    /// Starts the handover that the runtime has prepared. A refusal is reported as an event.
     mutating func beginHandover(to target: MemberID?, now: Instant) {
         guard role == .leader, move.handover == nil else { return }
         let problem = handoverProblem(to: target, now: now)

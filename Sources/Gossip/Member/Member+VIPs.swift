@@ -1,8 +1,9 @@
-// Member+VIPs: the cluster's VIPs in the log. What they are is the shell's business; here they are the bytes of a document.
+// Member+VIPs: the cluster's VIPs in the log. They are an opaque document that the runtime encodes and decodes.
 
 extension Member {
-    /// The last word in the log, committed or not, as for members: a node that has just started has applied nothing yet, and may own
-    /// the VIPs before it has. nil: there is none. A long list is incomplete until its last piece has come.
+    /// The latest VIP list in the log, committed or not; nil if there is none. Uncommitted entries count, as for the
+    /// roster, because a node that has just started may own the VIPs before it has applied anything. A long list is
+    /// incomplete until its last piece has arrived.
     public var agreedVIPs: [UInt8]? {
         var documents = table.documents
         for entry in log.entries.dropFirst(Int(appliedIndex - log.baseIndex)) {
@@ -21,8 +22,8 @@ extension Member {
 }
 
 extension Command {
-    /// What makes these the cluster's VIPs, in this order.
-    /// - Parameter upload: random.
+    /// The commands that set the cluster's VIPs, to be proposed in order.
+    /// - Parameter upload: a random id for this upload.
     public static func vips(_ bytes: [UInt8], upload: UInt64) -> [Command] {
         DocumentPiece.pieces(of: bytes, name: DocumentTable.vips, upload: upload).map { .stage($0) }
     }

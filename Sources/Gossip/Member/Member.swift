@@ -1,60 +1,61 @@
-// Member: one member of the cluster as a pure state machine. Events and the time in, effects out.
+// Member: one cluster member as a pure state machine. Events and the current time go in, effects come out.
 //
-// It never reads a clock, a file, a socket or a random source; the shell in Node and the tests' simulated world
-// drive the same code. This file holds the three calls and what a member consists of: small values that own their
-// fields and know what may happen to them. What happens between them has a file for each concern:
+// A member never reads a clock, a file, a socket or a random source, so Node's runtime and the simulator drive the same
+// code. This file holds the three entry points (`step`, `nextEffect`, `deadline`) and the member's state, which
+// consists of small value types. Each concern has its own extension, listed here with the types that it uses:
 //
 //   Member+Election.swift     follower → pre-candidate → candidate → leader, votes, stickiness   Campaign
-//   Member+Backoff.swift     when a campaign waits: for disks, and for members that can serve clients
-//   Member+Disks.swift        disks that are full, fail or stand still
-//   Member+Transfer.swift     planned moves of the lead                                          PlannedMove
+//   Member+Backoff.swift      postponing a campaign for slow disks or better candidates
+//   Member+Disks.swift        full, failing or stalled disks
+//   Member+Transfer.swift     planned leadership transfers                                       PlannedMove
 //   Member+Offer.swift        entries for a candidate whose log is behind
 //   Member+Replication.swift  appends, commit, apply                                             PeerProgress
-//   Member+CatchUp.swift      snapshots, and peers that can't hear the leader
+//   Member+CatchUp.swift      snapshots, and peers that can't reach the leader
 //   Member+Ownership.swift    the lease, the fence, released terms, forced ownership             Ownership, FenceOrders
-//   Member+Flows.swift        connections that outlive a move                                    PlannedMove, PeerFlows
-//   Member+Fitness.swift      a leader that should not lead                                      Fitness, Preemption
-//   Member+Gossip.swift       summaries, views, liveness, verdicts, suspicion
-//   Member+Proposals.swift    operators' changes from any node to the leader and back
-//   Member+Roster.swift       who belongs to the cluster, and how that changes                   Roster
-//   Member+VIPs.swift         which VIPs the cluster has
+//   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
+//   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
+//   Member+Gossip.swift       summaries, views, liveness, agreed health, suspected servers
+//   Member+Proposals.swift    routing operators' changes to the leader
+//   Member+Roster.swift       membership changes                                                 Roster
+//   Member+VIPs.swift         the list of VIPs in the log
 //
 // Raft as in Ongaro's dissertation (2014): ch. 3 with pre-vote (9.6), check-quorum and stickiness (6.2, 6.4.1),
-// leadership transfer (3.10), changes of members (4.3). Deviations: votes carry recent answers (Ownership.swift);
-// committed entries may come from any peer; health travels beside the log as views.
+// leadership transfer (3.10), membership changes (4.3). Deviations: votes carry the voter's recent heartbeat
+// acknowledgements (Ownership.swift); committed entries may come from any peer; each member's health observations
+// (views) are gossiped outside the log.
 
-/// What is known of a peer.
+/// This member's state for one peer.
 struct Peer: Sendable {
-    /// Last message straight from it.
+    /// When the last message came directly from the peer.
     var heardAt: Instant?
-    /// Last sign of life, also through another member.
+    /// When the peer was last known to be alive, directly or through another member.
     var aliveAt: Instant?
     var boot: UInt64 = 0
-    /// The latest summary it sent.
+    /// The peer's latest summary.
     var summary: Summary?
     var summaryAt: Instant?
-    /// What was last told about it in a note.
+    /// The liveness that was last reported in a `node-up` or `node-down` event.
     var wasAlive = false
     var flows = PeerFlows()
-    /// What it speaks, by its own word in this life.
+    /// The wire version that the peer has announced since its last start.
     var wireVersion: Int?
     /// Round trip of the last summary exchange.
     var roundTrip: Duration?
-    /// The nodes that its file names, if those aren't the members, and when it said so.
+    /// The nodes that the peer's configuration lists, if they differ from the members, and when it reported them.
     var wanted: (nodes: [Roster.Node], at: Instant)?
-    /// As pre-candidate: a part of its log that isn't newer than this member's yet.
+    /// As pre-candidate: entries that the peer offered, buffered until they are newer than this member's log.
     var offered: OfferedTail?
     var progress = PeerProgress()
-    /// How often it fell silent, or started again.
+    /// How often the peer became unreachable or restarted.
     var losses = Losses(memory: .seconds(3600))
 }
 
-/// The leader of the present term, as a follower knows it.
+/// The leader of the current term, as a follower knows it.
 struct TermLeader: Sendable {
     let member: MemberID
-    /// When its heartbeat last came.
+    /// When the last heartbeat arrived.
     private(set) var heardAt: Instant?
-    /// It says that it has the VIP.
+    /// The leader reports that it has the VIP.
     private(set) var ownsVIP = false
 
     init(_ member: MemberID) { self.member = member }
@@ -68,38 +69,38 @@ struct TermLeader: Sendable {
 public struct Member: Sendable {
     public internal(set) var configuration: ClusterConfiguration
     var boot: UInt64
-    /// Of this life, or when it turned out that another one was forgotten.
+    /// When this run started, or when the member learned that its disk had lost a run (`Event.forgotten`).
     var startedAt: Instant
 
     // Election
     public internal(set) var role = Role.follower
     public internal(set) var term: UInt64
     var vote: OwnVote
-    /// nil: it isn't known.
+    /// nil: the leader is unknown.
     var termLeader: TermLeader?
     var electionTimer: ElectionTimer
     var ballot: Ballot
-    /// It was given more time once since it last heard from its leader or, as leader, from a majority.
+    /// The one-time timeout extension was used since the last contact with the leader or, as leader, with a majority.
     var hadGrace = false
     var move = PlannedMove()
-    /// It began with nothing on disk, a new cluster's member or one whose disk was lost and with it what it promised, or its disk
-    /// doesn't know of all its lives; and it hasn't been brought up to date since, perhaps not in several lives.
+    /// This member may have lost votes and entries, and no leader has synced it since. It started with an empty disk (a
+    /// new cluster or a replaced disk), or its disk lacks a run that peers remember. The state survives restarts.
     public internal(set) var isRecovering: Bool
-    /// After that it votes in no term before this one: somebody it has forgotten may hold its vote for the next term.
+    /// The first term in which this member may vote after recovering. It may have voted in earlier ones and forgotten.
     package internal(set) var votesFromTerm: UInt64 = 0
-    /// Nobody remembers more than all members together, who were here at once.
+    /// All members were reachable at the same time, so no other node can hold state that they lack.
     var knowsAll: Bool
-    /// An operator has said that whoever isn't here is no cluster: the others are told until there is a leader.
+    /// An operator bootstrapped the cluster without its missing nodes. Peers are told until there is a leader.
     var begins = false
-    /// The log gives members other seats than this process knows them by: it has to start again, and takes no part until then.
+    /// The log numbers the members differently than this process does. The member is inactive until it restarts.
     var isMisplaced = false
-    /// What answers may have bound this member to in earlier lives, as far as its log doesn't say.
+    /// The longest lease terms that this member may have accepted in earlier runs, used when the log has no roster.
     let startBond: LeaseTerms
-    /// None of the members that it knows are there.
+    /// None of the known members is reachable.
     var isLost = false
     var storageFault: String?
     var commits = CommitWatch()
-    /// As leader: since when no majority has answered, and nobody can be elected.
+    /// As leader: since when no majority has responded while too few disks work to elect another leader.
     var aloneSince: Instant?
 
     // Log and table
@@ -107,12 +108,12 @@ public struct Member: Sendable {
     public internal(set) var table: BackendTable
     public internal(set) var commitIndex: UInt64
     public internal(set) var appliedIndex: UInt64
-    /// The log equals the current leader's up to here.
+    /// The log matches the current leader's up to this index.
     var verifiedIndex: UInt64 = 0
     var incoming: IncomingSnapshot?
-    /// The servers in use, sorted: the file's and the run-time ones.
+    /// The servers in use, sorted: those from the configuration and those added at run time.
     public internal(set) var servers: [ServerID]
-    /// What the log held at the start: people were told of it in an earlier life.
+    /// The last log index at start. Entries up to it were reported as events in an earlier run.
     let toldIndex: UInt64
 
     // Ownership
@@ -124,14 +125,14 @@ public struct Member: Sendable {
     var fence = FenceOrders()
     /// The last term this member led; 0 for none.
     var lastLedTerm: UInt64
-    /// An operator made this member own the VIP without a majority: when its hold is renewed next.
+    /// When to renew the hold next, if an operator forced this member to own the VIP without a majority.
     var forcedHoldAt: Instant?
-    /// They can't be neighbours: a move to them keeps no connections.
+    /// Members on another link. Packets can't be forwarded to or from them, so a VIP move breaks connections.
     var offLink: [MemberID] = []
-    /// What the fence was told last of where packets go on to.
+    /// The forwarding route that was last sent to the fence.
     var flowsGo: FlowRoute?
 
-    // Who should lead
+    // Leader preference
     var fitness = Fitness()
     var preemption = Preemption()
 
@@ -147,10 +148,10 @@ public struct Member: Sendable {
     private var outbox = Outbox()
 
     /// - Parameters:
-    ///   - recovered: what storage held.
-    ///   - boot: higher than that of any earlier start of this member.
-    ///   - seed: for election timeouts.
-    ///   - kept: what the process knows of its last life; nil: nothing.
+    ///   - recovered: the state read from storage.
+    ///   - boot: the boot id, higher than that of any earlier start of this member.
+    ///   - seed: seeds the random election timeouts.
+    ///   - kept: the promises that the previous run left in memory; nil if there are none.
     public init(
         _ configuration: ClusterConfiguration, recovered: RecoveredState, boot: UInt64, seed: UInt64, now: Instant,
         kept: Promises? = nil
@@ -165,7 +166,7 @@ public struct Member: Sendable {
         votesFromTerm = recovered.votesFromTerm ?? 0
         let votedFor = recovered.term == term ? recovered.votedFor : nil
         vote = OwnVote(recovered: votedFor.flatMap { configuration.roster.member(named: $0) })
-        // Whoever has its vote may be no member any more.
+        // The node that got the vote may no longer be a member.
         if votedFor != nil, vote.candidate == nil { votesFromTerm = max(votesFromTerm, term + 1) }
         if let snapshot = recovered.snapshot {
             guard let recoveredTable = BackendTable.decode(snapshot.bytes) else {
@@ -200,8 +201,8 @@ public struct Member: Sendable {
     public var me: MemberID { configuration.me }
     var timing: Timing { configuration.timing }
 
-    /// Takes in one event. Afterwards take all effects.
-    /// - Parameter now: never earlier than in the call before.
+    /// Processes one event. The caller must then drain `nextEffect()`.
+    /// - Parameter now: never earlier than in the previous call.
     public mutating func step(_ event: Event, now: Instant) {
         switch event {
         case .tick: break
@@ -243,7 +244,7 @@ public struct Member: Sendable {
     /// The next effect to carry out, in order; nil when there is none.
     public mutating func nextEffect() -> Effect? { outbox.next() }
 
-    /// When to step with `.tick` at the latest.
+    /// The latest time at which the caller must step with `.tick`.
     public var deadline: Instant? {
         var earliest = min(nextSummary, proposalDeadline ?? nextSummary)
         if role == .leader {
@@ -260,14 +261,14 @@ public struct Member: Sendable {
         return earliest
     }
 
-    /// Whatever is due at `now`, after any event.
+    /// Runs the timers that are due at `now`. Called after every event.
     private mutating func elapse(now: Instant) {
         if role == .leader {
             leaderElapsed(now: now)
         } else if mayCampaign {
             campaignElapsed(now: now)
         } else if role != .follower {
-            // Its disk is empty, and the others are no new cluster any more: voters must not wait for it.
+            // This member's disk is empty and the cluster turned out not to be new. Voters must not wait for it.
             becomeFollower(term: term, leader: nil, now: now)
         }
         if now >= nextSummary { sendSummaries(now: now) }
@@ -290,17 +291,17 @@ public struct Member: Sendable {
         for peer in configuration.peers { send(message, to: peer) }
     }
 
-    /// Sends it once that write is durable; nobody may hear of it before.
+    /// Holds the message back until the write with this ticket is durable.
     mutating func send(_ message: Message, to member: MemberID, after ticket: UInt64) {
         outbox.send(message, to: member, after: ticket)
     }
 
-    /// - Parameter atMs: when it happened, by the wall clock, milliseconds since 1970; 0: now.
+    /// - Parameter atMs: the wall-clock time of the event in milliseconds since 1970; 0 means now.
     mutating func note(_ kind: Note.Kind, _ text: String, atMs: Int64 = 0) {
         emit(.note(Note(kind: kind, text: text, atMs: atMs)))
     }
 
-    /// Asks for durable writes; the ticket tells when they are done.
+    /// Requests durable writes, and returns the ticket that `.persisted` will report.
     @discardableResult
     mutating func persist(_ operations: [StorageOperation]) -> UInt64 { outbox.persist(operations) }
 
@@ -309,7 +310,7 @@ public struct Member: Sendable {
     private mutating func persisted(ticket: UInt64, now: Instant) {
         let wasWritingVote = isWritingVote
         if storageFault != nil {
-            // Storage says `persisted` only after it has written everything that failed before, too.
+            // Storage reports `persisted` only after it has also written everything that failed before.
             storageFault = nil
             note(.storage, "this node can write its state to disk again")
         }
@@ -373,7 +374,7 @@ package struct SplitMix64: Sendable {
         return mixed ^ (mixed >> 31)
     }
 
-    /// A span of at least `min`, below `max` (or `min` when they are equal).
+    /// A random duration in `min..<max`, or `min` when the two are equal.
     mutating func duration(_ min: Duration, _ max: Duration) -> Duration {
         let width = UInt64(Swift.max(0, (max - min).nanoseconds))
         return min + .nanoseconds(Int64(width == 0 ? 0 : next() % width))

@@ -1,7 +1,7 @@
-// Outbox: what a member wants done, in order, and what has to wait for its disk. Pure.
+// Outbox: a member's queue of effects, and the messages that wait for a disk write. Pure.
 //
-// Writes are numbered by tickets. A message that speaks of something that isn't durable yet stays here until storage
-// has said `persisted` for its ticket, so that the shell never has to think about order between disk and network.
+// Each write has a ticket number. A message that depends on a write is held until storage reports `persisted` for that
+// ticket, so the runtime never has to order disk and network operations.
 
 struct Outbox: Sendable {
     private var effects: [Effect] = []
@@ -23,7 +23,7 @@ struct Outbox: Sendable {
         return effects[taken]
     }
 
-    /// Asks for durable writes; the ticket tells when they are done.
+    /// Requests durable writes, and returns the ticket that `persisted` will report.
     mutating func persist(_ operations: [StorageOperation]) -> UInt64 {
         lastTicket += 1
         append(.persist(operations, ticket: lastTicket))
@@ -32,14 +32,14 @@ struct Outbox: Sendable {
 
     func isDurable(_ ticket: UInt64) -> Bool { durableTicket >= ticket }
 
-    /// Sends a message when a write is durable. Of several that wait for the same member only the last counts.
+    /// Sends a message once a write is durable. It replaces any message that is already waiting for the same member.
     mutating func send(_ message: Message, to member: MemberID, after ticket: UInt64) {
         if isDurable(ticket) { return append(.send(message, to: member)) }
         withheld.removeAll { $0.to == member }
         withheld.append((ticket, message, member))
     }
 
-    /// All writes up to this ticket are durable: what waited for them goes out.
+    /// Marks all writes up to this ticket as durable, and releases the messages that waited for them.
     mutating func persisted(ticket: UInt64) {
         durableTicket = max(durableTicket, ticket)
         while let first = withheld.first, first.ticket <= ticket {
@@ -48,6 +48,6 @@ struct Outbox: Sendable {
         }
     }
 
-    /// What waits for the disk may never become true.
+    /// Drops the held messages, because their writes may never become durable.
     mutating func storageFailed() { withheld = [] }
 }

@@ -1,21 +1,24 @@
-// Ownership: when this member may own the VIP, and why no two do: the promise "One owner" in DESIGN.md.
+// Ownership: when this member may own the VIP, and why no two members do (the "One owner" guarantee in DESIGN.md).
 //
-// The lease gives the VIP, not the role. Three facts make two owners impossible:
-//   1. A leader owns only until `sent(r) + lease`, where a majority answered its round r.
-//   2. Who answered another's round at time t neither votes nor campaigns before t + promise, in whatever term it is by
-//      then, unless that leader has let go; and lease is shorter than that. The leader says with the round how long both are
-//      (`LeaseTerms`). Fact 3 alone protects where this doesn't hold: a planned transfer sets the promise aside (for the one who
-//      asks, and for those who vote for it), and a leader that is deposed owes itself nothing.
-//   3. A new leader was voted for by a majority, so by at least one member that answered the last round of any
-//      earlier owner. Each voter tells which leader terms it answered lately and how long ago. The new leader
-//      takes the VIP only when every such term is released (its owner let go), or over: answer + lease, and what may
-//      outlive a lease on a node that stopped whole: behind a gate next to nothing, else the kernel lifetime of the
-//      address (which `trust` doesn't wait for). A leader says with each round which of the two it is; one whose gate
-//      is lost starts its lease anew. Any majority among its voters will do, since each one meets the majority of any
-//      earlier owner; votes that come late may still make up a better one. Where members change, majorities before and after
-//      meet (Roster), and a leader changes none before it has nobody to wait for.
-// A member that just started may have forgotten an answer; it says so with an entry that nothing releases. One that was started
-// again after a fault has forgotten none (Promises.swift).
+// The lease grants the VIP; the leader role doesn't. An "answer" is a member's acknowledgement of a heartbeat round.
+// Three facts rule out two owners:
+//   1. A leader owns the VIP only until `sent(r) + lease`, where a majority answered its round r.
+//   2. A member that answered another's round at time t neither votes nor campaigns before t + promise, even if its
+//      term changes, unless that leader has released the VIP. The lease is shorter than the promise, and each round
+//      carries both durations (`LeaseTerms`). In two cases only fact 3 protects: a planned transfer overrides the
+//      promise for the candidate and its voters, and a deposed leader has made no promise to itself.
+//   3. A new leader's majority includes at least one member that answered the last round of any earlier owner. Each
+//      vote lists the leader terms that the voter answered recently, and how long ago. The new leader takes the VIP
+//      only when every such term is released by its owner or has expired. A term expires at answer + lease, plus the
+//      time for which a frozen machine may keep the address. That time is negligible behind a gate (nftables rules that
+//      expire with the lease), and otherwise the address's kernel lifetime, which `trust` ignores. Each round says
+//      whether the leader has a gate, and a leader that loses its gate restarts its lease. Any majority of the voters
+//      is enough, because it intersects every earlier owner's majority; late votes may form a majority with a shorter
+//      wait. Majorities before and after a membership change intersect too (Roster), and a leader starts no such change
+//      while it waits for an earlier owner.
+//
+// A member that has just started may have forgotten an answer. It reports a placeholder that no release can cancel. A
+// process that was restarted after a crash keeps its answers (Promises.swift).
 //
 // Gray & Cheriton 1989 (leases); Ongaro's dissertation 6.4.1 (clock-based leadership).
 
@@ -27,11 +30,11 @@ struct AnswerRecord: Sendable {
         var term: UInt64
         /// The leader said that a gate enforces its ownership.
         var isGated: Bool
-        /// What the leader said that the answer means; of a forgotten one the most that it can.
+        /// The lease terms of the round. For a forgotten answer, the longest possible ones.
         var bond: LeaseTerms
         var at: Instant
 
-        /// Nothing depends on it any more. A little longer than any new leader waits: clocks may run at slightly different rates.
+        /// When the answer can be discarded. This is 25% later than any new leader waits, to allow for clock drift.
         fileprivate var endsAt: Instant {
             at.advanced(by: max(bond.lease + Timing.addressLifetime, bond.promise) * 5 / 4)
         }
@@ -40,8 +43,8 @@ struct AnswerRecord: Sendable {
     private(set) var answers: [Answer]
 
     /// - Parameters:
-    ///   - bond: what a forgotten answer may mean.
-    ///   - kept: what the process remembers of its last life; nil: nothing.
+    ///   - bond: the lease terms to assume for a forgotten answer.
+    ///   - kept: the answers preserved from the previous run; nil if they were lost.
     init(start: Instant, bond: LeaseTerms, kept: [Answer]? = nil) {
         answers = kept ?? [Answer(leader: nil, term: 0, isGated: false, bond: bond, at: start)]
     }
@@ -56,7 +59,7 @@ struct AnswerRecord: Sendable {
         }
     }
 
-    /// Until when they bind `me`: those to others, or forgotten, and not released. nil: none does.
+    /// When the last promise of `me` ends; nil if there is none. Answers to `me` itself and released ones don't count.
     func promiseEnd(of me: MemberID, released: ReleasedTerms, countsForgotten: Bool) -> Instant? {
         var latest: Instant?
         for answer in answers where answer.leader != me && !released.covers(answer) {
@@ -67,13 +70,13 @@ struct AnswerRecord: Sendable {
         return latest
     }
 
-    /// Forgets what can't matter any more: released, or over.
+    /// Discards released and expired answers.
     mutating func prune(now: Instant, released: ReleasedTerms) {
         answers.removeAll { $0.endsAt < now || released.covers($0) }
     }
 }
 
-/// For each member, up to which term it is known to have let go of the VIP.
+/// For each member, the term up to which it is known to have released the VIP.
 struct ReleasedTerms: Equatable, Sendable {
     private(set) var terms: [UInt64]
 
@@ -85,7 +88,7 @@ struct ReleasedTerms: Equatable, Sendable {
         answer.leader.map { terms[$0.index] >= answer.term } ?? false
     }
 
-    /// True when that is news.
+    /// Returns true if the term is higher than the known one.
     mutating func insert(_ member: MemberID, upTo term: UInt64) -> Bool {
         guard term > terms[member.index] else { return false }
         terms[member.index] = term
@@ -93,21 +96,21 @@ struct ReleasedTerms: Equatable, Sendable {
     }
 }
 
-/// What a new leader has to wait for before it may own the VIP (fact 3).
+/// The earlier owners that a new leader must wait for before it may own the VIP (fact 3).
 struct OwnershipBarrier: Sendable {
-    /// For each voter the leaders' terms that have to be over or released; nil: it hasn't voted. Empty once nothing is
-    /// left to wait for.
+    /// By voter: the answers whose terms must expire or be released, or nil if it hasn't voted. Empty once the wait is
+    /// over.
     private var statements: [[AnswerRecord.Answer]?] = []
 
     init() {}
 
-    /// - Parameter own: what this member itself knows; it voted, too.
+    /// - Parameter own: this member's own answers, because it is a voter too.
     init(_ ballot: Ballot, own: [AnswerRecord.Answer], of me: MemberID) {
         statements = ballot.statements
         statements[me.index] = own
     }
 
-    /// A vote that comes when the election is over may still end the wait sooner.
+    /// Adds a vote that arrived after the election. It may shorten the wait.
     mutating func hear(_ statement: [AnswerRecord.Answer], of voter: MemberID) {
         guard !statements.isEmpty, statements[voter.index] == nil else { return }
         statements[voter.index] = statement
@@ -115,10 +118,9 @@ struct OwnershipBarrier: Sendable {
 
     mutating func lift() { statements = [] }
 
-    /// When the last earlier owner that isn't known to have let go is over; nil when there is none. What a majority of
-    /// voters says is enough, so the one that says it soonest: a voter that has just started would otherwise hold up a
-    /// planned move.
-    /// - Parameter tail: how long an earlier owner may have gone on after that answer.
+    /// When the last unreleased earlier ownership expires; nil if there is none. Any majority of the voters is enough,
+    /// so the one with the earliest end counts. Otherwise a voter that has just started would delay a planned move.
+    /// - Parameter tail: how long an earlier owner may have kept the VIP after an answer.
     func end(_ roster: Roster, released: ReleasedTerms, tail: (AnswerRecord.Answer) -> Duration) -> Instant? {
         guard !statements.isEmpty else { return nil }
         let ends = statements.map { statement -> Instant? in
@@ -129,7 +131,7 @@ struct OwnershipBarrier: Sendable {
         let end = ends.compactMap(\.self).sorted().first { end in
             roster.isMajority { ends[$0.index].map { $0 <= end } ?? false }
         }
-        // While it waits members don't change, so a majority has voted; else everybody's word would count.
+        // Membership can't change during the wait, so a majority has voted. As a fallback, wait for all voters.
         let latest = end ?? ends.compactMap(\.self).max()
         return latest?.nanoseconds == 0 ? nil : latest
     }
@@ -142,9 +144,9 @@ struct LeaderLease: Sendable {
     /// For each member, when the latest round it answered was sent. The leader answers itself at once.
     private var answered: [Instant?]
     private let me: MemberID
-    /// When this member came to lead.
+    /// When this member became the leader.
     let begunAt: Instant
-    /// The leader doesn't step down before this, answers or not.
+    /// The leader doesn't step down before this time, even without answers.
     private var graceUntil: Instant
 
     init(me: MemberID, now: Instant) {
@@ -154,7 +156,7 @@ struct LeaderLease: Sendable {
         graceUntil = now
     }
 
-    /// Numbers a round that is sent now.
+    /// Records a round that is sent now, and returns its number.
     mutating func begin(now: Instant) -> UInt64 {
         round += 1
         rounds.append((round, now))
@@ -163,22 +165,22 @@ struct LeaderLease: Sendable {
         return round
     }
 
-    /// When a round was sent, if it was not too long ago.
+    /// When a round was sent; nil unless it is among the last 64.
     func sentAt(_ round: UInt64) -> Instant? { rounds.last { $0.round == round }?.sentAt }
 
-    /// Nothing answered so far counts any more; the numbers go on.
+    /// Discards all rounds and answers. Round numbers keep increasing.
     mutating func forget() {
         rounds = []
         answered = Array(repeating: nil, count: answered.count)
     }
 
-    /// Another member has its seat.
+    /// Discards a member's answer, because its seat was reassigned.
     mutating func forget(_ member: MemberID) { answered[member.index] = nil }
 
     mutating func giveGrace(until end: Instant) { graceUntil = max(graceUntil, end) }
 
     /// When the leader steps down unless a majority answers.
-    /// - Parameter patience: how long it leads on after the last round that a majority has answered.
+    /// - Parameter timeout: how long the leader continues after the last round that a majority answered.
     func quorumDeadline(_ roster: Roster, patience: Duration) -> Instant {
         max((majorityAnswered(roster) ?? begunAt).advanced(by: patience), graceUntil)
     }
@@ -188,6 +190,6 @@ struct LeaderLease: Sendable {
         answered[member.index] = max(answered[member.index] ?? sentAt, sentAt)
     }
 
-    /// When the latest round was sent that a majority has answered since.
+    /// The send time of the latest round that a majority has answered or passed.
     func majorityAnswered(_ roster: Roster) -> Instant? { roster.agreed { answered[$0.index] } }
 }

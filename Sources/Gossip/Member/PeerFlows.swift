@@ -1,29 +1,29 @@
-// PeerFlows: the VIP's connections that a peer may still have from a time in which it led. Pure.
+// PeerFlows: tracks the VIP connections that a peer may still have from a term in which it led. Pure.
 //
-// What it says itself counts, in its summaries. A leader that was lost without a word is expected to have some until it
-// says otherwise, or has had the time to.
+// The peer's own summaries are authoritative. A leader that disappeared is assumed to have connections until it reports
+// otherwise or a timeout passes.
 
 struct PeerFlows: Sendable {
-    /// It serves connections of a VIP that it gave away or lost, after this term; 0: it doesn't.
+    /// The term whose connections the peer still serves after losing the VIP; 0 for none.
     private(set) var drainedTerm: UInt64 = 0
-    /// It hasn't said so, and gets until then to say it.
+    /// Set while `drainedTerm` is only assumed: the peer must confirm it by this time.
     private var expectedUntil: Instant?
-    /// The last term that it was seen to lead.
+    /// The last term in which the peer was seen to lead.
     private(set) var ledTerm: UInt64 = 0
-    /// Of the terms it led until this one no connection is left.
+    /// The peer has no connections left from this term or earlier ones.
     private var endedTerm: UInt64 = 0
 
     var isExpected: Bool { expectedUntil != nil }
 
     mutating func leads(in term: UInt64) { ledTerm = term }
 
-    /// - Parameter term: 0: it has none.
+    /// - Parameter term: 0 if the peer has no connections.
     mutating func drain(after term: UInt64) {
         drainedTerm = term
         expectedUntil = nil
     }
 
-    /// Connections of the last term that it led aren't accounted for; `lastLedTerm` is the last one of this member.
+    /// The peer led after this member's `lastLedTerm`, and the connections of that term are unaccounted for.
     func mayHaveMore(than lastLedTerm: UInt64) -> Bool { ledTerm > max(lastLedTerm, drainedTerm, endedTerm) }
 
     mutating func expect(until end: Instant) {
@@ -32,14 +32,14 @@ struct PeerFlows: Sendable {
     }
 
     mutating func learn(_ summary: Summary) {
-        // No word of the time before it let go. And if it leads again, none before it answers for the VIP: until clients
-        // have heard that, packets of connections that are its own again still come here.
+        // Ignore summaries from before the peer released the VIP. If it leads again, keep forwarding until it has the
+        // VIP: packets of its connections arrive here until clients learn of the move.
         if summary.drainedTerm > 0 || (summary.term > drainedTerm && summary.owner != nil) {
             drain(after: summary.drainedTerm)
         }
     }
 
-    /// Its main process is gone, and all connections with it.
+    /// The peer's main process has exited, which ended all its connections.
     mutating func end() {
         endedTerm = ledTerm
         drain(after: 0)

@@ -1,25 +1,25 @@
-// PeerProgress: how much of the log a peer has, and the snapshot on its way to it. Pure. (Raft's nextIndex and matchIndex;
-// dissertation, 3.5.)
+// PeerProgress: how much of the log a peer has, and the snapshot being sent to it. Pure. These are Raft's nextIndex and
+// matchIndex (dissertation, 3.5).
 
 struct PeerProgress: Sendable {
     /// The next entry to send.
     private(set) var nextIndex: UInt64 = 1
-    /// Its disk holds this member's log up to here.
+    /// The peer's disk holds this member's log up to this index.
     private(set) var matchIndex: UInt64 = 0
-    /// What it gets in place of entries that the log has no more.
+    /// The snapshot that the peer is receiving instead of compacted entries.
     private(set) var snapshot: OutgoingSnapshot?
 
-    /// Nothing is known of what it has: this member has just come to lead, or the peer has started again.
+    /// Forgets the peer's progress, because this member became the leader or the peer restarted.
     mutating func reset(lastIndex: UInt64) {
         nextIndex = lastIndex + 1
         matchIndex = 0
         snapshot = nil
     }
 
-    /// Entries up to `last` are on their way.
+    /// Entries up to `last` have been sent.
     mutating func sent(upTo last: UInt64) { if snapshot == nil { nextIndex = last + 1 } }
 
-    /// - Returns: whether it has more than it had.
+    /// - Returns: whether `matchIndex` advanced.
     mutating func stored(upTo match: UInt64) -> Bool {
         guard match > matchIndex else { return false }
         matchIndex = match
@@ -28,14 +28,15 @@ struct PeerProgress: Sendable {
 
     mutating func proceed(after index: UInt64) { nextIndex = max(nextIndex, index + 1) }
 
-    /// Its log has something else, or nothing, before what was sent. Up to `match` the two are equal.
+    /// The peer rejected an append. Its log is known to match up to `match`.
     mutating func refused(match: UInt64) { if snapshot == nil { nextIndex = match + 1 } }
 
     mutating func begin(_ snapshot: Snapshot) { self.snapshot = OutgoingSnapshot(snapshot) }
 
     mutating func endSnapshot() { snapshot = nil }
 
-    /// It has so many bytes of the snapshot. Less than it had: it lost them in a restart, and the next round goes on there.
+    /// Records how many snapshot bytes the peer has. After a restart it may have fewer, and the next round resumes
+    /// there.
     /// - Returns: whether to send more at once.
     mutating func received(_ bytes: Int, ofSnapshot lastIndex: UInt64) -> Bool {
         guard let current = snapshot, current.snapshot.lastIndex == lastIndex else { return false }
@@ -66,7 +67,7 @@ struct OutgoingSnapshot: Sendable {
     }
 }
 
-/// One that arrives.
+/// A snapshot that is received in chunks.
 struct IncomingSnapshot: Sendable {
     private let lastIndex: UInt64
     private let total: Int
@@ -76,6 +77,6 @@ struct IncomingSnapshot: Sendable {
 
     func isContinued(by chunk: SnapshotChunk) -> Bool { lastIndex == chunk.lastIndex && total == chunk.total }
 
-    /// Takes in what follows on what is here; anything else is sent again.
+    /// Appends the chunk if it is the next one. Other chunks are ignored, and the sender repeats them.
     mutating func append(_ chunk: SnapshotChunk) { if bytes.count == chunk.offset { bytes += chunk.bytes } }
 }

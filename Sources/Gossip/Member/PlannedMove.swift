@@ -1,7 +1,7 @@
-// PlannedMove: this member's part in a planned move of the lead, and what becomes of the VIP's connections. Pure: what
-// happened goes in as a call, what follows from it comes back, and Member carries it out.
+// PlannedMove: this member's part in a leadership transfer, and the state of its VIP connections. Pure: Member reports
+// each event with a call and acts on the result.
 //
-// The lead. The one that hands over and the one that takes over, each at itself:
+// Leadership, on the member that hands over and on the one that takes over:
 //
 //                  begin                             follow: the target was elected
 //      ┌─────────┐ ─────────────▶ ┌──────────────┐ ─────────────────────────────────▶ settled
@@ -12,45 +12,45 @@
 //           ▼
 //      ┌─────────────┐  elected: it leads, and knows whose connections go on
 //      │ taking over │ ──────────────────────────────────────────────────────▶ settled
-//      └─────────────┘  follow: it campaigned in vain
+//      └─────────────┘  follow: the campaign failed
 //
-// The VIP's connections. They outlive a planned move, and any other loss of the lead as well:
+// The VIP's connections, which survive a planned move and any other loss of leadership:
 //
-//             own           strand: it leads no longer      relinquish: it hears a successor
+//             own           strand: it is deposed           relinquish: it hears a successor
 //      none ───────▶ owned ────────────────────▶ stranded ─────────────────────▶ draining
 //                                                    │                               │ drained: none is left
 //                              too late, or the      │                               ▼
 //                              successor can't       ▼     endDrain: drop the VIP
-//                              pass packets on      none ◀──────────────────────── ending ⟲ passes on what is an earlier
-//                                                                                           owner's until all know of it
+//                              forward packets      none ◀──────────────────────── ending ⟲ forwards to earlier owners
+//                                                                                           until all peers know
 //
-// The two are independent: a member may take over while it still drains what it had before. Who owns the VIP again simply
-// owns all its connections. DESIGN.md ("Planned moves between gates", "Moves that nobody planned") says why.
+// The two state machines are independent: a member may take over while it is still draining. A member that owns the VIP
+// again owns all its connections. See "Planned moves between gates" and "Unplanned moves" in DESIGN.md.
 
 struct PlannedMove: Sendable {
-    /// What a leader began.
+    /// A handover that this leader started.
     struct Handover: Sendable {
         let target: MemberID
         let startedAt: Instant
-        /// This member goes on serving the connections that it has.
+        /// This member keeps serving its existing connections.
         let keepsFlows: Bool
-        /// How long the target gets, and gets again while it is on its way.
+        /// The time that the target has to take over. It is extended while the target makes progress.
         let patience: Duration
         fileprivate(set) var deadline: Instant
     }
 
-    /// What a leader told the one that takes over.
+    /// The contents of a leader's `timeoutNow`, as its successor received them.
     struct Transfer: Sendable {
         let from: MemberID
         let term: UInt64
         let keepsFlows: Bool
         let isAutomatic: Bool
-        /// Whose connections it knew of, by member: the term after which each drains. Empty when it said nothing of that.
+        /// By member index: the term whose connections that member drains, as the leader knew it. Empty if not sent.
         let drained: [UInt64]
 
-        /// The term after which a member drains. The old owner was the head of the chain, and knows more of it than the
-        /// last summaries have told.
-        /// - Parameter known: by that member's own word.
+        /// The term whose connections a member drains. The old owner headed the forwarding chain, so its information
+        /// may be newer than the last summaries.
+        /// - Parameter known: the term from that member's own summary.
         func drainedTerm(of member: MemberID, known: UInt64) -> UInt64 {
             guard keepsFlows else { return known }
             if member == from { return term }
@@ -66,9 +66,9 @@ struct PlannedMove: Sendable {
 
     private enum Connections: Sendable {
         case none
-        /// Until the end of the last lease.
+        /// This member owns the VIP until its last lease ends.
         case owned(until: Instant)
-        /// Worth keeping until then, for clients that send again and again.
+        /// This member was deposed. Its connections are kept until the deadline, while clients retransmit.
         case stranded(until: Instant)
         case draining(term: UInt64)
         case ending(term: UInt64, at: Instant)
@@ -78,21 +78,21 @@ struct PlannedMove: Sendable {
     private var connections = Connections.none
     /// The term in which this member last began a move that keeps its connections; 0: none.
     private var movedTerm: UInt64 = 0
-    /// The move that is wanted or under way is nobody's wish but the leader's own.
+    /// The leader itself, not an operator, initiated the requested or running handover.
     private(set) var isAutomatic = false
-    /// Whom the last hand-over was meant for, if it failed.
+    /// The target of the last handover, if it failed.
     private(set) var failedTarget: MemberID?
-    /// This member gave up lead and VIP for good: its process ends.
+    /// This member gave up leadership and the VIP permanently, because its process is stopping.
     private(set) var hasResigned = false
 
-    // MARK: The one that hands over
+    // MARK: Handing over
 
     var handover: Handover? { if case .handingOver(let handover) = lead { handover } else { nil } }
 
-    /// As leader: somebody wants the lead to move, or this member itself does.
+    /// As leader: records that a handover was requested.
     mutating func want(isAutomatic: Bool) { self.isAutomatic = isAutomatic }
 
-    /// What was wanted can't be: nobody is there to take over.
+    /// The requested handover was refused.
     mutating func refuse() { isAutomatic = false }
 
     mutating func begin(to target: MemberID, term: UInt64, keepsFlows: Bool, patience: Duration, now: Instant) {
@@ -103,7 +103,7 @@ struct PlannedMove: Sendable {
         movedTerm = keepsFlows ? term : 0
     }
 
-    /// - Parameter isOnItsWay: the target will lead as soon as disks have written.
+    /// - Parameter isOnItsWay: the target is only waiting for disk writes.
     /// - Returns: the target, if it has failed to take over in time.
     mutating func elapse(isOnItsWay: Bool, now: Instant) -> MemberID? {
         guard var handover, now >= handover.deadline else { return nil }
@@ -119,30 +119,30 @@ struct PlannedMove: Sendable {
         return handover.target
     }
 
-    /// This member follows, or begins a campaign of its own: whatever move it had a part in is over.
+    /// Ends any transfer, because this member became a follower or started its own campaign.
     mutating func follow() {
         lead = .settled
         isAutomatic = false
     }
 
-    /// It gives up lead and VIP although nobody takes over, and keeps nothing.
+    /// Gives up leadership and the VIP without a successor, and keeps no connections.
     mutating func resign() {
         hasResigned = true
         movedTerm = 0
         abandon()
     }
 
-    // MARK: The one that takes over
+    // MARK: Taking over
 
-    /// What the leader said that asked this candidate to take over.
+    /// The transfer for which this member is campaigning.
     var transfer: Transfer? { if case .takingOver(let transfer) = lead { transfer } else { nil } }
 
     var isTakingOver: Bool { transfer != nil }
 
     mutating func takeOver(_ transfer: Transfer) { lead = .takingOver(transfer) }
 
-    /// This member leads now.
-    /// - Returns: what it was asked with, if this is the end of a planned move.
+    /// This member won the election.
+    /// - Returns: the transfer that the election completes, if any.
     mutating func elected() -> Transfer? {
         let transfer = transfer
         lead = .settled
@@ -153,35 +153,35 @@ struct PlannedMove: Sendable {
 
     // MARK: The connections
 
-    /// Connections of the VIP reach this member that it serves or passes on, while another one owns the VIP.
+    /// This member serves or forwards connections while another member owns the VIP.
     var keepsFlows: Bool { servedTerm > 0 }
 
-    /// The term after which this member gave the VIP away and went on serving its connections; 0: it has none of those.
+    /// The term whose connections this member still serves after giving up the VIP; 0 for none.
     var drainedTerm: UInt64 { if case .draining(let term) = connections { term } else { 0 } }
 
-    /// The same until others have heard that they are over, and send no more packets here.
+    /// Like `drainedTerm`, but stays set until the peers know that draining has ended and stop forwarding here.
     var servedTerm: UInt64 { if case .ending(let term, _) = connections { term } else { drainedTerm } }
 
-    /// It lost the lead with connections that a successor can pass on to it.
+    /// This member was deposed and has connections whose packets a successor can forward to it.
     var isStranded: Bool { if case .stranded = connections { true } else { false } }
 
-    /// This member goes on serving what it had in the last term that it led, once it lets go of the VIP.
-    /// - Parameter isHolding: its fence hasn't said yet that the VIP is gone.
+    /// Whether this member will keep the connections of its last term as leader when it gives up the VIP.
+    /// - Parameter isHolding: the fence hasn't yet reported that the VIP is gone.
     func keepsFlows(of lastLedTerm: UInt64, isHolding: Bool) -> Bool {
         isStranded || (isHolding && movedTerm == lastLedTerm)
     }
 
-    /// It has the VIP with a lease: whatever was kept after an earlier move is simply this owner's now.
+    /// This member holds the VIP under a lease. Connections kept from an earlier move become ordinary ones.
     mutating func own(until leaseEnd: Instant) { connections = .owned(until: leaseEnd) }
 
-    /// It leads no longer, and nobody is known yet who does.
-    /// - Parameter patience: how long connections are worth keeping after the last lease.
+    /// This member was deposed and doesn't know its successor yet.
+    /// - Parameter timeout: how long to keep the connections after the last lease.
     mutating func strand(for patience: Duration) {
         guard !hasResigned, case .owned(let leaseEnd) = connections else { return }
         connections = .stranded(until: leaseEnd.advanced(by: patience))
     }
 
-    /// What it had as the last owner isn't worth keeping. What it drains from an earlier move goes on.
+    /// Gives up the connections of the latest ownership. Draining from an earlier move continues.
     mutating func abandon() {
         switch connections {
         case .owned, .stranded: connections = .none
@@ -189,22 +189,22 @@ struct PlannedMove: Sendable {
         }
     }
 
-    /// - Parameter keptTerm: the term whose connections go on here; 0: they end with the VIP.
+    /// - Parameter keptTerm: the term whose connections this member keeps serving; 0 drops them with the VIP.
     mutating func relinquish(keeping keptTerm: UInt64) {
         if keptTerm > 0 { connections = .draining(term: keptTerm) } else { abandon() }
     }
 
-    /// The kept connections are over.
-    /// - Parameter end: when all others must have heard it.
-    /// - Returns: false when there were none.
+    /// The kept connections have ended.
+    /// - Parameter end: the time by which all peers must have learned of that.
+    /// - Returns: false if this member wasn't draining.
     mutating func drained(until end: Instant) -> Bool {
         guard case .draining(let term) = connections else { return false }
         connections = .ending(term: term, at: end)
         return true
     }
 
-    /// Gives up what is stranded too long.
-    /// - Returns: true once nothing comes here any more, not even for earlier owners: the VIP may leave the interface.
+    /// Expires the `stranded` and `ending` states.
+    /// - Returns: true once peers forward no more packets here, so that the VIP may be removed from the interface.
     mutating func endDrain(now: Instant) -> Bool {
         switch connections {
         case .stranded(let until) where now >= until:
@@ -217,7 +217,7 @@ struct PlannedMove: Sendable {
         }
     }
 
-    /// When something is due here. What is stranded needs no time of its own: summaries are sent more often than that.
+    /// The next timeout. `stranded` needs no timer, because the summary timer fires more often.
     var deadline: Instant? {
         var end: Instant?
         if case .ending(_, let at) = connections { end = at }

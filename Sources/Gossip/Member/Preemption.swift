@@ -1,38 +1,38 @@
-// Preemption: when a leader makes way for a follower that is fitter, or as fit and preferred. Pure.
+// Preemption: timers for handing over to a follower that is fitter, or equally fit with a higher priority. Pure.
 //
-// It must have been so for a while, and whoever came to lead for its fitness stays for some time. Member+Fitness.swift
-// says who is fitter, and why.
+// The condition must last for a hold time, and a leader that was chosen for its fitness stays for a hold-down period.
+// Member+Fitness.swift compares the members.
 
 struct Preemption: Sendable {
     enum Reason: Sendable { case fitness, priority }
 
-    /// How long it must have been so.
+    /// How long each condition must last.
     struct HoldTimes: Sendable {
         var fitness: Duration
         var priority: Duration
-        /// Clients are served here, if not as well as elsewhere: the hold-down counts.
+        /// The hold-down applies, because this member can still serve clients.
         var hasHoldDown: Bool
     }
 
     private var fitterSince: Instant?
     private var preferredSince: Instant?
-    /// Fitness doesn't move the lead on before this.
+    /// No handover for fitness happens before this time.
     private var holdDownUntil = Instant(nanoseconds: 0)
 
-    /// This member leads from now on.
+    /// Called when this member becomes the leader.
     mutating func begin(holdDownUntil: Instant) { self.holdDownUntil = holdDownUntil }
 
-    /// It leads no longer, or hands over.
+    /// Called when this member steps down or hands over.
     mutating func end() {
         fitterSince = nil
         preferredSince = nil
     }
 
-    /// What was less fit in another way is no reason to skip the wait for the others' word.
+    /// Restarts the fitness timer, so that a leader that was already less fit still waits for its peers' link reports.
     mutating func linkChanged() { fitterSince = nil }
 
-    /// As leader, told regularly whether followers are fitter or preferred.
-    /// - Returns: why one of them should lead now. If none takes over, the same comes again at the same pace.
+    /// As leader: updates the timers. Call it periodically.
+    /// - Returns: the reason to hand over now, if any. If no follower takes over, it recurs after the same hold time.
     mutating func step(hasFitter: Bool, hasPreferred: Bool, patience: HoldTimes, now: Instant) -> Reason? {
         fitterSince = hasFitter ? fitterSince ?? now : nil
         preferredSince = hasPreferred ? preferredSince ?? now : nil

@@ -1,16 +1,16 @@
-// Promises: what binds a member, for the next life of its process on the same machine. Without it a member that has just started
-// has to count as one that answered every leader a moment ago (AnswerRecord), and everybody waits for that.
+// Promises: a member's lease promises, preserved for the next run of its process on the same machine. Without them, a
+// restarted member must assume that it has just acknowledged every leader (AnswerRecord), which delays elections.
 //
-// The shell keeps it in memory *before* it carries out the effects of a step: what was answered is never forgotten. Times are
-// the machine's, so it means nothing after a reboot.
+// The runtime saves them in memory *before* it carries out a step's effects, so no acknowledgement is ever lost. The
+// times are on the machine's monotonic clock and mean nothing after a reboot.
 
 public struct Promises: Equatable, Sendable {
-    /// Whom it is about: members may have other numbers since.
+    /// The members' names by index, to detect that they have been renumbered.
     private let members: [String]
     private let me: MemberID
     let answers: [AnswerRecord.Answer]
     let released: ReleasedTerms
-    /// The VIP may still be here in this term, or before.
+    /// This node may still have the VIP from this term or an earlier one.
     let lastLedTerm: UInt64
 
     init(_ member: Member) {
@@ -45,14 +45,15 @@ public struct Promises: Equatable, Sendable {
         return writer.bytes
     }
 
-    /// nil for what isn't one.
+    /// Returns nil if the bytes are malformed.
     public init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         members = (0..<reader.count(limit: Limits.seatsMax)).map { _ in reader.string(limit: Limits.nameBytesMax) }
         me = MemberID(from: &reader)
         answers = (0..<reader.count(limit: Self.answersMax)).map { _ in
             AnswerRecord.Answer(
-                leader: reader.member(), term: reader.ordinal(), isGated: reader.flag(), bond: LeaseTerms(from: &reader),
+                leader: reader.member(), term: reader.ordinal(), isGated: reader.flag(),
+                bond: LeaseTerms(from: &reader),
                 at: Instant(nanoseconds: reader.fixed64()))
         }
         released = ReleasedTerms(reader.list { $0.ordinal() })
@@ -64,6 +65,6 @@ public struct Promises: Equatable, Sendable {
 }
 
 extension Member {
-    /// To be kept whenever it changes, before any effect of the same step is carried out.
+    /// The caller must save this whenever it changes, before it carries out any effect of the same step.
     public var promises: Promises { Promises(self) }
 }

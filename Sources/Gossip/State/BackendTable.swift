@@ -1,45 +1,45 @@
-// BackendTable: the replicated state machine. What the cluster agreed about servers, beyond the configuration file.
+// BackendTable: the replicated state machine. It holds the agreed server state that isn't in the configuration file.
 //
-// `apply` depends on nothing but the table and the command, so that equal logs give equal tables on every node,
-// whatever their files say. Records are kept sorted; `digest` is a sum over the records' hashes, kept up with each
-// change, so that nodes can compare whole tables by eight bytes.
+// `apply` depends only on the table and the command, so equal logs give equal tables on every node, whatever their
+// configurations. Records are sorted. `digest` is an incrementally updated sum of the records' hashes, so that nodes
+// can compare whole tables by eight bytes.
 
-/// Who says that a server is there, and at which address.
+/// The source that defines a server and its address.
 public enum ServerOrigin: Equatable, Sendable {
     /// The configuration file, which each node reads for itself.
     case file
     /// An operator, at run time (`triad add`).
     case `operator`
-    /// A host name that the file has, and that the leader looks up.
+    /// A host name in the configuration, which the leader resolves.
     case name
 }
 
-/// What was agreed about one server. A server of the file without a record has these defaults.
+/// The agreed state of one server. A configured server without a record has these defaults.
 ///
-/// Admin state and weight are an operator's word about the name, wherever the server comes from: no other source changes
-/// them, and they wait here while none names the server. Only an operator's `remove` and `add` end them.
+/// An operator sets admin state and weight by server name, whatever the server's origin. No other source changes them,
+/// and they persist while no source lists the server. Only an operator's `remove` or `add` clears them.
 public struct ServerRecord: Equatable, Sendable {
     public let id: ServerID
-    /// Set when the server was added at run time, or a name led to it: `ADDRESS:PORT`.
+    /// `ADDRESS:PORT`, if the server was added at run time or resolved from a host name.
     public internal(set) var address: String?
-    /// A name led to that address.
+    /// The address was resolved from a host name.
     var isLocated = false
-    /// Taken out at run time, also when the file names it.
+    /// Removed at run time. This overrides the configuration.
     public internal(set) var isRemoved = false
     /// Added under the name of a removed server, which the file may still name: removing it must leave a record.
     var isReplacement = false
     public internal(set) var admin = AdminState.ready
-    /// Overrides the file's weight.
+    /// Overrides the configured weight.
     public internal(set) var weight: Int?
     public internal(set) var health = Health.unknown
     public internal(set) var reason = ""
-    /// When the verdict was reached, by the leader's time of day. Milliseconds since 1970.
+    /// When the health last changed, by the leader's wall clock, in milliseconds since 1970.
     public internal(set) var sinceMs: Int64 = 0
 
     init(id: ServerID) { self.id = id }
 
     public var origin: ServerOrigin { address == nil ? .file : isLocated ? .name : .operator }
-    /// An operator has said something of it.
+    /// An operator has removed the server or set its admin state or weight.
     var hasOrders: Bool { isRemoved || admin != .ready || weight != nil }
 }
 
@@ -52,22 +52,22 @@ public struct ScalingRecord: Equatable, Sendable {
 public struct BackendTable: Equatable, Sendable {
     /// Sorted by id.
     public private(set) var records: [ServerRecord] = []
-    /// How many servers backends should have, where that is decided. Sorted by name.
+    /// The desired server counts of autoscaled backends, sorted by name.
     public private(set) var scalings: [ScalingRecord] = []
     public private(set) var documents = DocumentTable()
-    /// Of servers and backends.
+    /// The digest of `records` and `scalings`.
     private var ownDigest: UInt64 = 0
     /// Equal tables have equal digests.
     public var digest: UInt64 { ownDigest &+ documents.digest }
     /// The last request applied for each origin, so that a repeated proposal changes nothing.
     private var lastRequests: [RequestID] = []
-    /// Verdicts that this member goes by and can't get agreed on now. Sorted by id. No part of what nodes have in common: neither
-    /// of the digest nor of a snapshot.
+    /// Health that this member applies locally while it can't be committed, sorted by id. It isn't replicated state, so
+    /// it is in neither the digest nor a snapshot.
     private var presumed: [ServerRecord] = []
 
     public init() {}
 
-    /// What counts of a server here.
+    /// The server's effective record on this member, including presumed health.
     public subscript(id: ServerID) -> ServerRecord? {
         guard !presumed.isEmpty else { return agreed(id) }
         let place = presumed.partitioningIndex { $0.id < id }
@@ -78,13 +78,13 @@ public struct BackendTable: Equatable, Sendable {
         return record
     }
 
-    /// What was agreed on.
+    /// The server's committed record.
     func agreed(_ id: ServerID) -> ServerRecord? {
         let place = place(of: id)
         return place < records.count && records[place].id == id ? records[place] : nil
     }
 
-    /// This verdict counts here until `endPresumptions`.
+    /// Overrides a server's health locally until `endPresumptions`.
     mutating func presume(_ id: ServerID, _ health: Health, reason: String, atMs: Int64) {
         var record = ServerRecord(id: id)
         (record.health, record.reason, record.sinceMs) = (health, reason, atMs)
@@ -93,7 +93,7 @@ public struct BackendTable: Equatable, Sendable {
         presumed.replaceSubrange(place..<(isThere ? place + 1 : place), with: [record])
     }
 
-    /// - Returns: whether there were any.
+    /// - Returns: whether any health was presumed.
     mutating func endPresumptions() -> Bool {
         defer { presumed = [] }
         return !presumed.isEmpty
@@ -102,13 +102,13 @@ public struct BackendTable: Equatable, Sendable {
     /// How many servers a backend should have; nil while that isn't decided.
     public func scaling(of backend: String) -> Scaling? { scalings.first { $0.backend == backend }?.scaling }
 
-    /// Those that have an address here, whatever the file says of them. Sorted.
+    /// The servers that were added at run time or resolved from host names, sorted.
     public var added: [ServerRecord] {
         let added = records.filter { $0.origin != .file && !$0.isRemoved }
         return presumed.isEmpty ? added : added.compactMap { self[$0.id] }
     }
 
-    /// The servers in use: the file's and those added, without the removed ones. Sorted.
+    /// The servers in use, sorted: the configured and the added ones, without the removed ones.
     /// - Parameter configured: sorted.
     public func servers(configured: [ServerID]) -> [ServerID] {
         let removed = records.filter(\.isRemoved).map(\.id)
@@ -124,7 +124,7 @@ public struct BackendTable: Equatable, Sendable {
         }
     }
 
-    /// Whoever has another one's seat hasn't asked for anything yet.
+    /// Forgets the last request of each reassigned seat, because its new member has made none.
     private mutating func forgetRequests(after former: Roster?) {
         guard let former, let roster = documents.roster else { return }
         lastRequests.removeAll { former.name($0.origin) != roster.name($0.origin) }
@@ -164,7 +164,7 @@ public struct BackendTable: Equatable, Sendable {
                 $0.isReplacement = isReplacement
             }
         case .remove(let id):
-            // What was added at run time goes without a trace, or names that never return would fill the table.
+            // Leave no record of a server that was added at run time, or unused names would fill the table.
             if let record = agreed(id), record.origin == .operator, !record.isReplacement { return forget(id) }
             return change(id) {
                 $0 = ServerRecord(id: id)
@@ -183,7 +183,7 @@ public struct BackendTable: Equatable, Sendable {
         }
     }
 
-    /// An operator's word about a server stays, and comes before what a name says.
+    /// Applies a DNS result. An operator's settings are kept, and `add` and `remove` take precedence.
     private mutating func locate(_ id: ServerID, _ address: String?) -> Outcome {
         let record = agreed(id)
         if let record, record.isRemoved || record.origin == .operator { return .done }
@@ -194,12 +194,12 @@ public struct BackendTable: Equatable, Sendable {
         return change(id) {
             $0.address = address
             $0.isLocated = address != nil
-            // What comes back is looked at first.
+            // If the server returns, it must pass a health check first.
             if address == nil { ($0.health, $0.reason, $0.sinceMs) = (.unknown, "", 0) }
         }
     }
 
-    /// Whether `locate` would change anything. It is asked for each server that has a name, once a second.
+    /// Whether `locate` would change anything. Called once a second for each server that has a host name.
     func isNews(_ place: LocatedServer) -> Bool {
         guard let record = agreed(place.server) else {
             return place.address != nil && records.count < Limits.serversMax
@@ -251,7 +251,7 @@ public struct BackendTable: Equatable, Sendable {
 }
 
 extension Array {
-    /// Where the elements end that belong before some place, in an array in which they all come first: binary search.
+    /// Binary search for the first element that fails `belongsBefore`. All elements that satisfy it must come first.
     func partitioningIndex(where belongsBefore: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {
@@ -263,7 +263,7 @@ extension Array {
 }
 
 extension [ServerID] {
-    /// Whether it has that one: by binary search in an array that is sorted.
+    /// `contains` by binary search. The array must be sorted.
     func hasSorted(_ id: ServerID) -> Bool {
         let place = partitioningIndex { $0 < id }
         return place < count && self[place] == id
@@ -284,7 +284,7 @@ extension BackendTable {
         return writer.bytes
     }
 
-    /// Whether a snapshot's bytes are a table that this version reads; asked before a member is made of it.
+    /// Whether this version can decode a snapshot. Check this before creating a member from it.
     public static func isReadable(_ bytes: [UInt8]) -> Bool { decode(bytes) != nil }
 
     /// nil when the bytes aren't exactly one well-formed table.
@@ -317,7 +317,7 @@ extension BackendTable {
 }
 
 extension [UInt8] {
-    /// FNV-1a (64 bits): tells tables apart, keeps no secret.
+    /// The 64-bit FNV-1a hash. It distinguishes tables and is not cryptographic.
     var fnv: UInt64 { reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64(truncatingIfNeeded: $1)) &* 0x100_0000_01b3 } }
 }
 

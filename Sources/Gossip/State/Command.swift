@@ -27,23 +27,23 @@ public struct ServerID: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 }
 
-/// What an operator wants of a server.
+/// A server's administrative state, set by an operator.
 public enum AdminState: String, Sendable, CaseIterable {
-    /// Takes requests while it is up.
+    /// Receives requests while it is up.
     case ready
-    /// Gets no new request; what is under way finishes.
+    /// Receives no new requests. Requests in progress finish.
     case drain
-    /// As drain, and its checks don't count: it is being worked on.
+    /// Maintenance: like `drain`, and health checks are ignored.
     case maint
 }
 
-/// What the cluster agreed about a server, or what one node sees.
+/// A server's health, as the cluster agreed or as one node observes it.
 public enum Health: String, Sendable, CaseIterable {
     case unknown, up, down
-    /// It works, and asks for no new requests: nobody's admin state, and gone when it stops asking.
+    /// The server works but asks for no new requests. Unlike the admin state, this ends when the server stops asking.
     case drain
 
-    /// It was there when it was asked.
+    /// The server responded to its health check.
     var answers: Bool { self == .up || self == .drain }
 }
 
@@ -51,7 +51,7 @@ public enum Health: String, Sendable, CaseIterable {
 public struct Scaling: Equatable, Sendable {
     public let desired: Int
     public let reason: String
-    /// By the leader's time of day. Milliseconds since 1970.
+    /// The time of the decision by the leader's wall clock, in milliseconds since 1970.
     public let atMs: Int64
 
     public init(desired: Int, reason: String, atMs: Int64) {
@@ -68,26 +68,25 @@ public enum Command: Equatable, Sendable {
     case setAdmin(ServerID, AdminState)
     /// - Parameter weight: 0…256; 0 means no new request.
     case setWeight(ServerID, weight: Int)
-    /// - Parameter address: `ADDRESS:PORT`, checked by whoever proposes.
+    /// - Parameter address: `ADDRESS:PORT`, validated by the proposer.
     case add(ServerID, address: String)
     case remove(ServerID)
-    /// Health verdicts of the leader, from a majority of the views heard.
+    /// Sets a server's agreed health. The leader derives it from a majority of the live members' views.
     case verdict(ServerID, Health, reason: String, atMs: Int64)
-    /// What the leader makes of a backend's load; nil: it isn't scaled any more. Since wire version 2.
+    /// The leader's autoscaling decision for a backend; nil ends autoscaling. Since wire version 2.
     case scale(backend: String, Scaling?)
-    /// The address that a host name has for a server, as the leader looked it up; nil: no name leads to the server any more. Since
-    /// wire version 3.
+    /// A server's address as the leader resolved it; nil if no host name resolves to it any more. Since wire version 3.
     /// - Parameter address: `ADDRESS:PORT`.
     case locate(ServerID, address: String?)
-    /// What a document is to say, piece by piece: `DocumentTable`. Since wire version 4, as the next two.
+    /// Uploads one piece of a document (`DocumentTable`). Since wire version 4, like `publish` and `discard`.
     case stage(DocumentPiece)
-    /// The pieces are the document from now on, unless it isn't `replacing` any more, the revision that the writer saw (0: none).
+    /// Publishes the staged pieces, if the document's current revision is still `replacing` (0: it doesn't exist).
     case publish(document: String, upload: UInt64, replacing: UInt64)
-    /// - Parameter revision: 0: only what has been staged of it.
+    /// - Parameter revision: the revision to delete; 0 deletes only the staged pieces.
     case discard(document: String, revision: UInt64)
 }
 
-/// Where a name leads: see `Command.locate`.
+/// A DNS result for one server; see `Command.locate`.
 public struct LocatedServer: Equatable, Sendable {
     public let server: ServerID
     public let address: String?
@@ -95,11 +94,11 @@ public struct LocatedServer: Equatable, Sendable {
     public init(_ server: ServerID, address: String?) { (self.server, self.address) = (server, address) }
 }
 
-/// Which request at which node a log entry answers: makes a repeated proposal apply once.
+/// Identifies the request behind a log entry, so that a repeated proposal is applied only once.
 public struct RequestID: Hashable, Sendable {
-    /// The node that was asked.
+    /// The node that received the request.
     public let origin: MemberID
-    /// That node's boot, so that numbers can begin at 1 after each start.
+    /// That node's boot id, so that numbers can begin at 1 after each start.
     public let boot: UInt64
     public let number: UInt64
 
@@ -110,7 +109,7 @@ public struct RequestID: Hashable, Sendable {
     }
 }
 
-/// The number of a member's seat in the roster. At first that is its place among the file's nodes, sorted by id.
+/// A member's index (seat) in the roster. Initially this is its position among the configured nodes, sorted by id.
 public struct MemberID: Hashable, Comparable, Sendable {
     public let index: Int
 
@@ -123,7 +122,7 @@ public struct MemberID: Hashable, Comparable, Sendable {
 public struct Entry: Equatable, Sendable {
     public let index: UInt64
     public let term: UInt64
-    /// nil for what the leader itself proposes (verdicts, establish).
+    /// nil for entries that the leader itself proposes, such as `verdict` and `establish`.
     public let request: RequestID?
     public let command: Command
 
@@ -195,7 +194,7 @@ extension ServerID {
 }
 
 extension ByteReader {
-    /// What `Limits.isName` allows.
+    /// Reads a string that must satisfy `Limits.isName`.
     mutating func name() -> String {
         let name = string(limit: Limits.nameBytesMax)
         if !Limits.isName(name) { fail() }

@@ -1,13 +1,13 @@
-// DocumentTable: documents that the cluster keeps for its nodes, such as certificates. What they say is the shell's business, which
-// encrypts what is secret; here they are names and bytes.
+// DocumentTable: named blobs that the cluster replicates, such as certificates. The runtime interprets them and
+// encrypts the secret ones.
 //
-// A document is longer than a log entry may be. So it is *staged* piece by piece, and *published* by an entry that follows once
-// all live nodes have the pieces. Whoever writes names the revision that he has seen: of two who write at the same time, one is
-// refused.
+// A document can exceed the size of a log entry. So it is *staged* piece by piece, and a further entry *publishes* it
+// once all live nodes have the pieces. The writer names the revision that it replaces (compare-and-swap), so one of two
+// concurrent writers is refused.
 
 public struct Document: Equatable, Sendable {
     public let name: String
-    /// The log index at which it was published: each other content has another one.
+    /// The log index at which the document was published. It changes with every update.
     public let revision: UInt64
     public let bytes: [UInt8]
 
@@ -16,10 +16,10 @@ public struct Document: Equatable, Sendable {
     }
 }
 
-/// What is there of a document that is being written.
+/// The pieces of an unpublished document that have arrived so far.
 private struct StagedDocument: Equatable, Sendable {
     let name: String
-    /// Tells this writing from others.
+    /// Distinguishes this upload from others.
     let upload: UInt64
     var bytes: [UInt8]
 }
@@ -27,9 +27,9 @@ private struct StagedDocument: Equatable, Sendable {
 /// One piece of a document.
 public struct DocumentPiece: Equatable, Sendable {
     public let name: String
-    /// The same for all pieces, and random.
+    /// A random id that all pieces of one upload share.
     public let upload: UInt64
-    /// Of its first byte. 0 begins anew.
+    /// The offset of the piece's first byte. 0 starts a new upload.
     public let offset: Int
     public let bytes: [UInt8]
 
@@ -37,7 +37,7 @@ public struct DocumentPiece: Equatable, Sendable {
         (self.name, self.upload, self.offset, self.bytes) = (name, upload, offset, bytes)
     }
 
-    /// What a document is cut into. One of no bytes is one piece, too.
+    /// Splits a document into pieces. An empty document has one piece.
     public static func pieces(of bytes: [UInt8], name: String, upload: UInt64) -> [DocumentPiece] {
         stride(from: 0, to: max(1, bytes.count), by: Limits.pieceBytesMax).map {
             DocumentPiece(
@@ -59,17 +59,18 @@ public struct DocumentTable: Equatable, Sendable {
         return place < published.count && published[place].name == name ? published[place] : nil
     }
 
-    /// What somebody is writing, or has never finished.
+    /// The names of documents whose upload is in progress or was abandoned.
     public var unfinished: [String] { staged.map(\.name).filter { $0 != Roster.document && $0 != Self.vips } }
 
-    /// The cluster's VIPs. Like the members they are never published: earlier versions would want to decrypt them.
+    /// The name of the VIP list. Like the roster it is only staged, because older versions would try to decrypt a
+    /// published document.
     static let vips = "vips"
 
     func bytes(ofUnfinished name: String) -> [UInt8]? { staged.first { $0.name == name }?.bytes }
 
     var isEmpty: Bool { published.isEmpty && staged.isEmpty }
 
-    /// The sum tells whether a document came, went or changed: each revision is a later one.
+    /// A sum that changes when a document is added, removed or updated, because revisions only increase.
     var revisions: UInt64 { published.reduce(0) { $0 &+ $1.revision &+ 1 } }
 
     private var count: Int { published.count &+ staged.count }
@@ -84,7 +85,8 @@ public struct DocumentTable: Equatable, Sendable {
         if piece.offset == 0 {
             if isThere { digest &-= staged.remove(at: place).hash }
             guard count < Limits.documentsMax || piece.name == Roster.document else {
-                return .refused("the cluster can't store more than \(Limits.documentsMax) documents (certificates and revisions)")
+                return .refused(
+                    "the cluster can't store more than \(Limits.documentsMax) documents (certificates and revisions)")
             }
             staged.insert(StagedDocument(name: piece.name, upload: piece.upload, bytes: []), at: place)
         } else {
@@ -107,8 +109,8 @@ public struct DocumentTable: Equatable, Sendable {
     }
 
     /// - Parameters:
-    ///   - replaced: the revision that the writer has seen; 0: none.
-    ///   - index: of the log entry that says so.
+    ///   - replaced: the revision that the writer expects to replace; 0 for none.
+    ///   - index: the index of the `publish` entry.
     mutating func publish(_ name: String, upload: UInt64, replacing replaced: UInt64, at index: UInt64) -> Outcome {
         guard let place = staged.firstIndex(where: { $0.name == name && $0.upload == upload }) else {
             return .refused(Self.overtaken(name))
@@ -123,7 +125,7 @@ public struct DocumentTable: Equatable, Sendable {
         return .done
     }
 
-    /// - Parameter revision: the one that is to go; 0: what has been staged and not published.
+    /// - Parameter revision: the revision to delete; 0 deletes only the staged pieces.
     mutating func discard(_ name: String, revision: UInt64) -> Outcome {
         if revision == 0 {
             if let place = staged.firstIndex(where: { $0.name == name }) { digest &-= staged.remove(at: place).hash }
@@ -159,7 +161,7 @@ extension DocumentTable {
         let isSorted =
             zip(published, published.dropFirst()).allSatisfy { $0.name < $1.name }
             && zip(staged, staged.dropFirst()).allSatisfy { $0.name < $1.name }
-        // The members may be one more, and take their room beside the others' (`stage`).
+        // The roster is exempt from both limits (`stage`).
         let isTooMuch =
             count > Limits.documentsMax &+ 1 || byteCount > Limits.documentsBytesMax &+ Limits.pieceBytesMax
         if !isSorted || isTooMuch { reader.fail() }

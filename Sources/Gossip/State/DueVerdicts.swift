@@ -1,7 +1,7 @@
-// DueVerdicts: the servers whose verdict the leader has to look at again. Pure.
+// DueVerdicts: the servers whose agreed health the leader must re-evaluate. Pure.
 //
-// A verdict follows from the views of that server, its record and who is alive. So what happens to one server has
-// only that one looked at, which a thousand others would make expensive.
+// Agreed health depends on the server's views, its record and the set of live members. So a change to one server marks
+// only that server, which avoids scanning thousands of others.
 
 struct DueVerdicts: Sendable {
     private static let severalMax = 64
@@ -16,7 +16,7 @@ struct DueVerdicts: Sendable {
         several = []
     }
 
-    /// One; when they become many, all.
+    /// Marks one server, or all servers once more than `severalMax` are marked.
     mutating func insert(_ server: ServerID) {
         guard !areAll, !several.contains(server) else { return }
         several.append(server)
@@ -25,7 +25,7 @@ struct DueVerdicts: Sendable {
 
     mutating func removeAll() { self = DueVerdicts() }
 
-    /// Those that are in use, sorted, and none is due any more.
+    /// Returns the marked servers that are still in use, sorted, and clears all marks.
     /// - Parameter servers: sorted.
     mutating func take(of servers: [ServerID]) -> [ServerID] {
         defer { removeAll() }

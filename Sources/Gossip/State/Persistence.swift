@@ -1,22 +1,22 @@
-// Persistence: what the core asks its shell to keep on disk, and what it gets back at start.
+// Persistence: the state that the core asks the runtime to store, and gets back at start.
 //
-// The contract: operations are carried out in the order asked; after all operations of a `persist` effect are
-// durable (fsynced), the shell steps the core with `.persisted(ticket:)`. The core holds back every message that
-// speaks of them until then. A failed write is `.storageFailed`: the shell keeps what it was asked, tries again by itself, and
-// says `.persisted` when all of it is durable.
+// The runtime carries out operations in order. Once all operations of a `persist` effect are durable (fsynced), it
+// steps the core with `.persisted(ticket:)`. Until then the core withholds every message that depends on them. After a
+// failed write the runtime steps `.storageFailed`, keeps the operations, retries, and steps `.persisted` when all are
+// durable.
 
 /// One thing to make durable.
 public enum StorageOperation: Equatable, Sendable {
-    /// The current term and who got this node's vote in it (a node's id from the configuration).
+    /// The current term, and the id of the node that got this node's vote in it.
     case vote(term: UInt64, votedFor: String?)
-    /// Entries in index order. The first may replace one already stored: everything from its index on goes first.
+    /// Entries in index order. Stored entries from the first one's index on are deleted first.
     case append([Entry])
-    /// The table as of `lastIndex`; stored entries up to and including it may go. When `discardsLog` is set, the
-    /// stored entries after it go too (a snapshot that a leader sent).
+    /// The table as of `lastIndex`. Stored entries up to and including that index may be deleted. With `discardsLog` (a
+    /// snapshot from a peer), the later entries are deleted too.
     case snapshot(Snapshot, discardsLog: Bool)
-    /// All that the cluster ever agreed on is on this disk: the node takes part in elections, from that term on.
+    /// This disk holds every committed entry, so the node takes part in elections from `votesFromTerm` on.
     case joined(votesFromTerm: UInt64)
-    /// That is no longer certain: the node takes no part in elections until it has joined anew.
+    /// The disk may have lost state, so the node stays out of elections until the next `joined`.
     case forgotten
 }
 
@@ -34,17 +34,17 @@ public struct Snapshot: Equatable, Sendable {
     }
 }
 
-/// What storage held when the process started.
+/// The contents of storage when the process started.
 public struct RecoveredState: Equatable, Sendable {
     public var term: UInt64
     public var votedFor: String?
     public var snapshot: Snapshot?
     /// Contiguous, the first one right after the snapshot (or index 1).
     public var entries: [Entry]
-    /// From which term on this node votes; nil: it began with an empty disk and hasn't been brought up to date.
+    /// The first term in which this node may vote. nil if it started with an empty disk and hasn't been synced.
     public var votesFromTerm: UInt64?
-    /// By whom the node went in its last life. That counts as long as the log doesn't say who the members are: else a file would that
-    /// was changed meanwhile.
+    /// The roster that the node used in its previous run. Until the log has a roster, this overrides the configuration,
+    /// which may have changed since.
     public var lastRoster: Roster?
 
     public init(
@@ -58,6 +58,6 @@ public struct RecoveredState: Equatable, Sendable {
         self.votesFromTerm = votesFromTerm
     }
 
-    /// The last vote goes, too: beside a disk that isn't up to date it would say that it was given since.
+    /// Marks the state as incomplete. The vote is cleared too, or it would look like a vote cast during recovery.
     public mutating func forget() { (votesFromTerm, votedFor) = (nil, nil) }
 }

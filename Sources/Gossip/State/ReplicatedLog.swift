@@ -1,4 +1,4 @@
-// ReplicatedLog: Raft's log in memory, what of it is durable, and what is committed.
+// ReplicatedLog: Raft's log in memory, and how much of it is durable.
 //
 // Indices begin at 1. Everything up to `baseIndex` has been replaced by a snapshot. `durableIndex` follows the
 // disk: entries count towards a majority only once they are durable here (dissertation, 10.2.1 allows the leader
@@ -10,12 +10,12 @@ package struct ReplicatedLog: Sendable {
     /// `entries[0]` has index `baseIndex + 1`.
     private(set) var entries: [Entry]
     package private(set) var durableIndex: UInt64
-    /// Writes under way: the ticket, and the last index it makes durable.
+    /// Writes in progress: each ticket, and the last index that it makes durable.
     private var writes: [(ticket: UInt64, upTo: UInt64)] = []
-    /// What the snapshot and the entries after it say about who belongs to the cluster, in order.
+    /// The rosters in the snapshot and the later entries, in log order.
     private var rosters: [(index: UInt64, roster: Roster)] = []
 
-    /// - Parameter roster: the snapshot's.
+    /// - Parameter roster: the roster in the snapshot.
     init(recovered: RecoveredState, roster: Roster? = nil) {
         baseIndex = recovered.snapshot?.lastIndex ?? 0
         baseTerm = recovered.snapshot?.lastTerm ?? 0
@@ -26,10 +26,10 @@ package struct ReplicatedLog: Sendable {
         for entry in recovered.entries { append(entry) }
     }
 
-    /// The last word on who belongs to the cluster, committed or not; nil: there is none.
+    /// The latest roster, committed or not; nil if the log has none.
     var roster: Roster? { rosters.last?.roster }
     var rosterIndex: UInt64 { rosters.last?.index ?? 0 }
-    /// The same of what is on disk.
+    /// The latest roster that is on disk.
     var durableRoster: Roster? { rosters.last { $0.index <= durableIndex }?.roster }
 
     package var lastIndex: UInt64 { baseIndex + UInt64(entries.count) }
@@ -46,7 +46,7 @@ package struct ReplicatedLog: Sendable {
         return entries[Int(index - baseIndex - 1)]
     }
 
-    /// The candidate's log holds at least what this one does (dissertation, 3.6.1).
+    /// The candidate's log is at least as up to date as this one (dissertation, 3.6.1).
     func isCovered(byLastIndex index: UInt64, term: UInt64) -> Bool {
         (term, index) >= (lastTerm, lastIndex)
     }
@@ -105,7 +105,7 @@ package struct ReplicatedLog: Sendable {
     }
 
     /// Starts over after a snapshot that a peer sent.
-    /// - Parameter roster: what it says.
+    /// - Parameter roster: the roster in the snapshot.
     mutating func reset(to snapshot: Snapshot, _ roster: Roster?) {
         entries = []
         writes = []

@@ -1,70 +1,73 @@
-// Roster: who belongs to the cluster. It stands in the log, and the nodes' files only propose it (Member+Roster.swift).
+// Roster: the cluster's membership. It is stored in the log; configuration files only propose it (Member+Roster.swift).
 //
-// A member has a seat for as long as it belongs to the cluster; the seat's number is its `MemberID`. Who votes changes in two
-// entries (Ongaro's dissertation, 4.3). From the first one on, whatever is decided takes a majority of the present voters and one of
-// the coming ones; from the second one on, one of the latter. So no two majorities miss each other, however many nodes come and go at
-// once, and an even number of nodes never decides.
+// Each member occupies a seat, whose index is its `MemberID`. The voters change in two entries (joint consensus;
+// Ongaro's dissertation, 4.3). After the first, every decision needs a majority of both the old and the new voters.
+// After the second, only the new voters count. So any two majorities intersect, however many nodes change at once, and
+// an even number of voters never decides alone.
 //
-//             seated             all that come have the log              both sets agreed
-//   no member ──────▶ it learns ────────────────────────────▶ changing ──────────────────▶ it votes
-//       ▲                 ▲                                                                  │
-//       └── its seat ─────┴────────────────── a change without it ───────────────────────────┘
+//               gets a seat           all new nodes have the log           both sets agreed
+//   non-member ────────────▶ learner ───────────────────────────▶ joint ──────────────────▶ voter
+//       ▲                       ▲                                                             │
+//       └──── seat is freed ────┴────────────────── a change removes it ──────────────────────┘
 //
-// In the log it is a document that is never finished, `members`: versions that know nothing of rosters keep it and pass it on, and can
-// still read the disk.
+// In the log the roster is a document named `members` that is staged and never published. So versions without rosters
+// store and replicate it, and can still read the disk.
 
-/// How long a leader relies on an answer to one of its rounds. It says so with each round, and who answers keeps to it.
+/// How long a leader relies on an acknowledgement of a heartbeat round. Each round carries these terms, and a member
+/// that acknowledges the round is bound by them.
 public struct LeaseTerms: Equatable, Sendable {
-    /// What a file may ask for is less.
+    /// An upper bound for decoding. The configuration allows only shorter values.
     static let longest = Duration.seconds(120)
 
-    /// So long after the round the leader may own the VIP.
+    /// How long after the round the leader may own the VIP.
     public var lease: Duration
-    /// So long after the answer neither is a vote given nor a campaign begun.
+    /// How long after its acknowledgement a member neither votes nor campaigns.
     public var promise: Duration
 
     public init(lease: Duration, promise: Duration) { (self.lease, self.promise) = (lease, promise) }
 
-    /// How long after the lease a new leader waits for an old owner behind a gate: `Timing.lineGrace`, the kernel's clock ticks, and
-    /// clocks that run at different rates. `lease ≤ ¾ promise` makes it free: nobody votes sooner.
+    /// How long after the lease a new leader waits for a gated old owner. Covers `Timing.lineGrace`, kernel ticks and
+    /// clock drift. With `lease ≤ ¾ promise` it adds no delay, because no member votes sooner.
     var gateTail: Duration { promise / 4 }
 
     func covers(_ other: LeaseTerms) -> Bool { lease >= other.lease && promise >= other.promise }
 
-    /// What covers both.
-    func joined(with other: LeaseTerms) -> LeaseTerms { LeaseTerms(lease: max(lease, other.lease), promise: max(promise, other.promise)) }
+    /// The shortest terms that cover both.
+    func joined(with other: LeaseTerms) -> LeaseTerms {
+        LeaseTerms(lease: max(lease, other.lease), promise: max(promise, other.promise))
+    }
 }
 
 public struct Roster: Equatable, Sendable {
-    /// A node as files name it.
+    /// A node as the configuration lists it.
     public struct Node: Equatable, Sendable {
         public let name: String
-        /// How to reach it. That is the shell's business.
+        /// The node's address, in an encoding that only the runtime interprets.
         public let address: [UInt8]
 
         public init(name: String, address: [UInt8] = []) { (self.name, self.address) = (name, address) }
     }
 
     private struct Seat: Equatable, Sendable {
-        /// Without a name the seat is free.
+        /// An empty name marks a free seat.
         var node = Node(name: "")
-        /// It counts where a majority is needed: now, and when the change under way is done.
+        /// Whether the node votes now, and whether it will once the current change completes.
         var votes = false
         var willVote = false
     }
 
-    /// How long answers may bind: a member promises no more than that, since it is what it knows when it starts again.
+    /// The longest lease terms that a member may accept. A restarted member assumes that it promised this much.
     public internal(set) var bond: LeaseTerms
     /// By `MemberID`.
     private var seats: [Seat] = []
-    /// All who have a seat.
+    /// All nodes that have a seat.
     public private(set) var members: [MemberID] = []
     private var present: [MemberID] = []
     private var coming: [MemberID] = []
-    /// Who counts, now or when the change under way is done.
+    /// The members that vote now or will once the current change completes.
     public private(set) var voters: [MemberID] = []
 
-    /// - Parameter nodes: all vote, in this order.
+    /// - Parameter nodes: the initial voters, in seat order.
     public init(founding nodes: [Node], bond: LeaseTerms) {
         self.bond = bond
         seats = nodes.map { Seat(node: $0, votes: true, willVote: true) }
@@ -79,14 +82,14 @@ public struct Roster: Equatable, Sendable {
         voters = members.filter { seats[$0.index].votes || seats[$0.index].willVote }
     }
 
-    // MARK: Who is who
+    // MARK: Lookup
 
-    /// The highest number of a seat that is taken, and one more.
+    /// The highest occupied seat index plus one.
     public var count: Int { seats.count }
-    /// Two sets of voters have to agree.
+    /// Joint consensus is in effect.
     public var isChanging: Bool { present != coming }
 
-    /// Nobody's is empty.
+    /// Empty for a free seat.
     public func name(_ member: MemberID) -> String {
         seats.indices.contains(member.index) ? seats[member.index].node.name : ""
     }
@@ -99,19 +102,19 @@ public struct Roster: Equatable, Sendable {
 
     public func votes(_ member: MemberID) -> Bool { voters.contains(member) }
 
-    /// Who votes when the change under way is done, as files name them: sorted by name.
+    /// The voters after the current change, sorted by name as in the configuration.
     public var nodes: [Node] { coming.map { seats[$0.index].node }.sorted { $0.name < $1.name } }
 
     // MARK: Majorities
 
-    /// Whether those for whom it holds are a majority, of both sets while there are two.
+    /// Whether `holds` is true for a majority of the voters, and of both sets during joint consensus.
     public func isMajority(_ holds: (MemberID) -> Bool) -> Bool {
         present.count(where: holds) * 2 > present.count
             && (!isChanging || coming.count(where: holds) * 2 > coming.count)
     }
 
-    /// The highest value that a majority has or exceeds; nil: too few have one. A handful of members, asked for at every step:
-    /// counting allocates nothing, sorting would.
+    /// The highest value that a majority has reached; nil if too few have a value. This runs in every step over a few
+    /// members, so it counts instead of sorting, which would allocate.
     package func agreed<Value: Comparable>(_ value: (MemberID) -> Value?) -> Value? {
         var highest: Value?
         for voter in voters {
@@ -121,9 +124,9 @@ public struct Roster: Equatable, Sendable {
         return highest
     }
 
-    // MARK: Changes, each of which makes a new entry
+    // MARK: Changes (each becomes a log entry)
 
-    /// Nodes without a seat get one and learn, as many as there is room for; nodes that have moved get their new address.
+    /// Seats new nodes as learners while there is room, and updates the addresses of existing ones.
     mutating func seat(_ nodes: [Node]) {
         for node in nodes {
             if let member = member(named: node.name) {
@@ -137,7 +140,7 @@ public struct Roster: Equatable, Sendable {
         }
     }
 
-    /// These are to vote, and nobody else.
+    /// Starts joint consensus with exactly these nodes as the new voters.
     mutating func beginChange(to nodes: [Node]) {
         for member in members {
             seats[member.index].willVote = nodes.contains { $0.name == seats[member.index].node.name }
@@ -150,7 +153,7 @@ public struct Roster: Equatable, Sendable {
         sort()
     }
 
-    /// It is no member any more.
+    /// Removes a member and frees its seat.
     mutating func free(_ member: MemberID) {
         seats[member.index] = Seat()
         sort()
@@ -158,15 +161,15 @@ public struct Roster: Equatable, Sendable {
 
     // MARK: A node and its own seat
 
-    /// What a node goes by that starts now, and its seat. One that isn't a member takes a free one, which nobody else knows of.
+    /// The roster that a starting node uses, and its seat. A non-member takes a free seat, which only it knows of.
     /// - Parameters:
-    ///   - recovered: what its disk says.
-    ///   - wanted: by its file, sorted by name; counts as long as nothing is agreed on.
+    ///   - recovered: the state on the node's disk.
+    ///   - wanted: the configured nodes, sorted by name. Used if the disk has no roster.
     public static func atStart(
         _ recovered: RecoveredState, of name: String, wanted: [Node], timing: Timing
     ) -> (roster: Roster, me: MemberID) {
         let isRecovering = recovered.votesFromTerm == nil
-        // Who has taken part in a term may be needed by those that remember it.
+        // A node that has taken part in a term keeps its last roster, because those peers may depend on it.
         var roster =
             recovered.roster ?? (isRecovering && recovered.term == 0 ? nil : recovered.lastRoster)
             ?? Roster(founding: wanted, bond: timing.bond)
@@ -177,8 +180,8 @@ public struct Roster: Equatable, Sendable {
 
     private var freeSeat: Int { seats.firstIndex { $0.node.name.isEmpty } ?? seats.count }
 
-    /// The roster as one node goes by it; nil when its seat is another's, or it has another one.
-    /// - Parameter guests: those that it has to hear as well, since what it knows of the members may be old.
+    /// The roster with the named node at `seat`. nil if that seat is taken or the node has a different one.
+    /// - Parameter guests: further nodes to listen to, because the roster may be stale.
     func with(_ name: String, at seat: MemberID, guests: [Node] = []) -> Roster? {
         guard (member(named: name) ?? seat) == seat, self.name(seat).isEmpty || self.name(seat) == name else {
             return nil
@@ -197,13 +200,13 @@ public struct Roster: Equatable, Sendable {
         sort()
     }
 
-    /// All vote, and their numbers are their places among their sorted names: so files without anything agreed on count them.
+    /// All members vote and are numbered in name order, as nodes number them from the configuration alone.
     public var isPlain: Bool {
         present.count == seats.count && !isChanging
             && zip(seats, seats.dropFirst()).allSatisfy { $0.node.name < $1.node.name }
     }
 
-    /// Whether somebody has another seat than there.
+    /// Whether any member has a different seat than in `other`.
     func moves(from other: Roster) -> Bool {
         members.contains { member in other.member(named: name(member)).map { $0 != member } ?? false }
     }
@@ -214,10 +217,10 @@ public struct Roster: Equatable, Sendable {
 extension Roster {
     static let document = "members"
 
-    /// What puts it into the log.
+    /// The command that writes this roster to the log.
     var command: Command { .stage(DocumentPiece(name: Self.document, upload: 1, offset: 0, bytes: encode())) }
 
-    /// Whether one entry holds it: very long names may need too much room.
+    /// Whether the roster fits in one entry. With very long names it may not.
     var fits: Bool { encode().count <= Limits.pieceBytesMax }
 
     package func encode() -> [UInt8] {
@@ -273,7 +276,7 @@ extension LeaseTerms {
 }
 
 extension RecoveredState {
-    /// Who belongs to the cluster, by the last word on this disk; nil: it doesn't say.
+    /// The latest roster on this disk, if any.
     public var roster: Roster? {
         entries.last { $0.command.roster != nil }?.command.roster
             ?? snapshot.flatMap { BackendTable.decode($0.bytes)?.documents.roster }
@@ -281,7 +284,7 @@ extension RecoveredState {
 }
 
 extension Command {
-    /// What it says about who belongs to the cluster; nil: nothing.
+    /// The roster that this command writes, if any.
     package var roster: Roster? {
         guard case .stage(let piece) = self, piece.name == Roster.document else { return nil }
         return Roster(piece.bytes)
@@ -289,6 +292,6 @@ extension Command {
 }
 
 extension DocumentTable {
-    /// Who belongs to the cluster, by what was applied; nil: that was never agreed on.
+    /// The latest applied roster, if any.
     var roster: Roster? { bytes(ofUnfinished: Roster.document).flatMap { Roster($0) } }
 }

@@ -1,6 +1,6 @@
-// Suspicions: the servers that were probed lately because somebody's connection to them failed. Pure.
+// Suspicions: the servers that were recently checked because some node's connection to them failed. Pure.
 //
-// A server that dies fails a thousand connections at once, on every node: one probe is enough.
+// When a server dies, many connections fail at once on every node. One extra health check is enough.
 
 struct Suspicions: Sendable {
     private static let severalMax = 64

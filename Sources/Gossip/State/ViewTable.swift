@@ -1,9 +1,9 @@
-// ViewTable: what each member sees of each server, spread by gossip.
+// ViewTable: each member's view, that is its own health check results for each server, spread by gossip.
 //
-// A member changes only its own view, and numbers each change. Peers learn changes in order: a delta says from
-// after which version up to which it goes, so a lost one is noticed by the next summary and sent again, by whoever
-// has it. Thus a node that can't hear a member still gets its view through another (scuttlebutt reconciliation,
-// van Renesse et al. 2008).
+// A member changes only its own view, and gives each change a version. Peers apply changes in order. Each delta names
+// the version range that it covers, so the next summary reveals a lost delta, and any peer that has it resends it. So a
+// node also gets the view of a member that it can't reach directly (scuttlebutt reconciliation, van Renesse et al.
+// 2008).
 
 /// One server as one member sees it.
 public struct ViewEntry: Equatable, Sendable {
@@ -28,7 +28,7 @@ struct View: Sendable {
         return place < entries.count && entries[place].server == server ? entries[place] : nil
     }
 
-    /// Changes the own view. False when nothing changed; a new reason alone is a change only when `health` is.
+    /// Updates this member's own view. Returns false if the health is unchanged; a new reason alone is ignored.
     mutating func observe(_ observation: Observation) -> Bool {
         if self[observation.server]?.health ?? .unknown == observation.health { return false }
         version += 1
@@ -39,7 +39,7 @@ struct View: Sendable {
         return true
     }
 
-    /// Takes over what is new in a delta. False when it doesn't follow on what is known.
+    /// Applies the new part of a delta. Returns false if it has nothing new or would leave a gap.
     mutating func merge(_ delta: ViewDelta) -> Bool {
         if delta.boot < boot { return false }
         if delta.boot > boot {
@@ -52,7 +52,7 @@ struct View: Sendable {
         return true
     }
 
-    /// What changed after a version, in deltas that each fit a datagram.
+    /// The changes after version `known`, split into deltas that each fit a datagram.
     func deltas(origin: MemberID, after known: UInt64, bytesMax: Int) -> [ViewDelta] {
         let fresh = entries.filter { $0.version > known }.sorted { $0.version < $1.version }
         var deltas: [ViewDelta] = []
@@ -74,7 +74,7 @@ struct View: Sendable {
         return deltas
     }
 
-    /// Forgets servers that are no more.
+    /// Removes the entries of all other servers.
     /// - Parameter servers: sorted.
     mutating func keep(only servers: [ServerID]) {
         var place = 0

@@ -1,8 +1,8 @@
-// ByteCoding: the one way this module turns values into bytes and back, on the wire and on disk.
+// ByteCoding: this module's binary encoding, for the wire and the disk.
 //
-// Integers are LEB128 varints unless a width is named (big-endian then). A reader never traps: running past the
-// end, an over-long varint or a length above the limit makes it `failed`, every later read returns zeros, and the
-// caller asks once at the end.
+// Integers are LEB128 varints, or big-endian if the name gives a width. A reader never traps. Reading past the end, an
+// overlong varint or a length above the limit sets `failed`, and every later read returns zeros. The caller checks once
+// at the end.
 
 public struct ByteWriter: Sendable {
     public private(set) var bytes: [UInt8]
@@ -49,7 +49,7 @@ public struct ByteWriter: Sendable {
 public struct ByteReader: Sendable {
     private let bytes: ArraySlice<UInt8>
     private var position: Int
-    /// Something read was not there or not as it must be; what was returned since means nothing.
+    /// The input was truncated or invalid. Values returned since then are meaningless.
     public private(set) var failed = false
 
     public init(_ bytes: ArraySlice<UInt8>) {
@@ -61,10 +61,10 @@ public struct ByteReader: Sendable {
 
     /// Bytes not read yet.
     public var remaining: Int { bytes.endIndex &- position }
-    /// Everything was read, and all of it was good.
+    /// The whole input was read without an error.
     public var finished: Bool { !failed && remaining == 0 }
 
-    /// Marks the input as bad, for what a caller finds wrong.
+    /// Marks the input as invalid, for errors that the caller detects.
     public mutating func fail() { failed = true }
 
     public mutating func byte() -> UInt8 {

@@ -1,50 +1,53 @@
-// Envelope: the signed outside of every gossip datagram, and the decision which datagrams count.
+// Envelope: signs and authenticates gossip datagrams, and rejects replays.
 //
-// It never looks into the payload, keeps no time and allocates nothing per peer at run time. One per process (the
-// control thread's, and the fence's own); a value.
+// It never inspects the payload, uses no clock and allocates nothing per peer at run time. It is a value type. The
+// control thread and the fence process each have their own.
 //
 //   offset  bytes
 //        0      4  "TRIA"
 //        4      1  version, 1
 //        5      1  sender's index
 //        6      1  receiver's index
-//        7      8  tag: 5 bytes for the names of cluster, sender and receiver, 3 for who has which number for the sender
-//       15      8  sender's boot
-//       23      8  receiver's boot as the sender knows it, 0 for not yet
-//       31      8  sequence; the top bit marks the sender's fence, which counts for itself, the next one who knows names
+//        7      8  tag: 5 bytes hash the names of cluster, sender and receiver, 3 the sender's member numbering
+//       15      8  sender's boot id
+//       23      8  receiver's boot id as the sender knows it, 0 if unknown
+//       31      8  sequence; top bit: from the fence, which has its own counter; next bit: the sender supports names
 //       39      n  payload, may be empty (a hello)
-//     39+n     16  HMAC-SHA256 over everything before it, its first half
+//     39+n     16  first half of the HMAC-SHA256 of all preceding bytes
 //
-// Who is meant the names say: files may differ, and members come and go. Before wire version 5 the tag was the cluster's name, its
-// members and the timing that safety rests on, and the indices said who is meant. Each node is spoken to in its own form. A node of an
-// earlier version leaves the second bit out, so its first word tells; until then both forms take turns.
+// Sender and receiver are identified by name, because configurations may differ and members change. In wire versions
+// before 5, the tag hashes the cluster's name, members and safety-critical timing, and the indices identify the nodes.
+// Each peer is addressed in the form that it supports. An older node never sets the second sequence bit, so its first
+// datagram reveals its form. Until then the two forms alternate.
 //
-// Freshness without clocks: a datagram is acted on only when it names our present boot, so nothing recorded before
-// we started counts. A boot of the sender above the one known replaces it, also only when our boot is named; a lower
-// one is of an earlier life. Within a boot, each sequence counts once, at most 63 behind the highest seen.
+// Replay protection needs no clocks. Each run of a process has a higher boot id. A datagram is accepted only if it
+// names the receiver's current boot id, which rejects anything recorded before the receiver started. Such a datagram
+// may raise the sender's known boot id; a lower id comes from an earlier run. Within a run, each sequence number is
+// accepted once, and at most 63 behind the highest one seen.
 //
-// The members may know a life of this node that it doesn't: `namedBoot`, where its disk lost it; `elsewhere`, where another
-// process runs as this node. It then goes on under a still later boot (`raiseBoot`), in the second case once it is alone.
+// Peers may know a run of this node that the node itself doesn't: `namedBoot` if its disk lost that run, `elsewhere` if
+// another process runs as this node. The node then continues under a still higher boot id (`raiseBoot`); in the second
+// case, only once the duplicate is gone.
 //
-// How two nodes get to know each other's boot (a table of what `open` makes of an authentic datagram):
+// Two nodes learn each other's boot ids through the results of `open` for an authentic datagram:
 //
 //   names our boot | payload | result
-//   no             | any     | hello: answer with `hello(to:boot:)`, which names the sender's boot; change nothing
+//   no             | any     | hello: reply with `hello(to:boot:)`, which names the sender's boot; change nothing
 //   a later one    | any     | elsewhere, if the sender has named ours before
-//   yes            | none    | introduced: the sender's boot is known now; no answer, so hellos never circle
+//   yes            | none    | introduced: the sender's boot is now known; no reply, so hellos never loop
 //   yes            | some    | message
 
-/// Why a datagram was not acted on. The cases stand in the order they are tested.
+/// Why a datagram was dropped. The cases are in the order in which they are tested.
 public enum DropReason: Int, CaseIterable, Sendable {
     /// Shorter than the header and the authentication tag.
     case tooShort
     /// Longer than a datagram may be (`Limits.datagramBytesMax`).
     case tooLong
-    /// Doesn't start like gossip: another protocol's or a scanner's.
+    /// Lacks the magic bytes, so it comes from another protocol or a scanner.
     case badMagic
-    /// A version of the wire format that this one doesn't speak.
+    /// Has an unsupported envelope version.
     case otherVersion
-    /// Of a cluster with another name, other members, or other lease and election timeout.
+    /// Comes from a cluster with a different name, members, or lease and election timeout.
     case otherCluster
     /// The sender's index is not a member's.
     case unknownSender
@@ -52,28 +55,28 @@ public enum DropReason: Int, CaseIterable, Sendable {
     case fromOurselves
     /// Addressed to another member: reflected, or the configured addresses are mixed up.
     case notForMe
-    /// The sender's boot is lower than the one known of it: recorded in, or late from, an earlier life.
+    /// The sender's boot id is lower than the known one: replayed or delayed from an earlier run.
     case oldBoot
     /// This sequence was seen before in this boot: duplicated by the network, or replayed.
     case replayed
     /// Too far behind the highest sequence to tell whether it was seen.
     case tooLate
-    /// No key of ours made the authentication tag: forged, damaged, or the keys differ.
+    /// No configured key verifies the authentication tag: the datagram is forged or damaged, or the keys differ.
     case badMAC
 }
 
-/// What a datagram turned out to be.
+/// The result of opening a datagram.
 public enum Opened: Equatable, Sendable {
-    /// Authentic, fresh, once only. `payload` is not empty.
+    /// Authentic, fresh and not a duplicate. `payload` is not empty.
     case message(from: MemberID, boot: UInt64, payload: [UInt8], fromFence: Bool)
     /// Authentic, but it doesn't name our boot, so it may be old: send `hello(to:boot:)` back and change nothing.
     case hello(from: MemberID, boot: UInt64)
-    /// Authentic, and meant for a later boot of this node, although its sender knew the present one: another process runs as
-    /// this node, or did. The payload may be empty, and as old as that boot.
+    /// Authentic, and addressed to a later boot id of this node although the sender knew the current one. Another
+    /// process runs or ran as this node. The payload may be empty, and may be as old as that boot.
     case elsewhere(boot: UInt64, payload: [UInt8])
     /// A fresh hello: the sender's boot is known from now on. Nothing to do.
     case introduced(from: MemberID, boot: UInt64)
-    /// Nothing changed but the count.
+    /// Rejected. Only the drop counter changed.
     case dropped(DropReason)
 }
 
@@ -82,24 +85,24 @@ public struct Envelope: Sendable {
     static let version: UInt8 = 1
     static let headerBytes = 39
     static let macBytes = 16
-    /// What a datagram without a payload takes.
+    /// The size of a datagram without a payload.
     static let helloBytes = headerBytes &+ macBytes
-    /// Sequences one datagram may overtake another by.
+    /// The size of the replay window, in sequence numbers.
     static let windowWidth: UInt64 = 64
     public static let payloadBytesMax = Limits.datagramBytesMax &- helloBytes
     /// Set in every sequence of a fence, so that it and its main process can sign with one boot.
     public static let fenceSequenceBit: UInt64 = 1 << 63
 
-    /// Set in every sequence of those who know names.
+    /// Set in every sequence number by senders that address peers by name (wire version 5 and later).
     static let namedSequenceBit: UInt64 = 1 << 62
 
-    /// What a node of an earlier version goes by; nil: none can be here.
+    /// The tag for nodes before wire version 5; nil if the cluster can't have such nodes.
     private var clusterTag: UInt64?
-    /// By member; empty before `name(_:of:formerTag:)`.
+    /// Addressing state by member index; empty until `name(_:)` is called.
     private var ways: [Way] = []
-    /// Tags of what is for others.
+    /// The tags of datagrams between two other members.
     private var foreignTags: [UInt64] = []
-    /// Who has which number here.
+    /// A hash of this node's member numbering.
     private var seating: UInt64 = 0
     /// Whether the sender of the last authentic datagram gives members the same numbers as this one.
     public private(set) var countsAlike = true
@@ -109,26 +112,26 @@ public struct Envelope: Sendable {
     private var sequence: UInt64
     private var peers: [Acquaintance]
     private var dropCounts: [UInt64]
-    /// The latest boot of ours, other than the present one, that a member named; a later one only if it hasn't heard of the present
-    /// one. 0: none did. To name it proves that there was such a life, however old the datagram is. Above the present one, members
-    /// refuse whatever this node says.
+    /// The highest boot id of this node, other than the current one, that a peer has named; 0 for none. A later id
+    /// counts only from a peer that hasn't named the current one. However old the datagram is, it proves that such a
+    /// run existed. If this exceeds the current id, peers drop all of this node's datagrams.
     public private(set) var namedBoot: UInt64 = 0
 
     /// - Parameters:
-    ///   - clusterTag: what `clusterTag(name:members:lease:electionTimeoutMin:)` gives.
+    ///   - clusterTag: the result of `clusterTag(name:members:lease:electionTimeoutMin:)`.
     ///   - memberCount: indices from 0 up to this are members; `me` is one of them.
-    ///   - boot: this process's life; greater than 0 and than those of earlier lives.
-    ///   - keys: the first signs, each verifies; empty only for a member that is alone.
+    ///   - boot: this run's boot id, greater than 0 and than those of earlier runs.
+    ///   - keys: the first one signs, and all verify. Empty only in a single-node cluster.
     ///   - sequenceStart: the first datagram's sequence. A fence passes `fenceSequenceBit` or-ed with something that
     ///     no earlier fence of the same boot has reached, such as its clock's nanoseconds.
-    ///   - knownBoots: the members' boots by index, 0 for unknown; what a fence gets from its main process.
+    ///   - knownBoots: the members' boot ids by index, 0 for unknown. A fence gets them from its main process.
     public init(
         clusterTag: UInt64, me: MemberID, memberCount: Int, boot: UInt64, keys: [[UInt8]],
         sequenceStart: UInt64 = 1, knownBoots: [UInt64] = []
     ) {
         self.clusterTag = clusterTag
         self.me = me
-        // 0 means unknown: whoever doesn't know this boot would seem to name it.
+        // 0 means unknown, so every peer that doesn't know this boot id would appear to name it.
         self.boot = max(1, boot)
         self.keys = []
         sequence = sequenceStart
@@ -138,7 +141,7 @@ public struct Envelope: Sendable {
         learn(boots: knownBoots)
     }
 
-    /// From now on these are the members, and they are spoken to by their names, but for those who don't know any.
+    /// Sets the members. From now on they are addressed by name, except for older nodes that don't support that.
     public mutating func name(_ naming: Naming) {
         let known = ways
         clusterTag = naming.formerTag
@@ -158,15 +161,15 @@ public struct Envelope: Sendable {
         foreignTags = others.flatMap { from in others.filter { $0 != from }.map { naming.tag(from: from, to: $0) } }
     }
 
-    /// Empty for a number that nobody has, or where there are no names.
+    /// The member's name. Empty for an unused index, or if no names were set.
     public func name(_ index: Int) -> String { ways.indices.contains(index) ? ways[index].name : "" }
 
-    /// Whether that member knows names, by its own word; nil: it hasn't spoken yet.
+    /// Whether the member supports addressing by name; nil until its first datagram.
     public func knowsNames(_ member: MemberID) -> Bool? {
         ways.indices.contains(member.index) ? ways[member.index].isNamed : false
     }
 
-    /// Whether that member knows names, and so whatever came with them. Until it has spoken the answer changes each time.
+    /// Whether to address the member by name, in wire version 5's format. Alternates until the member's first datagram.
     public mutating func isNamed(_ member: MemberID) -> Bool {
         guard ways.indices.contains(member.index) else { return false }
         if clusterTag == nil { return true }
@@ -175,22 +178,22 @@ public struct Envelope: Sendable {
         return ways[member.index].isTurn
     }
 
-    /// Signs with the first of these from now on, and verifies with all of them. What was heard before stays heard.
-    /// Without a key nobody is heard, and nobody hears this node.
+    /// Signs with the first key from now on, and verifies with all of them. Boot ids and replay windows are kept.
+    /// Without a key, this node can neither send nor receive authentic datagrams.
     public mutating func use(keys: [[UInt8]]) {
         self.keys = keys.map { HMAC(key: $0) }
         for index in peers.indices { peers[index].key = nil }
     }
 
-    /// Which of our keys, from 0, a member signed its last authentic datagram with; nil before there was one.
+    /// The index of the key that verified the member's last authentic datagram; nil before the first one.
     public func key(of member: MemberID) -> Int? { peers[member.index].key }
 
-    /// Boots of all members by index, 0 for unknown, our own included: what a main process tells its fence.
+    /// All members' boot ids by index, including this node's; 0 for unknown. The main process sends them to its fence.
     public var knownBoots: [UInt64] {
         peers.indices.map { $0 == me.index ? boot : peers[$0].boot }
     }
 
-    /// Takes over what the main process knows of the members' boots, our own included; lower ones are ignored.
+    /// Adopts the boot ids that the main process knows, including this node's. Lower ones are ignored.
     public mutating func learn(boots: [UInt64]) {
         for (index, known) in boots.prefix(peers.count).enumerated() {
             if index == me.index {
@@ -201,13 +204,13 @@ public struct Envelope: Sendable {
         }
     }
 
-    /// Goes on under a later boot, which nobody has seen. Lower ones are ignored.
+    /// Continues under a higher, unused boot id. Lower ones are ignored.
     public mutating func raiseBoot(to later: UInt64) { boot = max(boot, later) }
 
     /// Datagrams dropped for `reason` so far.
     public func drops(_ reason: DropReason) -> UInt64 { dropCounts[reason.rawValue] }
 
-    /// What a datagram says of its sender, true or not, for hints to people; nil for what isn't one, or comes from a fence.
+    /// The unauthenticated sender fields of a datagram, for diagnostics. nil if it is malformed or comes from a fence.
     public static func claim(of datagram: [UInt8]) -> (sender: Int, boot: UInt64, sequence: UInt64)? {
         guard case .success(let header) = Header.parse(datagram), !header.isFence else { return nil }
         return (header.sender, header.boot, header.sequence)
@@ -215,16 +218,16 @@ public struct Envelope: Sendable {
 
     // MARK: sending
 
-    /// The datagram that carries `payload` (1…`payloadBytesMax` bytes) to `receiver`. While the receiver's boot isn't
-    /// known it gets there as a hello only; the receiver's answer makes it known. A longer payload is no reason to trap,
-    /// since what peers say makes some messages longer: the receiver drops it (`tooLong`).
-    /// - Parameter isNamed: what `isNamed(_:)` said, where the payload depends on it.
+    /// Builds the datagram that carries `payload` (1…`payloadBytesMax` bytes) to `receiver`. Until the receiver's boot
+    /// id is known, the datagram acts only as a hello, and the reply supplies the id. An oversized payload doesn't
+    /// trap, because data from peers can make a message longer; the receiver drops it as `tooLong`.
+    /// - Parameter isNamed: the result of `isNamed(_:)`, if the payload's encoding depends on it.
     public mutating func seal(_ payload: [UInt8], to receiver: MemberID, isNamed: Bool? = nil) -> [UInt8] {
         sign(payload, to: receiver, naming: peers[receiver.index].boot, isNamed: isNamed ?? self.isNamed(receiver))
     }
 
-    /// The answer to `.hello(from:boot:)`: names the boot that the hello came from, which need not be the sender's
-    /// present one, and so says nothing that a replayed hello could abuse.
+    /// Builds the reply to `.hello(from:boot:)`. It names the boot id from the hello, which need not be the sender's
+    /// current one, so a replayed hello gains an attacker nothing.
     public mutating func hello(to receiver: MemberID, boot: UInt64) -> [UInt8] {
         sign([], to: receiver, naming: boot, isNamed: isNamed(receiver))
     }
@@ -262,9 +265,9 @@ public struct Envelope: Sendable {
         case .success(let parsed): header = parsed
         case .failure(let reason): return .dropped(reason)
         }
-        // The cheap tests come first: a flood of anything else costs no hashing.
+        // The cheap tests come first, so that a flood of unrelated datagrams costs no hashing.
         if let reason = refusal(of: &header) { return .dropped(reason) }
-        // Stale whoever made it, so a flood of recorded datagrams costs none either.
+        // Staleness needs no authentication, so a flood of replayed datagrams costs no hashing either.
         if let reason = staleness(header) { return .dropped(reason) }
         guard let key = verifyingKey(datagram) else { return .dropped(.badMAC) }
         peers[header.sender].key = key
@@ -273,8 +276,8 @@ public struct Envelope: Sendable {
         return judge(header, payload: datagram.dropFirst(Self.headerBytes).dropLast(Self.macBytes))
     }
 
-    /// Why it isn't a member's word to this one; nil when it is, by what it says. Then `sender` is whom this node knows by that
-    /// name.
+    /// Why the header doesn't describe a datagram from a member to this node. If it does, returns nil and sets
+    /// `header.sender` to the local index of the named sender.
     private func refusal(of header: inout Header) -> DropReason? {
         let tag = header.clusterTag & ~Naming.seatingMask
         if let sender = ways.firstIndex(where: { $0.back == tag && !$0.name.isEmpty }), sender != me.index {
@@ -299,7 +302,7 @@ public struct Envelope: Sendable {
         return nil
     }
 
-    /// What the header says of an earlier life or of a sequence that was seen, true or forged.
+    /// Rejects an old boot id or a replayed sequence number. The header isn't authenticated yet.
     private func staleness(_ header: Header) -> DropReason? {
         let peer = peers[header.sender]
         // Nobody has boot 0: it stands for "unknown" in a receiver field.
@@ -312,12 +315,12 @@ public struct Envelope: Sendable {
     private mutating func judge(_ header: Header, payload: ArraySlice<UInt8>) -> Opened {
         let sender = MemberID(header.sender)
         if header.receiverBoot != boot {
-            // Above what any boot can be, nothing is left to go on under.
+            // Ignore an id outside the valid range, because no higher one could be chosen.
             let isBoot = header.receiverBoot < 1 << 62
             if isBoot, header.receiverBoot > boot, peers[header.sender].hasNamedUs {
                 return .elsewhere(boot: header.receiverBoot, payload: Array(payload))
             }
-            // An earlier one may still be named after the first hello.
+            // A peer may still name an earlier boot id after the first hello.
             if isBoot { namedBoot = max(namedBoot, header.receiverBoot) }
             return .hello(from: sender, boot: header.boot)
         }
@@ -335,27 +338,27 @@ public struct Envelope: Sendable {
     }
 }
 
-/// How a member is spoken to.
+/// The addressing state for one member.
 private struct Way: Sendable {
     let name: String
-    /// Of what goes there, and of what comes from there.
+    /// The tags of datagrams to and from the member.
     var there: UInt64 = 0
     var back: UInt64 = 0
-    /// It knows names; nil: it hasn't spoken yet.
+    /// The member supports addressing by name; nil until its first datagram.
     private(set) var isNamed: Bool?
     private var boot: UInt64 = 0
     var isTurn = false
 
     init(name: String) { self.name = name }
 
-    /// A program doesn't change in one life.
+    /// Records the member's addressing form, which can change only with a restart.
     mutating func hear(_ header: Header) {
         guard header.boot >= boot, !header.isFence else { return }
         (boot, isNamed) = (header.boot, header.isNamed)
     }
 }
 
-/// What every datagram begins with.
+/// The fixed header of every datagram.
 private struct Header {
     var sender = 0
     var receiver = 0
@@ -389,13 +392,13 @@ private struct Header {
     }
 }
 
-/// What is remembered of another member, for its present boot only, but for `hasNamedUs`.
+/// Replay state for a peer's current boot id. `key` and `hasNamedUs` outlast the peer's restart.
 private struct Acquaintance: Sendable {
     /// 0 for unknown.
     var boot: UInt64 = 0
     /// The key that verified last.
     var key: Int?
-    /// It has named the present boot of this node.
+    /// The peer has named this node's current boot id.
     var hasNamedUs = false
     var main = ReplayWindow()
     /// Apart from `main`, since the top bit would otherwise push everything else out of the window.
@@ -416,7 +419,7 @@ private struct ReplayWindow: Sendable {
         return seen & (1 &<< behind) != 0 ? .replayed : nil
     }
 
-    /// Marks `sequence` as seen, which `refusal` had nothing against.
+    /// Marks `sequence` as seen. `refusal(of:)` must have accepted it.
     mutating func note(_ sequence: UInt64) {
         if sequence > highest {
             let ahead = sequence &- highest
@@ -428,12 +431,12 @@ private struct ReplayWindow: Sendable {
     }
 }
 
-/// What members call each other by.
+/// The names by which members address each other.
 public struct Naming: Equatable, Sendable {
     public let cluster: String
-    /// By number; empty where there is none.
+    /// Names by member index; empty for an unused index.
     public let members: [String]
-    /// What `clusterTag` gives; nil: no node of an earlier version can be among them.
+    /// The result of `clusterTag`; nil if no member can be older than wire version 5.
     public let formerTag: UInt64?
 
     public init(cluster: String, members: [String], formerTag: UInt64?) {
@@ -442,7 +445,7 @@ public struct Naming: Equatable, Sendable {
 
     public func name(_ index: Int) -> String { members.indices.contains(index) ? members[index] : "" }
 
-    /// The part of a tag that tells who has which number.
+    /// The bits of a tag that hash the member numbering.
     fileprivate static let seatingMask: UInt64 = 0xff_ffff
 
     fileprivate var seating: UInt64 {
@@ -450,7 +453,7 @@ public struct Naming: Equatable, Sendable {
         return Self.hash(Array(members.prefix(count))) & Self.seatingMask
     }
 
-    /// What one member says to another is for nobody else, whatever numbers they have.
+    /// The tag that binds a datagram to its sender and receiver, regardless of their indices.
     fileprivate func tag(from sender: String, to receiver: String) -> UInt64 {
         Self.hash([cluster, sender, receiver]) & ~Self.seatingMask
     }
@@ -463,8 +466,8 @@ public struct Naming: Equatable, Sendable {
     }
 }
 
-/// Names a cluster's generation for nodes of wire version 4 and before: those whose name, members or safety timing differ must not
-/// understand each other, since majorities and leases mean nothing between them.
+/// The cluster tag for wire version 4 and earlier. Nodes that differ in cluster name, members or safety-critical timing
+/// must not communicate, because majorities and leases are meaningless between them.
 public func clusterTag(name: String, members: [String], lease: Duration, electionTimeoutMin: Duration) -> UInt64 {
     var writer = ByteWriter()
     writer.string(name)

@@ -33,7 +33,7 @@ public struct HMAC: Sendable {
         return last.finish()
     }
 
-    /// Whether `tag` is the tag of `message`, or its first bytes (at least 16, so that guessing stays hopeless).
+    /// Whether `tag` is the tag of `message`, or a prefix of at least 16 bytes, which is too long to guess.
     public func verifies(_ message: [UInt8], tag: [UInt8]) -> Bool { verifies(message.span, tag: tag.span) }
 
     func verifies(_ message: Span<UInt8>, tag: Span<UInt8>) -> Bool {
@@ -44,7 +44,7 @@ public struct HMAC: Sendable {
     }
 }
 
-/// Compares without telling by its duration where the two differ; only their lengths show. For tags and tokens.
+/// Compares tags or tokens in constant time. The timing reveals only their lengths.
 public func equalInConstantTime(_ left: [UInt8], _ right: [UInt8]) -> Bool {
     equalInConstantTime(left.span, right.span)
 }

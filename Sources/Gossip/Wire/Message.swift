@@ -1,38 +1,38 @@
-// Message: what members say to each other, and its bytes.
+// Message: the messages between members, and their encoding.
 //
-// One datagram carries one message (Envelope.swift seals it). Fields are varints; every list has a limit, and a
-// message that isn't read to its last byte without fault is refused whole. Raft's messages keep Raft's names
-// (Ongaro's dissertation, metrics 3.1, 3.10 and 5.3).
+// One datagram carries one message, signed by Envelope.swift. Fields are varints, and every list has a limit. A message
+// with any invalid or trailing byte is rejected entirely. Raft's messages keep Raft's names (Ongaro's dissertation,
+// figures 3.1, 3.10 and 5.3).
 
 /// AppendEntries and heartbeat in one: a numbered round of the leader.
 public struct Append: Equatable, Sendable {
     public var term: UInt64
-    /// Grows with every append this leader sends; answered to renew the lease.
+    /// Increases with every round of this leader. Acknowledging it renews the lease.
     public var round: UInt64
     public var previousIndex: UInt64
     public var previousTerm: UInt64
     public var commit: UInt64
     /// The leader's node has the VIP.
     public var ownsVIP: Bool
-    /// The kernel's gate enforces its ownership.
+    /// A gate (nftables rules that expire with the lease) enforces the leader's ownership.
     public var isGated: Bool
     public var entries: [Entry]
-    /// What an answer means. nil: what the receiver's own file says, since nodes of earlier versions hear each other only where
-    /// that is the same.
+    /// The lease terms that an acknowledgement accepts. nil means the receiver's configured timing, because older nodes
+    /// communicate only with peers that have the same timing.
     public var bond: LeaseTerms?
-    /// The sender gives members the same numbers as the receiver, by the envelope's word.
+    /// The envelope shows that sender and receiver number the members identically.
     public var countsAlike = true
 }
 
 public struct AppendReply: Equatable, Sendable {
     public var term: UInt64
-    /// The round answered: a promise not to vote or campaign for electionTimeoutMin. 0 answers none.
+    /// The acknowledged round, which is a promise not to vote or campaign for electionTimeoutMin. 0 for none.
     public var round: UInt64
     /// The log matched at `previousIndex`.
     public var accepted: Bool
-    /// Accepted: durable and equal to the leader's log up to here. Refused: committed there up to here.
+    /// If accepted, the index up to which the log is durable and matches the leader's. Otherwise the commit index.
     public var match: UInt64
-    /// The latest term up to which the sender has let go of the VIP it owned as leader; 0 for none.
+    /// The term up to which the sender has released the VIP that it owned as leader; 0 for none.
     public var released: UInt64
 }
 
@@ -42,21 +42,21 @@ public struct VoteRequest: Equatable, Sendable {
     public var lastIndex: UInt64
     public var lastTerm: UInt64
     public var isPreVote: Bool
-    /// The old leader asked for this (dissertation, 3.10): promises to it don't count, its lease does.
+    /// The old leader requested this election (dissertation, 3.10). Promises to it are void, but its lease still holds.
     public var isTransfer: Bool
-    /// For each member, up to which term the candidate knows it to have let go of the VIP.
+    /// For each member, the term up to which the candidate knows that it has released the VIP.
     public var released: [UInt64]
 }
 
-/// A leader whose heartbeats a voter answered, in which term, and how long ago it last did.
+/// A leader whose heartbeats a voter acknowledged, the term, and the time since the last acknowledgement.
 public struct RecentAnswer: Equatable, Sendable {
-    /// nil: the voter started then and may have forgotten an answer to any leader.
+    /// nil: the voter started `age` ago and may have forgotten an acknowledgement to any leader.
     public var leader: MemberID?
     public var term: UInt64
     /// That leader's ownership is enforced by a gate.
     public var isGated: Bool
     public var age: Duration
-    /// What the answer meant; nil as in `Append`.
+    /// The lease terms of the acknowledgement; nil as in `Append`.
     public var bond: LeaseTerms?
 }
 
@@ -64,16 +64,16 @@ public struct VoteReply: Equatable, Sendable {
     public var term: UInt64
     public var isPreVote: Bool
     public var granted: Bool
-    /// Leaders whose ownership may not be over yet; what the new leader must wait for.
+    /// The leaders that may still own the VIP. The new leader must wait for them.
     public var answers: [RecentAnswer]
 }
 
-/// What a member knows, in summary, so that a peer can send what is missing.
+/// A periodic digest of a member's state, from which a peer can tell what to send it.
 public struct Summary: Equatable, Sendable {
     public struct Known: Equatable, Sendable {
-        /// Boot of that member, 0 when it was never heard of.
+        /// The member's boot id; 0 if it has never been seen.
         public var boot: UInt64
-        /// Its view up to this version is known.
+        /// The sender has the member's view up to this version.
         public var version: UInt64
         /// Time since that member was last heard of, directly or through a peer; nil when never.
         public var age: Duration?
@@ -81,19 +81,21 @@ public struct Summary: Equatable, Sendable {
 
     /// How fit a member is to lead; ordered from the least to the fittest.
     public struct Condition: Equatable, Comparable, Sendable {
-        /// `ip` and `nft` work, workers and listeners too.
+        /// The member can serve clients: `ip`, `nft`, the workers and the listeners all work.
         public var answersClients: Bool
         public var reachesGateway: Bool
-        /// Servers that it reaches: 0 none, 1 fewer than half of those somebody reaches, 2 at least half.
+        /// The servers that the member reaches, out of those that any member reaches: 0 none, 1 under half, 2 at least
+        /// half.
         public var reach: Int
-        /// Its fence has a gate. Says nothing about fitness.
+        /// The member's fence has a gate. This doesn't affect fitness.
         public var hasGate: Bool
-        /// The VIP's subnet isn't on its interface, so that no client finds the VIP there. Unknown (false) of a leader.
+        /// The VIP's subnet isn't on the member's interface, so clients couldn't reach the VIP there. A leader sends
+        /// false.
         public var isOffLink = false
-        /// Its disk takes votes and changes. Unknown (true) of a leader.
+        /// The member's disk is writable. A leader always sends true.
         public var canWrite = true
 
-        /// Clients get an answer from a server here.
+        /// The member can serve clients and reaches at least one server.
         public var serves: Bool { answersClients && reach > 0 }
 
         public static func < (left: Condition, right: Condition) -> Bool { left.rank < right.rank }
@@ -106,7 +108,7 @@ public struct Summary: Equatable, Sendable {
 
     public var term: UInt64
     public var role: Role
-    /// The leader that the sender hears itself.
+    /// The leader whose heartbeats the sender receives directly.
     public var leader: MemberID?
     /// The member that the sender believes to have the VIP.
     public var owner: MemberID?
@@ -115,12 +117,13 @@ public struct Summary: Equatable, Sendable {
     /// Digests of the configuration's sections.
     public var sections: [UInt32]
     public var condition: Condition
-    /// It started with an empty disk and hasn't been brought up to date since.
+    /// The sender started with an empty disk and hasn't been synced since.
     public var isRecovering: Bool
-    /// The sender serves connections of a VIP that it gave away in a planned move, after this term; 0: it doesn't.
+    /// The term whose connections the sender still serves after giving up the VIP; 0 for none.
     public var drainedTerm: UInt64
     public var released: UInt64
-    /// The sender's clock in µs, to be echoed; the peer's last stamp and how long ago it came: a round trip.
+    /// For measuring the round trip: the sender's clock in µs, the receiver's last stamp, and the time since it
+    /// arrived.
     public var stamp: UInt64
     public var echo: UInt64
     public var echoAge: Duration
@@ -128,7 +131,7 @@ public struct Summary: Equatable, Sendable {
     public var known: [Known]
 }
 
-/// What a member (`origin`) sees of servers, from after one version up to another.
+/// The changes to the health view of member `origin` in the versions `after + 1` to `upTo`.
 public struct ViewDelta: Equatable, Sendable {
     public var origin: MemberID
     public var boot: UInt64
@@ -137,12 +140,12 @@ public struct ViewDelta: Equatable, Sendable {
     public var entries: [ViewEntry]
 }
 
-/// Committed entries from a peer that is no leader, for one that can't hear the leader.
+/// Committed entries that a follower sends to a peer that can't reach the leader.
 public struct Committed: Equatable, Sendable {
     public var entries: [Entry]
 }
 
-/// Uncommitted entries for a candidate whose log is behind, from one that would vote for it otherwise.
+/// Uncommitted entries for a candidate, from a voter that refused only because the candidate's log is behind.
 public struct Offer: Equatable, Sendable {
     public var previousIndex: UInt64
     public var previousTerm: UInt64
@@ -166,11 +169,11 @@ public enum Message: Equatable, Sendable {
     case voteReply(VoteReply)
     /// Campaign at once: the leader hands over (dissertation, 3.10).
     /// - Parameters:
-    ///   - keepsFlows: it goes on serving the connections it has, and the successor forwards what belongs to them.
-    ///   - isAutomatic: no operator asked for it.
-    ///   - drained: by member, the term whose connections it keeps, 0 for none, as far as the sender knows; or empty.
+    ///   - keepsFlows: the leader keeps serving its existing connections, and the successor forwards their packets.
+    ///   - isAutomatic: no operator requested the handover.
+    ///   - drained: by member, the term whose connections it drains as far as the sender knows, or 0. May be empty.
     case timeoutNow(term: UInt64, keepsFlows: Bool, isAutomatic: Bool, drained: [UInt64])
-    /// The sender let go of the VIP and will not own it again in this term or an earlier one. Sent by an old leader,
+    /// The sender released the VIP and will not own it again in this term or an earlier one. Sent by an old leader,
     /// or by its fence when its main process died.
     case released(term: UInt64)
     case summary(Summary)
@@ -186,22 +189,22 @@ public enum Message: Equatable, Sendable {
     /// An operator wants the leader to hand over, to this member or to the fittest.
     case handoverRequest(to: MemberID?)
     case offer(Offer)
-    /// What was offered up to there is here, or kept: what follows?
+    /// The candidate has stored or buffered the offered entries up to this index, and requests the next ones.
     case offerWanted(after: UInt64)
-    /// The sender's file names these nodes, which aren't the members. Since wire version 5.
+    /// The sender's configuration lists these nodes, which differ from the members. Since wire version 5.
     case wanted([Roster.Node])
-    /// An operator says that a new cluster begins without those of its nodes that aren't here. Since wire version 5.
+    /// An operator bootstraps the new cluster without its unreachable nodes. Since wire version 5.
     case begin
 
     /// Bytes for Envelope.seal. Fits `Limits.datagramBytesMax` because senders cut lists to `payloadBytesMax`.
-    /// - Parameter isFormer: for a node of an earlier version, which refuses what it doesn't know.
+    /// - Parameter isFormer: encode for a node before wire version 5, which rejects unknown fields.
     public func encode(isFormer: Bool = false) -> [UInt8] {
         var writer = ByteWriter()
         (isFormer ? former : self).write(to: &writer)
         return writer.bytes
     }
 
-    /// Without what came with wire version 5.
+    /// The message without the fields of wire version 5.
     private var former: Message {
         switch self {
         case .append(var body):
@@ -214,8 +217,8 @@ public enum Message: Equatable, Sendable {
         }
     }
 
-    /// What it says to a member that gives members other numbers than the sender, since it has another roster at this moment. nil:
-    /// nothing. What was left out is said again, or counts as unknown.
+    /// The message without its member indices, for a receiver whose roster currently numbers the members differently.
+    /// nil if nothing usable remains. The omitted data is resent later or counts as unknown.
     public var withoutNumbers: Message? {
         switch self {
         case .append(var body):
@@ -354,7 +357,7 @@ extension ByteWriter {
 
     mutating func member(_ member: MemberID?) { varint(member.map { $0.index + 1 } ?? 0) }
 
-    /// Microseconds; negative spans count as none.
+    /// Writes microseconds. A negative duration is written as 0.
     mutating func span(_ value: Duration) { varint(UInt64(clamping: value.nanoseconds / 1000)) }
 }
 
@@ -414,7 +417,7 @@ extension Offer {
 }
 
 extension [Entry] {
-    /// Contiguous, from right after that index.
+    /// Whether the entries are contiguous and start right after `index`.
     fileprivate func follow(_ index: UInt64) -> Bool {
         zip((index &+ 1)..., self).allSatisfy { $0 == $1.index }
     }
@@ -485,7 +488,7 @@ extension Summary {
 
     fileprivate func write(to writer: inout ByteWriter) {
         writer.varint(term)
-        // Earlier versions take a role that they don't know for a follower; a leader must show as one.
+        // Older versions read an unknown role as follower, so a leader must not set these bits.
         let bits = (condition.isOffLink ? Self.offLinkBit : 0) | (condition.canWrite ? 0 : Self.noDiskBit)
         writer.byte(role.code | (role == .leader ? 0 : bits))
         writer.member(leader)

@@ -2,11 +2,11 @@
 //
 // The rounds are written out over named words instead of looping over arrays: the message schedule lives in
 // registers or on the stack, nothing is allocated per block, and a debug build pays no array subscript per round.
-// Never used on the data plane. A value: whoever holds it owns it.
+// Never used on the data plane. It is a value type, so it needs no locking.
 //
 //   state: empty --update--> absorbing --update--> absorbing --finish--> digest
 
-/// An unfinished SHA-256 hash; a copy can go on separately, which HMAC lives on.
+/// An unfinished SHA-256 hash. A copy can continue independently, which HMAC relies on.
 public struct SHA256: Sendable {
     public static let digestBytes = 32
     static let blockBytes = 64
@@ -14,7 +14,7 @@ public struct SHA256: Sendable {
     private var registers = Registers()
     /// Bytes absorbed that don't fill a block yet.
     private var partial: [UInt8] = []
-    /// Bytes absorbed in whole.
+    /// The total number of bytes absorbed.
     private var length: UInt64 = 0
 
     public init() {}

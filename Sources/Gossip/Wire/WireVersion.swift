@@ -1,25 +1,25 @@
-// WireVersion: which messages, log entries and snapshots a node reads, so that nodes of two versions work side by side
-// while a cluster is upgraded one node at a time. DESIGN.md ("Two versions at once") says how the format may change.
+// WireVersion: the format version of messages, log entries and snapshots. It lets two releases coexist during a rolling
+// upgrade. "Two versions at once" in DESIGN.md says how the format may change.
 //
 //   1   everything up to 0.1.0
 //   2   the number of servers that a backend should have (Command.scale)
-//   3   servers' addresses that were looked up by name (Command.locate)
+//   3   server addresses resolved from host names (Command.locate)
 //   4   documents, such as certificates (Command.stage, .publish and .discard)
-//   5   members that come and go (Message.wanted), and rounds that say what an answer means (LeaseTerms)
+//   5   membership changes (Message.wanted), and lease terms in heartbeats (LeaseTerms)
 
 public enum WireVersion {
-    /// What this code writes at most, where all others read it.
+    /// The newest version that this code writes, once all members can read it.
     public static let current = 5
-    /// The first whose members may change.
+    /// The first version with membership changes.
     public static let members = 5
-    /// The first that has documents.
+    /// The first version with documents.
     public static let documents = 4
-    /// What a node speaks that doesn't say. This code reads it and everything up to `current`.
+    /// The version assumed for a node that announces none. This code reads all versions from here to `current`.
     public static let oldest = 1
 }
 
 extension Command {
-    /// The first version that reads it.
+    /// The first version that can read this command.
     package var wireVersion: Int {
         switch self {
         case .scale: 2
@@ -31,7 +31,7 @@ extension Command {
 }
 
 extension BackendTable {
-    /// The first version that reads a snapshot of it.
+    /// The first version that can read a snapshot of this table.
     package var wireVersion: Int {
         if !documents.isEmpty { return 4 }
         return records.contains { $0.origin == .name } ? 3 : scalings.isEmpty ? 1 : 2
@@ -39,8 +39,9 @@ extension BackendTable {
 }
 
 extension Member {
-    /// What goes into the log: what every member reads, as far as this one has been told in their present lives. Once the
-    /// table holds something of a later version it's that one: who can't read it has nothing left to wait for.
+    /// The version used for new log entries: the lowest that the voters have announced in their current runs. It is
+    /// never lower than the table's version, because a member that can't read the table gains nothing from holding
+    /// back.
     public var wireVersion: Int {
         let lowest = configuration.roster.voters.filter { $0 != me }.map {
             peers[$0.index].wireVersion ?? WireVersion.oldest
@@ -48,7 +49,7 @@ extension Member {
         return max(table.wireVersion, min(configuration.wireVersion, lowest ?? configuration.wireVersion))
     }
 
-    /// What a member said that it speaks, nil: nothing yet since it started.
+    /// The version that a member has announced since its last start; nil if it hasn't.
     public func wireVersion(of member: MemberID) -> Int? {
         member == me ? configuration.wireVersion : peers[member.index].wireVersion
     }
@@ -58,7 +59,8 @@ extension Member {
         peers[member.index].wireVersion = max(WireVersion.oldest, version)
     }
 
-    /// Without what that member can't read: it then stays behind, and goes on hearing, answering and checking.
+    /// The entries up to the first that the member can't read. That member falls behind, but still acknowledges
+    /// heartbeats and runs health checks.
     func readable(_ entries: [Entry], by member: MemberID) -> [Entry] {
         guard let version = peers[member.index].wireVersion else { return entries }
         return Array(entries.prefix { $0.command.wireVersion <= version })

@@ -1,4 +1,4 @@
-// CRC32C: the Castagnoli checksum (RFC 3720, appendix B.4), over what storage writes. It finds damage, not intent.
+// CRC32C: the Castagnoli checksum (RFC 3720, appendix B.4) for stored data. It detects corruption, not tampering.
 
 enum CRC32C {
     /// The remainder of each byte, for the reflected polynomial 0x82f63b78.

@@ -1,6 +1,6 @@
-// MembersFile: by whom this node went in its last life (`members` in the data directory, a Roster's bytes). That counts as long as the
-// log doesn't say who the members are: else the configuration file would, which may have changed meanwhile. Once the log says it, the
-// file goes: an earlier version that leads for a while takes the members out of the log, and they may be others by then.
+// MembersFile: the roster that this node used in its previous run (`members` in the data directory). Until the log has
+// a roster, this overrides the configuration, which may have changed since. The file is then removed, because it would
+// become stale: a leader of an older version deletes the roster from the log, possibly after the members have changed.
 
 import Gossip
 import NodeBase
@@ -8,7 +8,7 @@ import NodeBase
 enum MembersFile {
     private static func path(in directory: String) -> String { "\(directory)/members" }
 
-    /// nil: there is none, or it can't be read.
+    /// Returns nil if the file is missing or unreadable.
     static func read(in directory: String) -> Roster? {
         let bytes = try? Disk().read(path(in: directory), limit: Limits.datagramBytesMax)
         return bytes.flatMap { Roster($0) }
@@ -16,7 +16,7 @@ enum MembersFile {
 
     static func remove(in directory: String) { try? Disk().remove(path(in: directory)) }
 
-    /// Durable when this returns. At start only: it waits for the disk.
+    /// Blocks until the file is durable, so call it only at start.
     static func write(_ roster: Roster, in directory: String) throws(DiskError) {
         try Disk().replace(path(in: directory), with: roster.encode())
     }

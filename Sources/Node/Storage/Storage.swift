@@ -1,15 +1,15 @@
 // Storage: keeps term, vote, log and snapshot on disk, on a thread of its own, so that no heartbeat waits for a disk.
 //
-// The control thread submits operations and goes on; the storage thread takes all that have come in meanwhile, makes
-// them durable with one fdatasync (group commit), and reports that through an eventfd. In order, always: a ticket
-// reported as persisted includes all tickets before it.
+// The control thread submits operations without blocking. The storage thread makes all pending operations durable with
+// one fdatasync (group commit), and reports that through an eventfd. Order is preserved: a persisted ticket includes
+// all earlier tickets.
 //
-//   working --disk error--> failing (said once) --written anew--> working (`persisted` for all that waited)
-//   working --no answer for `silenceMax`--> failing (said once) --the disk answers--> working
-//   working --operations that don't follow, or far too many waiting--> stopped (said once; until a restart)
+//   working --disk error--> failing (reported once) --file rewritten--> working (`persisted` for all pending)
+//   working --no response for `silenceMax`--> failing (reported once) --the disk responds--> working
+//   working --inconsistent operations, or too many pending--> stopped (reported once; until a restart)
 //
-// While failing, operations are kept and everything is written anew every `retryMs`, since after a failed fsync the
-// file can't be trusted. Nothing is ever reported as persisted that isn't.
+// While the disk fails, operations are kept and the whole file is rewritten every `retryMs`, because a file can't be
+// trusted after a failed fsync. Only durable operations are ever reported as persisted.
 
 import Glibc
 import Gossip
@@ -21,36 +21,37 @@ final class Storage: Sendable {
     enum Completion: Equatable, Sendable {
         /// Everything submitted with this ticket or an earlier one is durable.
         case persisted(ticket: UInt64)
-        /// What was submitted is not durable; storage goes on trying unless it says otherwise.
+        /// The submitted operations aren't durable. Storage keeps retrying unless the reason asks for a restart.
         case failed(reason: String)
     }
 
-    /// Operations waiting for a disk that doesn't answer; beyond it storage gives up.
+    /// The most operations that may wait for the disk. Beyond this, storage stops until a restart.
     static let waitingMax = 100_000
 
-    /// How long a disk may take over one write. Beyond it the node gives no votes, whether or not the write succeeds in the end.
+    /// How long one write may take. After that the node stops voting until the write completes.
     static let silenceMax = Duration.seconds(5)
 
-    /// What the directory held at start.
+    /// The state read from the directory at start.
     let recovered: RecoveredState
-    /// This process's first: larger than any before in this directory; durable already. See `durableBoot`.
+    /// The boot id at start, already durable and higher than any earlier one in this directory. See `durableBoot`.
     let boot: UInt64
-    /// The last one that the directory knew of before this start; 0: none.
+    /// The directory's boot id before this start; 0 for none.
     let formerBoot: UInt64
-    /// For the operator, from the start: what was cut off.
+    /// Messages for the operator about an incomplete write that was discarded at start.
     let notes: [String]
     private let channel: StorageChannel
     private let thread: BackgroundThread
 
-    /// Opens the directory (made if missing), reads it, and starts the thread.
+    /// Opens and reads the directory, creating it if necessary, and starts the thread.
     /// - Parameters:
     ///   - identity: `CLUSTER/NODE`; a directory that another node wrote is refused.
     ///   - retryMs: pause between attempts while the disk fails.
-    /// - Throws: why it can't be used, with the remedy.
+    /// - Throws: why the directory can't be used, with the remedy.
     init(
         directory: String, identity: String = "", disk: Disk = Disk(), retryMs: Int32 = 1000
     ) throws(StorageProblem) {
-        // The clock makes boots unique even when the directory was emptied; the directory, when the clock went back.
+        // The clock keeps boot ids increasing if the directory was emptied, and the stored id does if the clock went
+        // back.
         let (file, notes) = try StorageFile.open(directory, identity: identity, bootMin: Self.clock, disk: disk)
         let image = file.image
         do {
@@ -76,52 +77,52 @@ final class Storage: Sendable {
     /// Asks for operations to be made durable after all earlier ones. Returns at once. Any thread.
     func submit(_ operations: [StorageOperation], ticket: UInt64) { channel.submit(operations, ticket: ticket) }
 
-    /// Looks whether the disk hangs: the storage thread, which waits for it, can't say so. Call it now and then.
+    /// Detects a hung disk, which the blocked storage thread can't report. Call it periodically.
     func look(now: UInt64) { channel.look(now: now) }
 
-    /// The boot id that the directory holds: `boot`, or what came of `raiseBoot`.
+    /// The boot id on disk: `boot`, or the result of `raiseBoot`.
     var durableBoot: UInt64 { channel.boots.durable }
 
-    /// Asks for a boot id above `known`, which an earlier life had that the directory has forgotten; `durableBoot` tells when
-    /// it is there. May be repeated.
+    /// Requests a boot id above `known`, the id of a run that the directory has no record of. `durableBoot` changes
+    /// once the new id is stored. May be repeated.
     func raiseBoot(above known: UInt64) {
         channel.raiseBoot(to: max(known +| 1, Self.clock), above: known)
     }
 
-    /// There is less free room on the disk than the next writes may need. What is there is kept for them.
+    /// The disk has too little free space to reserve for the next writes. The available space is reserved.
     var lacksRoom: Bool { channel.lacksRoom }
 
-    /// How long a write took that was of late, or has been taking, whichever is longer.
+    /// The duration of the slowest recent write, including the one in progress.
     func slowestWrite(now: UInt64) -> Duration { channel.slowestWrite(now: now) }
 
-    /// What was done since the last call.
+    /// The completions since the last call.
     func takeCompletions() -> [Completion] { channel.takeCompletions() }
 
-    /// Writes what was submitted, if the disk lets it, and ends the thread. The directory is free then.
+    /// Writes the pending operations if the disk works, stops the thread and unlocks the directory.
     func close() {
         channel.stop()
         thread.join()
     }
 }
 
-/// What the control thread and the storage thread share.
+/// The state shared by the control thread and the storage thread.
 private final class StorageChannel: Sendable {
     struct State {
         var operations: [StorageOperation] = []
         var ticket: UInt64 = 0
         var completions: [Storage.Completion] = []
         var isStopping = false
-        /// Since when something has been waiting for the disk, CLOCK_BOOTTIME nanoseconds; nil when nothing is.
+        /// Since when operations have been waiting for the disk, in CLOCK_BOOTTIME nanoseconds; nil if none are.
         var waitingSince: UInt64?
-        /// The last thing that was reported is a failure.
+        /// The last reported completion was a failure.
         var isFailing = false
-        /// It said that it gave up: nothing is taken any more.
+        /// Storage has stopped and accepts no more operations.
         var hasGivenUp = false
-        /// The boot id on disk, and the one that is to be there.
+        /// The boot id on disk, and the requested one.
         var boots: (durable: UInt64, wanted: UInt64)
-        /// When the write under way began; nil: none is.
+        /// When the write in progress began; nil if there is none.
         var writingSince: UInt64?
-        /// How long writes took, the longest of the last `slownessKept`.
+        /// The duration and end time of the slowest write in the last `slownessKept`.
         var slowest: (took: UInt64, at: UInt64) = (0, 0)
         var lacksRoom: Bool
     }
@@ -156,7 +157,9 @@ private final class StorageChannel: Sendable {
             if state.waitingSince == nil { state.waitingSince = System.bootNanoseconds() }
             return state.operations.count > Storage.waitingMax
         }
-        if isTooMuch { giveUp("more than \(Storage.waitingMax) operations are waiting for the disk; restart this node") }
+        if isTooMuch {
+            giveUp("more than \(Storage.waitingMax) operations are waiting for the disk; restart this node")
+        }
         System.signal(work)
     }
 
@@ -190,7 +193,7 @@ private final class StorageChannel: Sendable {
 
     func noteDurable(boot: UInt64) { state.withLock { $0.boots.durable = boot } }
 
-    /// The storage thread begins to wait for the disk, or has done so.
+    /// Records that the storage thread starts or finishes a write.
     func noteWriting(_ isWriting: Bool) {
         let now = System.bootNanoseconds()
         state.withLock { state in
@@ -211,7 +214,7 @@ private final class StorageChannel: Sendable {
 
     private static func end(of slowest: (took: UInt64, at: UInt64)) -> UInt64 { slowest.at + slownessKept }
 
-    /// All that waits, for the storage thread.
+    /// Removes and returns the pending operations. Called by the storage thread.
     func take() -> (operations: [StorageOperation], ticket: UInt64, isStopping: Bool) {
         System.drain(work)
         return state.withLock { state in
@@ -222,7 +225,7 @@ private final class StorageChannel: Sendable {
 
     func report(_ completion: Storage.Completion) {
         state.withLock { state in
-            // Once given up, a commit that was under way must not look like recovery.
+            // After storage has stopped, a commit that was still in progress must not look like a recovery.
             if case .persisted = completion, state.hasGivenUp { return }
             if case .persisted(let ticket) = completion {
                 state.waitingSince = ticket == state.ticket ? nil : System.bootNanoseconds()
@@ -265,7 +268,7 @@ private final class StorageWriter: Sendable {
     private let file: Mutex<StorageFile?>
     private let channel: StorageChannel
     private let retryMs: Int32
-    /// Between two looks whether there is room again on a disk that had too little.
+    /// The interval between attempts to reserve space on a nearly full disk.
     private static let roomMs: Int32 = 10_000
 
     init(_ file: StorageFile, _ channel: StorageChannel, retryMs: Int32) {
@@ -275,7 +278,7 @@ private final class StorageWriter: Sendable {
     }
 
     func run() {
-        // WHY: the mutex hands the file over from the thread that opened it; nobody else ever takes it.
+        // WHY: the mutex only transfers the file from the thread that opened it. No other thread locks it.
         guard var file = file.withLock({ $0.take() }) else { return }
         var reported: UInt64 = 0
         while true {
@@ -322,8 +325,8 @@ private final class StorageWriter: Sendable {
         }
     }
 
-    /// Waits for work; while failing for the time between two attempts, whatever comes in.
-    /// - Returns: whether none came.
+    /// Waits for work. While the disk fails, waits for the whole retry interval even if work arrives.
+    /// - Returns: true on a timeout.
     private func pause(_ file: StorageFile) -> Bool {
         var descriptors = pollfd(fd: file.isDoubtful ? -1 : channel.work, events: Int16(POLLIN), revents: 0)
         return poll(&descriptors, 1, file.isDoubtful ? retryMs : file.lacksRoom ? Self.roomMs : -1) == 0

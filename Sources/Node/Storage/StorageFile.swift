@@ -1,29 +1,28 @@
-// StorageFile: the data directory: opening it, adding to the log file, and writing that anew. One owner at a time:
-// whoever opens it at start, then the storage thread. All calls block on the disk.
+// StorageFile: opens the data directory, appends to the log file and rewrites it. It has one owner at a time: the
+// thread that opens it at start, then the storage thread. All calls block on the disk.
 //
 //   lock      held (flock) by the process that uses the directory; holds its process id
-//   log       everything: see StorageFormat.swift
-//   log.new   room for the next log, which is written here and then changes names with `log`; what it holds is garbage
+//   log       all state: see StorageFormat.swift
+//   log.new   space for the next log, which is written here and then swapped with `log`; its contents are garbage
 //
-// Since the two change names at once, a crash leaves either the old log or the new one, never a mixture. Neither gives up
-// the room that it has on the disk, so what has to be written is written on a full disk, too. At start what was read is
-// written anew before anything is done with it: a file shows what an earlier process wrote and never synced, or failed to
-// sync, as if it were on the disk.
+// The swap is atomic, so a crash leaves either the old log or the new one. Both files keep their allocated space, so
+// writes succeed on a full disk. At start, the state is rewritten before it is used, because reading a file also
+// returns data that an earlier process never synced or failed to sync.
 
 import Glibc
 import Gossip
 import Proxy
 import NodeBase
 
-/// Why the data directory can't be used, with the remedy. In words for an operator.
+/// A message for the operator: why the data directory can't be used, with the remedy.
 struct StorageProblem: Error, Equatable, Sendable, CustomStringConvertible {
     var description: String
 }
 
 struct StorageFile {
-    /// The file is written anew when this much was added to what it began with.
+    /// The log is rewritten after it has grown by this much.
     static let growthBytesMax = 4 << 20
-    /// Each of the two files has at least this much room on the disk, if there is any.
+    /// The least disk space reserved for each of the two files, if available.
     static let reservedBytesMin = 1 << 20
     private static let fileBytesMax = 256 << 20
 
@@ -31,31 +30,31 @@ struct StorageFile {
     private let disk: Disk
     private let growthBytesMax: Int
     private let lock: Disk.File
-    /// nil until it was written for the first time.
+    /// nil until the log has been written for the first time.
     private var file: Disk.File?
     private var size = 0
     private var sizeWhenNew = 0
     private var sequence: UInt64 = 1
-    /// The room that was asked for.
+    /// The bytes that were last requested for each file.
     private var reserved = 0
-    /// There was less.
+    /// The last reservation failed.
     private(set) var lacksRoom = false
-    /// Which file is the log after a crash, is certain.
+    /// The directory is synced, so a crash can't undo the last swap.
     private var areNamesDurable = false
-    /// All that was asked to be stored; on disk too unless `isDoubtful`.
+    /// All submitted state. It is also on disk unless `isDoubtful`.
     private(set) var image: StorageImage
     /// The boot id that the directory held when it was opened; 0: none.
     private(set) var formerBoot: UInt64 = 0
-    /// What the file holds is unknown until it is written anew: a write failed.
+    /// A write failed, so the file's contents are unknown until it is rewritten.
     private(set) var isDoubtful = true
 
     private var path: String { "\(directory)/log" }
     private var newPath: String { "\(directory)/log.new" }
 
-    /// Opens and locks the directory, making it if its parent is there, reads what it holds, and takes a new boot id.
-    /// All of `image` is durable then.
+    /// Opens, locks and reads the directory, and assigns a new boot id. Creates the directory if its parent exists. On
+    /// return, all of `image` is durable.
     /// - Parameters:
-    ///   - identity: which node of which cluster this is; a directory of another one is refused.
+    ///   - identity: the cluster and node. A directory that belongs to another node is refused.
     ///   - bootMin: the boot id is this, or one more than the last one if that is larger.
     /// - Returns: the file and notes for the operator (a torn tail that was cut).
     static func open(
@@ -71,7 +70,7 @@ struct StorageFile {
             file.formerBoot = file.image.boot
             file.image.boot = max(file.image.boot + 1, bootMin)
             try disk.explaining(directory) { disk throws(DiskError) in
-                // The directory's own name; a log in it is a sign that an earlier life saw to that.
+                // Make the directory's own entry durable. An existing log shows that an earlier run did so.
                 if found == nil { try syncParent(of: directory, disk) }
                 try file.writeAnew()
             }
@@ -82,7 +81,7 @@ struct StorageFile {
         }
     }
 
-    /// Ends the use of the directory by this process.
+    /// Closes the log and unlocks the directory.
     func close() {
         if let file { disk.close(file) }
         disk.unlock(lock)
@@ -91,23 +90,23 @@ struct StorageFile {
     // MARK: Writing
 
     /// Makes operations durable, all of them in one write.
-    /// - Throws: `StorageProblem` when they don't follow from what is stored, `DiskError` when the disk fails. After a
-    ///   disk error they are still part of `image`: `repair` tries again.
+    /// - Throws: `StorageImage.Disorder` if they are inconsistent with the stored state, `DiskError` if the disk fails.
+    ///   After a disk error they remain in `image`, and `repair` retries.
     mutating func commit(_ operations: [StorageOperation]) throws {
         for operation in operations { try image.apply(operation) }
         if !isDoubtful, size -| sizeWhenNew <= growthBytesMax, let changes = StorageFormat.changes(operations) {
             do {
                 return try add(changes)
             } catch {
-                // Behind the log there is no room any more. The next one has its own, and is shorter.
+                // There is no space to append. A rewritten log is shorter and has its own reserved space.
                 if !error.isFull { throw error }
             }
         }
         try writeAnew()
     }
 
-    /// Takes a later boot id than the present one, since there was a life under that one which this directory doesn't know. What
-    /// fails is tried again like any write.
+    /// Stores a higher boot id and marks the state as incomplete, because the directory has no record of some run. A
+    /// failure is retried like any write.
     mutating func raiseBoot(to boot: UInt64) throws(DiskError) {
         guard boot > image.boot else { return }
         image.boot = boot
@@ -115,7 +114,7 @@ struct StorageFile {
         try writeAnew()
     }
 
-    /// Writes everything anew after a failure; nothing to do when there was none.
+    /// Rewrites the log after a failure. Does nothing otherwise.
     mutating func repair() throws(DiskError) {
         if isDoubtful { try writeAnew() }
     }
@@ -127,7 +126,7 @@ struct StorageFile {
             try disk.write(file, frame, at: size)
             try disk.sync(file)
         } catch {
-            // After a failed fsync nobody knows which pages reached the disk, and a second fsync may say all did.
+            // After a failed fsync it is unknown which pages reached the disk, and a second fsync may falsely succeed.
             isDoubtful = true
             throw error
         }
@@ -138,7 +137,7 @@ struct StorageFile {
 
     private mutating func writeAnew() throws(DiskError) {
         isDoubtful = true
-        // Else a crash could make the log again what is written over now.
+        // Otherwise a crash could undo the last swap and turn the file that is overwritten here back into the log.
         if !areNamesDurable { try syncNames() }
         let next = try disk.open(newPath, .create)
         do {
@@ -146,7 +145,8 @@ struct StorageFile {
             try disk.sync(next)
             areNamesDurable = false
             try disk.exchange(newPath, with: path)
-            // Until then a crash may bring the old file back, so nothing may be added to this one.
+            // Until the directory is synced a crash may restore the old file, so nothing may be appended to the new
+            // one.
             try syncNames()
         } catch {
             disk.close(next)
@@ -165,8 +165,8 @@ struct StorageFile {
         areNamesDurable = true
     }
 
-    /// Writes all of `image` over an earlier log, in its whole length: to cut that off would give its room away, which another
-    /// program may be waiting for. Unless that left too little for what is added later.
+    /// Writes `image` over an earlier log and pads it to that log's length, because truncating would free space that
+    /// another process may take. Truncates only if the padding would leave too little space for later appends.
     /// - Returns: the file's new length.
     private func write(to next: Disk.File) throws(DiskError) -> Int {
         let length = try disk.length(next)
@@ -179,8 +179,8 @@ struct StorageFile {
         return bytes.count
     }
 
-    /// Has the disk keep room for what comes next, so that it may run full. For the next log first: with it there is a way
-    /// on when nothing fits behind this one any more.
+    /// Reserves disk space so that writes still succeed on a full disk. `log.new` comes first, because a rewrite is the
+    /// fallback when an append doesn't fit.
     mutating func reserve() {
         guard let file else { return }
         reserved = max(Self.reservedBytesMin, 2 *| size)
@@ -204,7 +204,7 @@ struct StorageFile {
             }
         }
         if isOurs {
-            // Only to name the holder to whoever finds the directory taken: nothing depends on it.
+            // The pid is only for the error message of a second process.
             try? disk.truncate(lock, to: 0)
             try? disk.write(lock, Array("\(getpid())\n".utf8), at: 0)
             return lock
@@ -217,7 +217,7 @@ struct StorageFile {
                 + "process, or set another `data` directory (or TRIAD_DATA)")
     }
 
-    /// What the directory holds; nil when there is no log in it.
+    /// Reads the stored state. The image is nil if the directory has no log.
     private static func read(
         _ directory: String, identity: String, _ disk: Disk
     ) throws(StorageProblem) -> (image: StorageImage?, notes: [String]) {
@@ -232,7 +232,8 @@ struct StorageFile {
         let written = recovery.image.identity
         if !identity.isEmpty, !written.isEmpty, written != identity {
             throw StorageProblem(
-                description: "data directory \(directory) belongs to \(written), but this node is \(identity); a node that "
+                description:
+                    "data directory \(directory) belongs to \(written), but this node is \(identity); a node that "
                     + "uses another node's state could vote twice: give it its own directory, or move this one away"
             )
         }
@@ -249,7 +250,7 @@ struct StorageFile {
         do {
             try disk.syncDirectory("\(start)\(parts.joined(separator: "/"))")
         } catch {
-            // Not ours to read: then the directory was made for us, by somebody else and before.
+            // An unreadable parent means that another user created the directory earlier.
             if error.code != EACCES { throw error }
         }
     }
@@ -278,7 +279,7 @@ struct StorageFile {
 }
 
 extension Disk {
-    /// Does something to the data directory; what fails is told with its remedy.
+    /// Runs `body`, and converts a disk error into a message with a remedy.
     fileprivate func explaining<Result>(
         _ directory: String, _ body: (Disk) throws(DiskError) -> Result
     ) throws(StorageProblem) -> Result {
@@ -303,7 +304,8 @@ extension Disk {
         case ENOSPC, EDQUOT: "the disk is full: free some space"
         case ENOTDIR: "the path is not a directory: remove the file, or \(elsewhere)"
         case EIO: "the disk is failing: check the kernel log, and move the directory to a healthy disk"
-        case EFBIG: "the log file is too large to be valid: move \(directory) away, and the node rejoins empty from its peers"
+        case EFBIG:
+            "the log file is too large to be valid: move \(directory) away, and the node rejoins empty from its peers"
         default: "check the directory, or \(elsewhere)"
         }
     }

@@ -1,24 +1,25 @@
-// StorageFormat: the bytes of the log file, and what is made of them at start. Pure: bytes in, an image out.
+// StorageFormat: encodes the log file and recovers it at start. Pure.
 //
 //   file     = "triad log 1\n" frame(base) frame(changes)*
 //   frame    = "TRFR" length(4) sequence(8) checksum of the payload(4) checksum of these 20 bytes(4) payload
-//   base     = identity boot term vote snapshot? entries changes   everything, as when the file was written anew
+//   base     = identity boot term vote snapshot? entries changes   the full state when the file was rewritten
 //   changes  = (vote | entries | joined | boot)*                      what one group commit added
 //
 // Big-endian; checksums are CRC-32C. A frame is written in one piece and made durable before the next one begins.
-// That decides what a bad frame means:
+// So a bad frame is classified as follows:
 //
 //   a good frame follows it         it was durable once: the file is damaged
 //   the file ends within it, or a
-//   sector of it was never written  a crash cut the write short: nobody was told it succeeded, so it is cut off
-//   else                            it is complete and wrong: the file is damaged
+//   sector of it was never written  a crash interrupted the write, which was never acknowledged: it is discarded
+//   otherwise                       it is complete and wrong: the file is damaged
 //
-// "Never written" reads as zeros. So that this can't be mistaken either way, a payload ends with 8 to 15 bytes of
-// padding (255) that bring the frame's end to a multiple of 8: whatever share a sector has of a frame is 8 bytes or
-// more, and the first (with the magic) and last hold more bytes that aren't zero than one flipped byte could hide. The base
-// has more of it where it is written over a longer file.
+// An unwritten sector reads as zeros. To make that unambiguous, a payload ends with 8 to 15 padding bytes (255) that
+// align the frame's end to 8 bytes. So every sector holds at least 8 bytes of a frame that touches it. The first part
+// (with the magic) and the last have too many nonzero bytes for one corrupted byte to hide. The base has more padding
+// when it overwrites a longer file.
 //
-// Damage is refused, never repaired by guessing: what is lost may be a vote or an acknowledged change.
+// A damaged file is refused and never repaired by guessing, because the lost data may be a vote or an acknowledged
+// change.
 
 import Gossip
 import Proxy
@@ -28,7 +29,7 @@ enum StorageFormat {
     static let headerBytes = 24
     /// Disks write at least this much at once.
     static let sectorBytes = 512
-    /// Frames end at a multiple of it, and no sector's share of one is smaller.
+    /// Frames end at a multiple of this, so no sector holds fewer bytes of a frame.
     static let alignment = 8
     /// Payload of a frame: a snapshot and the entries after it, with room to spare.
     static let payloadBytesMax = 128 << 20
@@ -36,7 +37,7 @@ enum StorageFormat {
     private static let magic = Array("TRFR".utf8)
     private static let entryBytesMax = 4096
 
-    /// Bytes that are wrong and were right once.
+    /// Corruption of data that was once durable.
     struct Damage: Error, Equatable {
         var offset: Int
         var text: String
@@ -44,25 +45,25 @@ enum StorageFormat {
 
     struct Recovery: Equatable {
         var image: StorageImage
-        /// Of the next frame.
+        /// The sequence number of the next frame.
         var sequence: UInt64
         /// Where the next frame goes.
         var end: Int
-        /// Bytes after `end`, of a write that a crash cut short.
+        /// The bytes after `end`, left by a write that a crash interrupted.
         var tornBytes: Int
     }
 
     // MARK: Writing
 
     /// A new file that holds all of `image`.
-    /// - Parameter bytesMin: it is written over a file of this length, and has to cover that.
+    /// - Parameter bytesMin: the length of the file being overwritten. The result is padded to cover it.
     static func file(_ image: StorageImage, bytesMin: Int = 0) -> [UInt8] {
         [preamble, frame(base(image), sequence: 0, at: preamble.count, endMin: bytesMin)].flatMap(\.self)
     }
 
     /// - Parameters:
-    ///   - offset: where in the file it will stand.
-    ///   - endMin: it ends there, or later.
+    ///   - offset: the frame's position in the file.
+    ///   - endMin: the frame is padded to end at or after this position.
     static func frame(_ content: [UInt8], sequence: UInt64, at offset: Int, endMin: Int = 0) -> [UInt8] {
         let start = offset +| headerBytes +| content.count
         let end = max(start, endMin -| alignment)
@@ -78,7 +79,7 @@ enum StorageFormat {
         return header.bytes
     }
 
-    /// What a group commit adds; nil when there is something in it that only a new file can say, such as a snapshot.
+    /// The payload of a group commit. nil if an operation, such as a snapshot, requires rewriting the file.
     static func changes(_ operations: [StorageOperation]) -> [UInt8]? {
         var writer = ByteWriter()
         for operation in operations {
@@ -99,7 +100,7 @@ enum StorageFormat {
     private enum Tag {
         static let vote: UInt8 = 1
         static let entries: UInt8 = 2
-        /// As earlier versions wrote it: now it is in the base alone.
+        /// Only older versions write this tag. The current format has the boot id in the base frame.
         static let boot: UInt8 = 3
         static let joined: UInt8 = 4
         static let padding: UInt8 = 255
@@ -142,7 +143,8 @@ enum StorageFormat {
     static func recover(_ bytes: [UInt8]) throws(Damage) -> Recovery {
         guard bytes.starts(with: preamble) else {
             let isOther = bytes.starts(with: Array("triad log ".utf8))
-            throw Damage(offset: 0, text: isOther ? "it has an unsupported format version" : "it is not a Triad log file")
+            throw Damage(
+                offset: 0, text: isOther ? "it has an unsupported format version" : "it is not a Triad log file")
         }
         var offset = preamble.count
         // A file gets its name only once its first frame is durable, so that one can't be torn.
@@ -195,7 +197,7 @@ enum StorageFormat {
         return .good(payload: payload, next: payload.endIndex)
     }
 
-    /// Whether a later frame stands anywhere after a bad one.
+    /// Whether a valid frame with a higher sequence number follows a bad one.
     private static func hasFrame(_ bytes: [UInt8], after offset: Int, sequence: UInt64) -> Bool {
         var place = offset + 1
         while place < bytes.count {
@@ -209,15 +211,15 @@ enum StorageFormat {
         return false
     }
 
-    /// Whether a crash can have left these bytes: the file ends early, or a sector's share of them is all zeros.
+    /// Whether a crash can explain these bytes: the file ends early, or their part of some sector is all zeros.
     private static func isTorn(_ bytes: [UInt8], from start: Int, to end: Int?) -> Bool {
         guard let end else { return true }
-        // A cut within a sector, where the medium writes less than one at once.
+        // A write torn within a sector, on a medium whose sector writes aren't atomic.
         if bytes.prefix(end).dropFirst(start).suffix(alignment).allSatisfy({ $0 == 0 }) { return true }
         var piece = start
         while piece < end {
             let share = bytes.prefix(end).part(piece, count: sectorBytes &- piece % sectorBytes)
-            // Less only in a file of an earlier version: a few zeros may be content, and refusing is the safe side.
+            // Only files of older versions have shorter parts. A few zeros may be real content, so refusing is safer.
             if share.count >= alignment, share.allSatisfy({ $0 == 0 }) { return true }
             piece = share.endIndex
         }
@@ -252,12 +254,12 @@ enum StorageFormat {
         }
     }
 
-    /// Whether nothing but padding is left; takes it.
+    /// Consumes the rest of the payload, and returns whether it was all padding.
     private static func isPadding(_ reader: inout ByteReader) -> Bool {
         !reader.failed && reader.raw(reader.remaining).allSatisfy { $0 == Tag.padding }
     }
 
-    /// Far below the largest number: the next one is one more.
+    /// Reads a boot id, which must be below 2^63 so that incrementing it can't overflow.
     fileprivate static func readBoot(_ reader: inout ByteReader) -> UInt64 {
         let boot = reader.fixed64()
         if boot >= 1 << 63 { reader.fail() }

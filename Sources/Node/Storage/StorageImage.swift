@@ -1,11 +1,11 @@
-// StorageImage: what the log file says, taken together. Recovery builds one from the file; the storage thread keeps
-// one up to date, so that it can write the file anew at any time. Pure.
+// StorageImage: the complete state that the log file holds. Recovery builds one from the file. The storage thread keeps
+// one up to date, so that it can rewrite the file at any time. Pure.
 
 import Gossip
 import Proxy
 
 struct StorageImage: Equatable, Sendable {
-    /// Which node of which cluster wrote this: `web/n1`; empty when it wasn't told.
+    /// The cluster and node that wrote the file, such as `web/n1`; empty if unspecified.
     var identity = ""
     /// The highest boot id used so far.
     var boot: UInt64 = 0
@@ -14,7 +14,7 @@ struct StorageImage: Equatable, Sendable {
     /// The index after which the next entry comes.
     var lastIndex: UInt64 { state.entries.last?.index ?? state.snapshot?.lastIndex ?? 0 }
 
-    /// Entries or a snapshot that don't follow from what is there.
+    /// An operation that is inconsistent with the stored state.
     struct Disorder: Error, Equatable, CustomStringConvertible {
         var description: String
     }
