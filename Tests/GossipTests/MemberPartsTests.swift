@@ -90,13 +90,13 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
 
     // MARK: Preemption
 
-    private let patience = Preemption.Patience(
+    private let holdTimes = Preemption.HoldTimes(
         fitness: .milliseconds(1500), priority: .seconds(10), hasHoldDown: true)
 
     @Test("a follower must have been fitter all the time, and preferred for longer") func preempts() {
         var preemption = Preemption()
         func step(_ now: Int, fitter: Bool = false, preferred: Bool = false) -> Preemption.Reason? {
-            preemption.step(hasFitter: fitter, hasPreferred: preferred, patience: patience, now: at(now))
+            preemption.step(hasFitter: fitter, hasPreferred: preferred, holdTimes: holdTimes, now: at(now))
         }
         #expect(step(0, fitter: true) == nil && step(1400, fitter: true) == nil)
         #expect(step(1450) == nil, "it was back to normal")
@@ -111,13 +111,14 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
     @Test("who came to lead for its fitness stays, unless it is of no use to clients") func holdsDown() {
         var preemption = Preemption()
         preemption.begin(holdDownUntil: at(10_000))
-        var useless = patience
+        var useless = holdTimes
         useless.hasHoldDown = false
-        _ = preemption.step(hasFitter: true, hasPreferred: false, patience: patience, now: at(0))
-        #expect(preemption.step(hasFitter: true, hasPreferred: false, patience: patience, now: at(9999)) == nil)
+        _ = preemption.step(hasFitter: true, hasPreferred: false, holdTimes: holdTimes, now: at(0))
+        #expect(preemption.step(hasFitter: true, hasPreferred: false, holdTimes: holdTimes, now: at(9999)) == nil)
         var other = preemption
-        #expect(other.step(hasFitter: true, hasPreferred: false, patience: useless, now: at(9999)) == .fitness)
-        #expect(preemption.step(hasFitter: true, hasPreferred: false, patience: patience, now: at(10_000)) == .fitness)
+        #expect(other.step(hasFitter: true, hasPreferred: false, holdTimes: useless, now: at(9999)) == .fitness)
+        #expect(
+            preemption.step(hasFitter: true, hasPreferred: false, holdTimes: holdTimes, now: at(10_000)) == .fitness)
     }
 
     // MARK: ElectionTimer

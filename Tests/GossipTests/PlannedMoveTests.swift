@@ -14,7 +14,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
     private func leading(term: UInt64 = 4, keepsFlows: Bool = true) -> PlannedMove {
         var move = PlannedMove()
         move.own(until: at(150))
-        move.begin(to: n1, term: term, keepsFlows: keepsFlows, patience: .milliseconds(300), now: at(0))
+        move.begin(to: n1, term: term, keepsFlows: keepsFlows, timeout: .milliseconds(300), now: at(0))
         return move
     }
 

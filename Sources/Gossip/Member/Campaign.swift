@@ -35,10 +35,10 @@ struct ElectionTimer: Sendable {
     }
 
     /// Whether this member still defers to better ones. The `timeout` runs from the first call.
-    mutating func isDeferring(for patience: Duration, now: Instant) -> Bool {
+    mutating func isDeferring(for timeout: Duration, now: Instant) -> Bool {
         let since = deferredSince ?? now
         deferredSince = since
-        return now < since.advanced(by: patience)
+        return now < since.advanced(by: timeout)
     }
 
     /// Called once there is a leader.

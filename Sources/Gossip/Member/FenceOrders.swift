@@ -78,7 +78,7 @@ struct FenceOrders: Sendable {
     mutating func beganToLead() { missingSince = nil }
 
     /// As leader: returns true each time the fence has failed to add the address for another `timeout`.
-    mutating func isAddressMissing(for patience: Duration, isMoving: Bool, now: Instant) -> Bool {
+    mutating func isAddressMissing(for timeout: Duration, isMoving: Bool, now: Instant) -> Bool {
         guard heldUntil != nil || refusedEnd.map({ now < $0 }) == true, !holdsAddress, !isMoving else {
             missingSince = nil
             return false
@@ -87,7 +87,7 @@ struct FenceOrders: Sendable {
             missingSince = now
             return false
         }
-        guard now >= since.advanced(by: patience) else { return false }
+        guard now >= since.advanced(by: timeout) else { return false }
         missingSince = now
         return true
     }

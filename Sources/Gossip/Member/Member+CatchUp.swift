@@ -68,7 +68,7 @@ extension Member {
         commitIndex = snapshot.lastIndex
         appliedIndex = snapshot.lastIndex
         verifiedIndex = max(verifiedIndex, commitIndex)
-        takeRoster()
+        adoptRoster()
         tableChanged()
         emit(.documentsChanged)
         snapshotApplied(now: now)

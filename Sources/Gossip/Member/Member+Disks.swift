@@ -12,7 +12,7 @@
 /// As leader: detects that appended entries aren't reaching a majority's disks.
 struct CommitWatch: Sendable {
     /// Covers two writes of a slow disk (the current one and the next), plus a margin.
-    private static let patience = Duration.seconds(2)
+    private static let timeout = Duration.seconds(2)
 
     private var waitingSince: Instant?
     private(set) var isStuck = false
@@ -26,7 +26,7 @@ struct CommitWatch: Sendable {
         }
         let since = waitingSince ?? now
         waitingSince = since
-        guard !isStuck, now >= since.advanced(by: Self.patience) else { return false }
+        guard !isStuck, now >= since.advanced(by: Self.timeout) else { return false }
         isStuck = true
         return true
     }

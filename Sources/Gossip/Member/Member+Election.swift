@@ -67,7 +67,7 @@ extension Member {
         knowsAll = true
         let latest = configuration.roster.voters.compactMap { peers[$0.index].summary?.term }.max() ?? 0
         if latest > 1 { votesFromTerm = max(votesFromTerm, latest + 2) }
-        takeRoster()
+        adoptRoster()
     }
 
     /// The unreachable nodes that a new cluster needs before it bootstraps. Empty if it isn't waiting to bootstrap.
@@ -122,7 +122,7 @@ extension Member {
         electionTimer.restart(now: now)
         if wasLeader {
             note(.leaderLost, "\(configuration.name(me)) is no longer the leader")
-            if hasGate, fitness.hasLink { move.strand(for: Self.flowPatience) }
+            if hasGate, fitness.hasLink { move.strand(for: Self.flowTimeout) }
             if fence.heldUntil == nil || breaks(.releaseWithoutDrop) { release() }
         }
     }
@@ -356,7 +356,7 @@ extension Member {
 
     /// When this leader steps down unless a majority responds.
     var quorumDeadline: Instant {
-        lease.quorumDeadline(configuration.roster, patience: timing.electionTimeoutMax)
+        lease.quorumDeadline(configuration.roster, timeout: timing.electionTimeoutMax)
     }
 
     mutating func leaderElapsed(now: Instant) {

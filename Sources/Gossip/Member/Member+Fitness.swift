@@ -86,7 +86,7 @@ extension Member {
         }
         let wait = preferred.map { preemptHold(for: $0, now: now) }.min() ?? configuration.leadership.preemptHold
         let reason = preemption.step(
-            hasFitter: !fitter.isEmpty, hasPreferred: !preferred.isEmpty, patience: patience(mine, priority: wait),
+            hasFitter: !fitter.isEmpty, hasPreferred: !preferred.isEmpty, holdTimes: holdTimes(mine, priority: wait),
             now: now)
         guard let reason else { return }
         let name = configuration.name(me)
@@ -123,7 +123,7 @@ extension Member {
         }
     }
 
-    private func patience(_ mine: Summary.Condition, priority: Duration) -> Preemption.HoldTimes {
+    private func holdTimes(_ mine: Summary.Condition, priority: Duration) -> Preemption.HoldTimes {
         // A witness hands over at once. After a failed handover it waits before it retries.
         let isAtOnce = configuration.isAside(me) && move.failedTarget == nil
         return Preemption.HoldTimes(

@@ -42,7 +42,7 @@ extension Member {
 
     /// How long packets are still forwarded to an unreachable draining member, and how long a member that lost the VIP
     /// keeps its connections. Clients retransmit during this time.
-    static var flowPatience: Duration { .seconds(3) }
+    static var flowTimeout: Duration { .seconds(3) }
 
     /// As the new leader after a planned move: forwards to the draining members from the start.
     mutating func takeOverFlows(by transfer: PlannedMove.Transfer) {
@@ -94,8 +94,8 @@ extension Member {
         let hasRisen = { (peer: MemberID) in led[peer.index] > below }
         guard let first = chain.first(where: hasRisen) ?? chain.first else { return nil }
         let next = { (sender: MemberID) -> MemberID? in
-            if let place = chain.firstIndex(of: sender), !hasRisen(sender) {
-                return chain[(place + 1)...].first { !hasRisen($0) }
+            if let position = chain.firstIndex(of: sender), !hasRisen(sender) {
+                return chain[(position + 1)...].first { !hasRisen($0) }
             }
             // If no other node is left, try one that has led since.
             return chain.first { $0 != sender && !hasRisen($0) } ?? (chain.contains(sender) ? sender : nil)
@@ -107,7 +107,7 @@ extension Member {
     /// The peer may still serve connections. Its kernel and fence keep working while its main process is stalled.
     private func mayServe(_ peer: MemberID, now: Instant) -> Bool {
         peers[peer.index].flows.isExpected
-            || peers[peer.index].aliveAt.map { $0.duration(to: now) < max(Self.flowPatience, timing.silence) } ?? false
+            || peers[peer.index].aliveAt.map { $0.duration(to: now) < max(Self.flowTimeout, timing.silence) } ?? false
     }
 
     /// This member serves or forwards packets for a VIP that another member owns.

@@ -216,11 +216,11 @@ extension Member {
     private var pendingVerdicts: [(server: ServerID, health: Health)] {
         var pending: [(server: ServerID, health: Health)] = []
         for verdict in unapplied.compactMap(\.command.verdict) {
-            let place = pending.partitioningIndex { $0.server < verdict.server }
-            if place < pending.count, pending[place].server == verdict.server {
-                pending[place] = verdict
+            let position = pending.partitioningIndex { $0.server < verdict.server }
+            if position < pending.count, pending[position].server == verdict.server {
+                pending[position] = verdict
             } else {
-                pending.insert(verdict, at: place)
+                pending.insert(verdict, at: position)
             }
         }
         return pending
@@ -271,18 +271,18 @@ extension Member {
     // MARK: DNS results
 
     /// Appends servers' changed addresses if all members can read them.
-    mutating func locate(_ places: [LocatedServer], now: Instant) {
-        guard role == .leader, hasQuorum(now: now), mayDecide, let first = places.first,
+    mutating func locate(_ results: [LocatedServer], now: Instant) {
+        guard role == .leader, hasQuorum(now: now), mayDecide, let first = results.first,
             Command.locate(first.server, address: first.address).wireVersion <= wireVersion
         else { return }
         let pending = unapplied.compactMap(\.command.located).sorted { $0.server < $1.server }
         var isNew = false
-        for place in places where table.isNews(place) {
-            let same = pending[pending.partitioningIndex { $0.server < place.server }...]
-                .prefix { $0.server == place.server }
-            if same.contains(place) { continue }
+        for result in results where table.isNews(result) {
+            let same = pending[pending.partitioningIndex { $0.server < result.server }...]
+                .prefix { $0.server == result.server }
+            if same.contains(result) { continue }
             guard Int(log.lastIndex - appliedIndex) < Limits.uncommittedMax else { break }
-            appendAsLeader(.locate(place.server, address: place.address), request: nil)
+            appendAsLeader(.locate(result.server, address: result.address), request: nil)
             isNew = true
         }
         if isNew { sendAppends(now: now) }
@@ -300,8 +300,8 @@ extension Member {
 extension [(server: ServerID, health: Health)] {
     /// Binary search. The array must be sorted by server.
     fileprivate func health(of server: ServerID) -> Health? {
-        let place = partitioningIndex { $0.server < server }
-        return place < count && self[place].server == server ? self[place].health : nil
+        let position = partitioningIndex { $0.server < server }
+        return position < count && self[position].server == server ? self[position].health : nil
     }
 }
 

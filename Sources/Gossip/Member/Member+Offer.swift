@@ -78,13 +78,13 @@ extension Member {
     private func joined(_ offer: Offer, from sender: MemberID) -> Offer? {
         if isHere(offer.previousIndex, term: offer.previousTerm) { return offer }
         guard let kept = peers[sender.index].offered?.offer, isHere(kept.previousIndex, term: kept.previousTerm),
-            let place = kept.entries.firstIndex(where: {
+            let position = kept.entries.firstIndex(where: {
                 $0.index == offer.previousIndex && $0.term == offer.previousTerm
             })
         else { return nil }
         return Offer(
             previousIndex: kept.previousIndex, previousTerm: kept.previousTerm,
-            entries: kept.entries[...place] + offer.entries)
+            entries: kept.entries[...position] + offer.entries)
     }
 
     /// Buffers entries that can't be adopted yet, and requests the next ones.

@@ -75,15 +75,15 @@ extension Member {
     public var needsFence: Bool { configuration.hasVIP || !fence.isIdle || keepsFlows }
 
     /// How long a leader tries to add the VIP before it hands over.
-    private var vipPatience: Duration { max(.seconds(3), timing.lease * 10) }
+    private var vipTimeout: Duration { max(.seconds(3), timing.lease * 10) }
 
-    var vipGivenUpAt: Instant? { fence.missingSince?.advanced(by: vipPatience) }
+    var vipGivenUpAt: Instant? { fence.missingSince?.advanced(by: vipTimeout) }
 
     /// Hands over if the fence can't add the VIP, because the interface is missing or `ip` fails or hangs.
     mutating func giveUpWithoutVIP(now: Instant) {
         // If no node takes over, or the successor fails too, the attempts repeat at the same interval.
         let isMoving = move.handover != nil
-        guard fence.isAddressMissing(for: vipPatience, isMoving: isMoving, now: now) else { return }
+        guard fence.isAddressMissing(for: vipTimeout, isMoving: isMoving, now: now) else { return }
         note(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
         wantHandover(to: nil, isAutomatic: true)
     }

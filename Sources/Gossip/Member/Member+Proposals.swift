@@ -13,7 +13,7 @@ struct Proposal: Sendable {
 
 extension Member {
     /// How long a change may wait to be committed and applied.
-    private static var patience: Duration { .seconds(5) }
+    private static var proposalTimeout: Duration { .seconds(5) }
     private static var repeatInterval: Duration { .milliseconds(100) }
 
     var proposalDeadline: Instant? {
@@ -32,7 +32,7 @@ extension Member {
         guard proposals.count < Limits.proposalsMax else {
             return emit(.answer(request, .refused("\(proposals.count) changes are already pending; try again later")))
         }
-        let deadline = now.advanced(by: Self.patience)
+        let deadline = now.advanced(by: Self.proposalTimeout)
         proposals.append(Proposal(request: request, command: command, deadline: deadline))
         if proposals.count == 1 { dispatchProposal(now: now) }
     }
@@ -83,8 +83,8 @@ extension Member {
         for proposal in proposals where now >= proposal.deadline {
             let disks = failingDisks.map { "; the disk of node \(configuration.name($0)) can't be written" }
             let reason =
-                "not acknowledged by a majority within \(Self.patience.components.seconds)s; the change may still be applied"
-                + disks.joined()
+                "not acknowledged by a majority within \(Self.proposalTimeout.components.seconds)s; "
+                + "the change may still be applied" + disks.joined()
             emit(.answer(proposal.request, .unacknowledged(reason)))
         }
         proposals.removeAll { now >= $0.deadline }

@@ -15,7 +15,7 @@ extension Member {
         let entry = Entry(index: log.lastIndex + 1, term: term, request: request, command: command)
         log.append(entry)
         log.writing(ticket: persist([.append([entry])]))
-        takeRoster()
+        adoptRoster()
     }
 
     /// Sends one heartbeat round, with entries and the commit index, to all peers.
@@ -136,7 +136,7 @@ extension Member {
         // In a new cluster's first term no vote can have been lost, and skipping a term would slow the first failover.
         if term > 1, role != .leader { votesFromTerm = max(votesFromTerm, term + 2) }
         persist([.joined(votesFromTerm: votesFromTerm)])
-        takeRoster()
+        adoptRoster()
         if role == .leader { return }
         note(.storage, "this node has synced the cluster state and takes part in elections")
     }
@@ -168,7 +168,7 @@ extension Member {
         verifiedIndex = min(verifiedIndex, log.lastIndex)
         for entry in fresh { log.append(entry) }
         log.writing(ticket: persist([.append(Array(fresh))]))
-        takeRoster()
+        adoptRoster()
     }
 
     /// The durable index advanced. A leader tries to commit, and a follower reports the index.

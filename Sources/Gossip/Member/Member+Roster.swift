@@ -19,7 +19,7 @@ extension Member {
 
     /// Adopts the last roster in the log, committed or not (dissertation, 4.1). A member that is recovering or reaches
     /// no known member may have a stale roster, so it also listens to the nodes in its configuration.
-    mutating func takeRoster() {
+    mutating func adoptRoster() {
         guard !isMisplaced, let latest = log.roster, !breaks(.fileDecides) else { return }
         let before = configuration.roster
         let guests = isRecovering && !knowsAll || isLost ? configuration.wanted : []
@@ -62,7 +62,7 @@ extension Member {
             && roster.members.allSatisfy { $0 == me || peers[$0.index].heardAt.map { $0 < since } ?? true }
         guard isAlone != isLost else { return }
         isLost = isAlone
-        takeRoster()
+        adoptRoster()
     }
 
     /// For each member, the term up to which it is known to have released the VIP.
@@ -80,7 +80,7 @@ extension Member {
         // A node without state numbers the members from its configuration, and the numbers are fixed until a restart.
         let hasNothing = log.roster == nil && isRecovering && !knowsAll && term == 0
         if hasNothing, nodes != configuration.roster.nodes { return emit(.startAgain) }
-        takeRoster()
+        adoptRoster()
     }
 
     /// Advertises the configured node list while it differs from the members or this member is recovering.

@@ -39,7 +39,7 @@ extension Member {
             return note(.handover, "can't hand over: \(problem ?? "no other node is available")")
         }
         move.begin(
-            to: best, term: term, keepsFlows: movesKeepFlows(to: best, now: now), patience: timing.electionTimeoutMax,
+            to: best, term: term, keepsFlows: movesKeepFlows(to: best, now: now), timeout: timing.electionTimeoutMax,
             now: now)
         note(.handover, "\(configuration.name(me)) hands over to \(configuration.name(best))")
         sendAppends(now: now)

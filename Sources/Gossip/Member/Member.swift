@@ -195,7 +195,7 @@ public struct Member: Sendable {
         nextHeartbeat = now
         nextSummary = now
         knowsAll = founders == [me]
-        takeRoster()
+        adoptRoster()
     }
 
     public var me: MemberID { configuration.me }
@@ -228,7 +228,7 @@ public struct Member: Sendable {
         case .wallClock(let milliseconds): wallClockMs = milliseconds
         case .speaks(let member, let boot, let version): learnWireVersion(of: member, boot: boot, version)
         case .scale(let backend, let scaling): scale(backend, scaling, now: now)
-        case .locate(let places): locate(places, now: now)
+        case .locate(let results): locate(results, now: now)
         case .wanted(let nodes): fileChanged(nodes, now: now)
         case .vips(let hasAny): vipsChanged(hasAny: hasAny, now: now)
         case .reconfigured(let servers, let digest, let sections, let leadership):

@@ -50,10 +50,10 @@ struct AnswerRecord: Sendable {
     }
 
     mutating func note(leader: MemberID, term: UInt64, isGated: Bool, bond: LeaseTerms, at now: Instant) {
-        if let place = answers.firstIndex(where: {
+        if let position = answers.firstIndex(where: {
             $0.leader == leader && $0.term == term && $0.isGated == isGated && $0.bond == bond
         }) {
-            answers[place].at = max(answers[place].at, now)
+            answers[position].at = max(answers[position].at, now)
         } else {
             answers.append(Answer(leader: leader, term: term, isGated: isGated, bond: bond, at: now))
         }
@@ -181,8 +181,8 @@ struct LeaderLease: Sendable {
 
     /// When the leader steps down unless a majority answers.
     /// - Parameter timeout: how long the leader continues after the last round that a majority answered.
-    func quorumDeadline(_ roster: Roster, patience: Duration) -> Instant {
-        max((majorityAnswered(roster) ?? begunAt).advanced(by: patience), graceUntil)
+    func quorumDeadline(_ roster: Roster, timeout: Duration) -> Instant {
+        max((majorityAnswered(roster) ?? begunAt).advanced(by: timeout), graceUntil)
     }
 
     mutating func answer(round: UInt64, from member: MemberID) {

@@ -35,7 +35,7 @@ struct PlannedMove: Sendable {
         /// This member keeps serving its existing connections.
         let keepsFlows: Bool
         /// The time that the target has to take over. It is extended while the target makes progress.
-        let patience: Duration
+        let timeout: Duration
         fileprivate(set) var deadline: Instant
     }
 
@@ -95,11 +95,11 @@ struct PlannedMove: Sendable {
     /// The requested handover was refused.
     mutating func refuse() { isAutomatic = false }
 
-    mutating func begin(to target: MemberID, term: UInt64, keepsFlows: Bool, patience: Duration, now: Instant) {
+    mutating func begin(to target: MemberID, term: UInt64, keepsFlows: Bool, timeout: Duration, now: Instant) {
         lead = .handingOver(
             Handover(
-                target: target, startedAt: now, keepsFlows: keepsFlows, patience: patience,
-                deadline: now.advanced(by: patience)))
+                target: target, startedAt: now, keepsFlows: keepsFlows, timeout: timeout,
+                deadline: now.advanced(by: timeout)))
         movedTerm = keepsFlows ? term : 0
     }
 
@@ -108,7 +108,7 @@ struct PlannedMove: Sendable {
     mutating func elapse(isOnItsWay: Bool, now: Instant) -> MemberID? {
         guard var handover, now >= handover.deadline else { return nil }
         if isOnItsWay {
-            handover.deadline = now.advanced(by: handover.patience)
+            handover.deadline = now.advanced(by: handover.timeout)
             lead = .handingOver(handover)
             return nil
         }
@@ -176,9 +176,9 @@ struct PlannedMove: Sendable {
 
     /// This member was deposed and doesn't know its successor yet.
     /// - Parameter timeout: how long to keep the connections after the last lease.
-    mutating func strand(for patience: Duration) {
+    mutating func strand(for timeout: Duration) {
         guard !hasResigned, case .owned(let leaseEnd) = connections else { return }
-        connections = .stranded(until: leaseEnd.advanced(by: patience))
+        connections = .stranded(until: leaseEnd.advanced(by: timeout))
     }
 
     /// Gives up the connections of the latest ownership. Draining from an earlier move continues.

@@ -33,21 +33,21 @@ struct Preemption: Sendable {
 
     /// As leader: updates the timers. Call it periodically.
     /// - Returns: the reason to hand over now, if any. If no follower takes over, it recurs after the same hold time.
-    mutating func step(hasFitter: Bool, hasPreferred: Bool, patience: HoldTimes, now: Instant) -> Reason? {
+    mutating func step(hasFitter: Bool, hasPreferred: Bool, holdTimes: HoldTimes, now: Instant) -> Reason? {
         fitterSince = hasFitter ? fitterSince ?? now : nil
         preferredSince = hasPreferred ? preferredSince ?? now : nil
-        guard let reason = reason(patience, now: now) else { return nil }
+        guard let reason = reason(holdTimes, now: now) else { return nil }
         end()
         return reason
     }
 
-    private func reason(_ patience: HoldTimes, now: Instant) -> Reason? {
-        if let due = fitterSince?.advanced(by: patience.fitness),
-            now >= (patience.hasHoldDown ? max(due, holdDownUntil) : due)
+    private func reason(_ holdTimes: HoldTimes, now: Instant) -> Reason? {
+        if let due = fitterSince?.advanced(by: holdTimes.fitness),
+            now >= (holdTimes.hasHoldDown ? max(due, holdDownUntil) : due)
         {
             return .fitness
         }
-        if let due = preferredSince?.advanced(by: patience.priority), now >= due { return .priority }
+        if let due = preferredSince?.advanced(by: holdTimes.priority), now >= due { return .priority }
         return nil
     }
 }

@@ -70,27 +70,27 @@ public struct BackendTable: Equatable, Sendable {
     /// The server's effective record on this member, including presumed health.
     public subscript(id: ServerID) -> ServerRecord? {
         guard !presumed.isEmpty else { return agreed(id) }
-        let place = presumed.partitioningIndex { $0.id < id }
-        guard place < presumed.count, presumed[place].id == id else { return agreed(id) }
-        var record = agreed(id) ?? presumed[place]
-        let verdict = presumed[place]
+        let position = presumed.partitioningIndex { $0.id < id }
+        guard position < presumed.count, presumed[position].id == id else { return agreed(id) }
+        var record = agreed(id) ?? presumed[position]
+        let verdict = presumed[position]
         (record.health, record.reason, record.sinceMs) = (verdict.health, verdict.reason, verdict.sinceMs)
         return record
     }
 
     /// The server's committed record.
     func agreed(_ id: ServerID) -> ServerRecord? {
-        let place = place(of: id)
-        return place < records.count && records[place].id == id ? records[place] : nil
+        let position = position(of: id)
+        return position < records.count && records[position].id == id ? records[position] : nil
     }
 
     /// Overrides a server's health locally until `endPresumptions`.
     mutating func presume(_ id: ServerID, _ health: Health, reason: String, atMs: Int64) {
         var record = ServerRecord(id: id)
         (record.health, record.reason, record.sinceMs) = (health, reason, atMs)
-        let place = presumed.partitioningIndex { $0.id < id }
-        let isThere = place < presumed.count && presumed[place].id == id
-        presumed.replaceSubrange(place..<(isThere ? place + 1 : place), with: [record])
+        let position = presumed.partitioningIndex { $0.id < id }
+        let isThere = position < presumed.count && presumed[position].id == id
+        presumed.replaceSubrange(position..<(isThere ? position + 1 : position), with: [record])
     }
 
     /// - Returns: whether any health was presumed.
@@ -200,12 +200,12 @@ public struct BackendTable: Equatable, Sendable {
     }
 
     /// Whether `locate` would change anything. Called once a second for each server that has a host name.
-    func isNews(_ place: LocatedServer) -> Bool {
-        guard let record = agreed(place.server) else {
-            return place.address != nil && records.count < Limits.serversMax
+    func isNews(_ result: LocatedServer) -> Bool {
+        guard let record = agreed(result.server) else {
+            return result.address != nil && records.count < Limits.serversMax
         }
         if record.isRemoved || record.origin == .operator { return false }
-        guard let address = place.address else {
+        guard let address = result.address else {
             return !record.hasOrders || record.origin == .name || record.health != .unknown || !record.reason.isEmpty
                 || record.sinceMs != 0
         }
@@ -213,41 +213,41 @@ public struct BackendTable: Equatable, Sendable {
     }
 
     private mutating func set(_ scaling: Scaling?, of backend: String) -> Outcome {
-        let place = scalings.partitioningIndex { $0.backend < backend }
-        if place < scalings.count, scalings[place].backend == backend {
-            ownDigest &-= scalings.remove(at: place).hash
+        let position = scalings.partitioningIndex { $0.backend < backend }
+        if position < scalings.count, scalings[position].backend == backend {
+            ownDigest &-= scalings.remove(at: position).hash
         }
         guard let scaling else { return .done }
         guard scalings.count < Limits.scalingsMax else {
             return .refused("the limit of \(Limits.scalingsMax) autoscaled backends is reached")
         }
-        scalings.insert(ScalingRecord(backend: backend, scaling: scaling), at: place)
-        ownDigest &+= scalings[place].hash
+        scalings.insert(ScalingRecord(backend: backend, scaling: scaling), at: position)
+        ownDigest &+= scalings[position].hash
         return .done
     }
 
     private mutating func change(_ id: ServerID, _ body: (inout ServerRecord) -> Void) -> Outcome {
-        let place = place(of: id)
-        if place == records.count || records[place].id != id {
+        let position = position(of: id)
+        if position == records.count || records[position].id != id {
             guard records.count < Limits.serversMax else {
                 return .refused("the server table is full (\(Limits.serversMax) servers)")
             }
-            records.insert(ServerRecord(id: id), at: place)
+            records.insert(ServerRecord(id: id), at: position)
         } else {
-            ownDigest &-= records[place].hash
+            ownDigest &-= records[position].hash
         }
-        body(&records[place])
-        ownDigest &+= records[place].hash
+        body(&records[position])
+        ownDigest &+= records[position].hash
         return .done
     }
 
     private mutating func forget(_ id: ServerID) -> Outcome {
-        ownDigest &-= records.remove(at: place(of: id)).hash
+        ownDigest &-= records.remove(at: position(of: id)).hash
         return .done
     }
 
     /// Where a record is, or where it would be inserted.
-    private func place(of id: ServerID) -> Int { records.partitioningIndex { $0.id < id } }
+    private func position(of id: ServerID) -> Int { records.partitioningIndex { $0.id < id } }
 }
 
 extension Array {
@@ -265,8 +265,8 @@ extension Array {
 extension [ServerID] {
     /// `contains` by binary search. The array must be sorted.
     func hasSorted(_ id: ServerID) -> Bool {
-        let place = partitioningIndex { $0 < id }
-        return place < count && self[place] == id
+        let position = partitioningIndex { $0 < id }
+        return position < count && self[position] == id
     }
 }
 
@@ -297,9 +297,11 @@ extension BackendTable {
         table.records = reader.list { ServerRecord(from: &$0) }
         if version > 1 { table.scalings = reader.list { ScalingRecord(from: &$0) } }
         if version > 2 {
-            for place in reader.list({ $0.count(limit: Limits.serversMax) }) {
-                guard table.records.indices.contains(place), table.records[place].address != nil else { return nil }
-                table.records[place].isLocated = true
+            for position in reader.list({ $0.count(limit: Limits.serversMax) }) {
+                guard table.records.indices.contains(position), table.records[position].address != nil else {
+                    return nil
+                }
+                table.records[position].isLocated = true
             }
         }
         if version > 3 { table.documents = DocumentTable(from: &reader) }

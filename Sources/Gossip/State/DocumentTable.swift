@@ -55,8 +55,8 @@ public struct DocumentTable: Equatable, Sendable {
     private(set) var digest: UInt64 = 0
 
     public subscript(name: String) -> Document? {
-        let place = published.partitioningIndex { $0.name < name }
-        return place < published.count && published[place].name == name ? published[place] : nil
+        let position = published.partitioningIndex { $0.name < name }
+        return position < published.count && published[position].name == name ? published[position] : nil
     }
 
     /// The names of documents whose upload is in progress or was abandoned.
@@ -80,31 +80,31 @@ public struct DocumentTable: Equatable, Sendable {
     }
 
     mutating func stage(_ piece: DocumentPiece) -> Outcome {
-        let place = staged.partitioningIndex { $0.name < piece.name }
-        let isThere = place < staged.count && staged[place].name == piece.name
+        let position = staged.partitioningIndex { $0.name < piece.name }
+        let isThere = position < staged.count && staged[position].name == piece.name
         if piece.offset == 0 {
-            if isThere { digest &-= staged.remove(at: place).hash }
+            if isThere { digest &-= staged.remove(at: position).hash }
             guard count < Limits.documentsMax || piece.name == Roster.document else {
                 return .refused(
                     "the cluster can't store more than \(Limits.documentsMax) documents (certificates and revisions)")
             }
-            staged.insert(StagedDocument(name: piece.name, upload: piece.upload, bytes: []), at: place)
+            staged.insert(StagedDocument(name: piece.name, upload: piece.upload, bytes: []), at: position)
         } else {
-            guard isThere, staged[place].upload == piece.upload, staged[place].bytes.count == piece.offset else {
+            guard isThere, staged[position].upload == piece.upload, staged[position].bytes.count == piece.offset else {
                 return .refused(Self.overtaken(piece.name))
             }
-            digest &-= staged[place].hash
+            digest &-= staged[position].hash
         }
-        staged[place].bytes.append(contentsOf: piece.bytes)
-        let isTooLong = staged[place].bytes.count > Limits.documentBytesMax
+        staged[position].bytes.append(contentsOf: piece.bytes)
+        let isTooLong = staged[position].bytes.count > Limits.documentBytesMax
         if isTooLong || byteCount > Limits.documentsBytesMax, piece.name != Roster.document {
-            staged.remove(at: place)
+            staged.remove(at: position)
             return .refused(
                 isTooLong
                     ? "\(piece.name) is larger than \(Limits.documentBytesMax >> 10) KiB"
                     : "the cluster can't store more than \(Limits.documentsBytesMax >> 20) MiB of documents")
         }
-        digest &+= staged[place].hash
+        digest &+= staged[position].hash
         return .done
     }
 
@@ -112,13 +112,13 @@ public struct DocumentTable: Equatable, Sendable {
     ///   - replaced: the revision that the writer expects to replace; 0 for none.
     ///   - index: the index of the `publish` entry.
     mutating func publish(_ name: String, upload: UInt64, replacing replaced: UInt64, at index: UInt64) -> Outcome {
-        guard let place = staged.firstIndex(where: { $0.name == name && $0.upload == upload }) else {
+        guard let position = staged.firstIndex(where: { $0.name == name && $0.upload == upload }) else {
             return .refused(Self.overtaken(name))
         }
-        let fresh = staged.remove(at: place)
+        let fresh = staged.remove(at: position)
         digest &-= fresh.hash
         guard (self[name]?.revision ?? 0) == replaced else { return .refused(Self.overtaken(name)) }
-        _ = take(name)
+        _ = removePublished(name)
         let document = Document(name: name, revision: index, bytes: fresh.bytes)
         published.insert(document, at: published.partitioningIndex { $0.name < name })
         digest &+= document.hash
@@ -128,18 +128,20 @@ public struct DocumentTable: Equatable, Sendable {
     /// - Parameter revision: the revision to delete; 0 deletes only the staged pieces.
     mutating func discard(_ name: String, revision: UInt64) -> Outcome {
         if revision == 0 {
-            if let place = staged.firstIndex(where: { $0.name == name }) { digest &-= staged.remove(at: place).hash }
+            if let position = staged.firstIndex(where: { $0.name == name }) {
+                digest &-= staged.remove(at: position).hash
+            }
             return .done
         }
         guard let document = self[name] else { return .done }
         guard document.revision == revision else { return .refused(Self.overtaken(name)) }
-        _ = take(name)
+        _ = removePublished(name)
         return .done
     }
 
-    private mutating func take(_ name: String) -> Document? {
-        guard let place = published.firstIndex(where: { $0.name == name }) else { return nil }
-        let document = published.remove(at: place)
+    private mutating func removePublished(_ name: String) -> Document? {
+        guard let position = published.firstIndex(where: { $0.name == name }) else { return nil }
+        let document = published.remove(at: position)
         digest &-= document.hash
         return document
     }

@@ -79,7 +79,7 @@ package struct ReplicatedLog: Sendable {
         entries.removeSubrange(Int(index - baseIndex - 1)...)
         rosters.removeAll { $0.index >= index }
         durableIndex = min(durableIndex, index - 1)
-        for place in writes.indices { writes[place].upTo = min(writes[place].upTo, index - 1) }
+        for position in writes.indices { writes[position].upTo = min(writes[position].upTo, index - 1) }
     }
 
     /// Notes that everything up to the end is being written under this ticket.

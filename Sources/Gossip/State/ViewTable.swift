@@ -24,8 +24,8 @@ struct View: Sendable {
     init(boot: UInt64) { self.boot = boot }
 
     subscript(server: ServerID) -> ViewEntry? {
-        let place = place(of: server)
-        return place < entries.count && entries[place].server == server ? entries[place] : nil
+        let position = position(of: server)
+        return position < entries.count && entries[position].server == server ? entries[position] : nil
     }
 
     /// Updates this member's own view. Returns false if the health is unchanged; a new reason alone is ignored.
@@ -77,23 +77,23 @@ struct View: Sendable {
     /// Removes the entries of all other servers.
     /// - Parameter servers: sorted.
     mutating func keep(only servers: [ServerID]) {
-        var place = 0
+        var position = 0
         entries.removeAll { entry in
-            while place < servers.count, servers[place] < entry.server { place += 1 }
-            return place == servers.count || servers[place] != entry.server
+            while position < servers.count, servers[position] < entry.server { position += 1 }
+            return position == servers.count || servers[position] != entry.server
         }
     }
 
     private mutating func set(_ entry: ViewEntry) {
-        let place = place(of: entry.server)
-        if place < entries.count, entries[place].server == entry.server {
-            entries[place] = entry
+        let position = position(of: entry.server)
+        if position < entries.count, entries[position].server == entry.server {
+            entries[position] = entry
         } else if entries.count < Limits.serversMax {
-            entries.insert(entry, at: place)
+            entries.insert(entry, at: position)
         }
     }
 
-    private func place(of server: ServerID) -> Int { entries.partitioningIndex { $0.server < server } }
+    private func position(of server: ServerID) -> Int { entries.partitioningIndex { $0.server < server } }
 }
 
 extension ViewEntry {

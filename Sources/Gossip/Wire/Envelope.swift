@@ -99,7 +99,7 @@ public struct Envelope: Sendable {
     /// The tag for nodes before wire version 5; nil if the cluster can't have such nodes.
     private var clusterTag: UInt64?
     /// Addressing state by member index; empty until `name(_:)` is called.
-    private var ways: [Way] = []
+    private var addressing: [Addressing] = []
     /// The tags of datagrams between two other members.
     private var foreignTags: [UInt64] = []
     /// A hash of this node's member numbering.
@@ -110,7 +110,7 @@ public struct Envelope: Sendable {
     private var boot: UInt64
     private var keys: [HMAC]
     private var sequence: UInt64
-    private var peers: [Acquaintance]
+    private var peers: [PeerSession]
     private var dropCounts: [UInt64]
     /// The highest boot id of this node, other than the current one, that a peer has named; 0 for none. A later id
     /// counts only from a peer that hasn't named the current one. However old the datagram is, it proves that such a
@@ -135,7 +135,7 @@ public struct Envelope: Sendable {
         self.boot = max(1, boot)
         self.keys = []
         sequence = sequenceStart
-        peers = Array(repeating: Acquaintance(), count: memberCount)
+        peers = Array(repeating: PeerSession(), count: memberCount)
         dropCounts = Array(repeating: 0, count: DropReason.allCases.count)
         use(keys: keys)
         learn(boots: knownBoots)
@@ -143,39 +143,39 @@ public struct Envelope: Sendable {
 
     /// Sets the members. From now on they are addressed by name, except for older nodes that don't support that.
     public mutating func name(_ naming: Naming) {
-        let known = ways
+        let known = addressing
         clusterTag = naming.formerTag
         sequence |= Self.namedSequenceBit
         seating = naming.seating
         let own = naming.name(me.index)
-        ways = peers.indices.map { index in
-            var way = Way(name: naming.name(index))
-            if known.indices.contains(index), known[index].name == way.name { return known[index] }
-            if index != me.index, index < known.count { peers[index] = Acquaintance() }
-            guard !way.name.isEmpty else { return way }
-            way.there = naming.tag(from: own, to: way.name)
-            way.back = naming.tag(from: way.name, to: own)
-            return way
+        addressing = peers.indices.map { index in
+            var entry = Addressing(name: naming.name(index))
+            if known.indices.contains(index), known[index].name == entry.name { return known[index] }
+            if index != me.index, index < known.count { peers[index] = PeerSession() }
+            guard !entry.name.isEmpty else { return entry }
+            entry.outboundTag = naming.tag(from: own, to: entry.name)
+            entry.inboundTag = naming.tag(from: entry.name, to: own)
+            return entry
         }
         let others = naming.members.filter { !$0.isEmpty && $0 != own }
         foreignTags = others.flatMap { from in others.filter { $0 != from }.map { naming.tag(from: from, to: $0) } }
     }
 
     /// The member's name. Empty for an unused index, or if no names were set.
-    public func name(_ index: Int) -> String { ways.indices.contains(index) ? ways[index].name : "" }
+    public func name(_ index: Int) -> String { addressing.indices.contains(index) ? addressing[index].name : "" }
 
     /// Whether the member supports addressing by name; nil until its first datagram.
     public func knowsNames(_ member: MemberID) -> Bool? {
-        ways.indices.contains(member.index) ? ways[member.index].isNamed : false
+        addressing.indices.contains(member.index) ? addressing[member.index].isNamed : false
     }
 
     /// Whether to address the member by name, in wire version 5's format. Alternates until the member's first datagram.
     public mutating func isNamed(_ member: MemberID) -> Bool {
-        guard ways.indices.contains(member.index) else { return false }
+        guard addressing.indices.contains(member.index) else { return false }
         if clusterTag == nil { return true }
-        if let isNamed = ways[member.index].isNamed { return isNamed }
-        ways[member.index].isTurn.toggle()
-        return ways[member.index].isTurn
+        if let isNamed = addressing[member.index].isNamed { return isNamed }
+        addressing[member.index].isTurn.toggle()
+        return addressing[member.index].isTurn
     }
 
     /// Signs with the first key from now on, and verifies with all of them. Boot ids and replay windows are kept.
@@ -199,7 +199,7 @@ public struct Envelope: Sendable {
             if index == me.index {
                 raiseBoot(to: known)
             } else if known > peers[index].boot {
-                peers[index] = Acquaintance(boot: known, key: peers[index].key, hasNamedUs: peers[index].hasNamedUs)
+                peers[index] = PeerSession(boot: known, key: peers[index].key, hasNamedUs: peers[index].hasNamedUs)
             }
         }
     }
@@ -240,7 +240,7 @@ public struct Envelope: Sendable {
         writer.byte(Self.version)
         writer.byte(UInt8(truncatingIfNeeded: me.index))
         writer.byte(UInt8(truncatingIfNeeded: receiver.index))
-        writer.fixed64(isNamed ? ways[receiver.index].there | seating : clusterTag ?? 0)
+        writer.fixed64(isNamed ? addressing[receiver.index].outboundTag | seating : clusterTag ?? 0)
         writer.fixed64(boot)
         writer.fixed64(receiverBoot)
         writer.fixed64(sequence)
@@ -271,7 +271,7 @@ public struct Envelope: Sendable {
         if let reason = staleness(header) { return .dropped(reason) }
         guard let key = verifyingKey(datagram) else { return .dropped(.badMAC) }
         peers[header.sender].key = key
-        if ways.indices.contains(header.sender) { ways[header.sender].hear(header) }
+        if addressing.indices.contains(header.sender) { addressing[header.sender].hear(header) }
         countsAlike = !header.isNamed || header.clusterTag & Naming.seatingMask == seating
         return judge(header, payload: datagram.dropFirst(Self.headerBytes).dropLast(Self.macBytes))
     }
@@ -280,15 +280,15 @@ public struct Envelope: Sendable {
     /// `header.sender` to the local index of the named sender.
     private func refusal(of header: inout Header) -> DropReason? {
         let tag = header.clusterTag & ~Naming.seatingMask
-        if let sender = ways.firstIndex(where: { $0.back == tag && !$0.name.isEmpty }), sender != me.index {
+        if let sender = addressing.firstIndex(where: { $0.inboundTag == tag && !$0.name.isEmpty }), sender != me.index {
             header.sender = sender
             return nil
         }
-        if ways.contains(where: { $0.there == tag && !$0.name.isEmpty }) { return .fromOurselves }
+        if addressing.contains(where: { $0.outboundTag == tag && !$0.name.isEmpty }) { return .fromOurselves }
         if foreignTags.contains(tag) { return .notForMe }
         if header.clusterTag != clusterTag { return .otherCluster }
         if header.sender >= peers.count { return .unknownSender }
-        if ways.indices.contains(header.sender), ways[header.sender].name.isEmpty { return .unknownSender }
+        if addressing.indices.contains(header.sender), addressing[header.sender].name.isEmpty { return .unknownSender }
         if header.sender == me.index { return .fromOurselves }
         return header.receiver == me.index ? nil : .notForMe
     }
@@ -325,7 +325,7 @@ public struct Envelope: Sendable {
             return .hello(from: sender, boot: header.boot)
         }
         if header.boot > peers[header.sender].boot {
-            peers[header.sender] = Acquaintance(boot: header.boot, key: peers[header.sender].key)
+            peers[header.sender] = PeerSession(boot: header.boot, key: peers[header.sender].key)
         }
         peers[header.sender].hasNamedUs = true
         if header.isFence {
@@ -339,11 +339,11 @@ public struct Envelope: Sendable {
 }
 
 /// The addressing state for one member.
-private struct Way: Sendable {
+private struct Addressing: Sendable {
     let name: String
     /// The tags of datagrams to and from the member.
-    var there: UInt64 = 0
-    var back: UInt64 = 0
+    var outboundTag: UInt64 = 0
+    var inboundTag: UInt64 = 0
     /// The member supports addressing by name; nil until its first datagram.
     private(set) var isNamed: Bool?
     private var boot: UInt64 = 0
@@ -393,7 +393,7 @@ private struct Header {
 }
 
 /// Replay state for a peer's current boot id. `key` and `hasNamedUs` outlast the peer's restart.
-private struct Acquaintance: Sendable {
+private struct PeerSession: Sendable {
     /// 0 for unknown.
     var boot: UInt64 = 0
     /// The key that verified last.

@@ -211,7 +211,7 @@ public enum Message: Equatable, Sendable {
             body.bond = nil
             return .append(body)
         case .voteReply(var body):
-            for place in body.answers.indices { body.answers[place].bond = nil }
+            for position in body.answers.indices { body.answers[position].bond = nil }
             return .voteReply(body)
         default: return self
         }
@@ -228,7 +228,7 @@ public enum Message: Equatable, Sendable {
             body.released = []
             return .voteRequest(body)
         case .voteReply(var body):
-            for place in body.answers.indices { body.answers[place].leader = nil }
+            for position in body.answers.indices { body.answers[position].leader = nil }
             return .voteReply(body)
         case .timeoutNow(let term, let keepsFlows, let isAutomatic, _):
             return .timeoutNow(term: term, keepsFlows: keepsFlows, isAutomatic: isAutomatic, drained: [])
@@ -478,7 +478,7 @@ extension VoteReply {
             RecentAnswer(leader: $0.member(), term: $0.ordinal(), isGated: $0.flag(), age: $0.span())
         }
         guard reader.remaining > 0 else { return }
-        for place in answers.indices { answers[place].bond = LeaseTerms(from: &reader) }
+        for position in answers.indices { answers[position].bond = LeaseTerms(from: &reader) }
     }
 }
 

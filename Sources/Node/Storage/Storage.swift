@@ -215,7 +215,7 @@ private final class StorageChannel: Sendable {
     private static func end(of slowest: (took: UInt64, at: UInt64)) -> UInt64 { slowest.at + slownessKept }
 
     /// Removes and returns the pending operations. Called by the storage thread.
-    func take() -> (operations: [StorageOperation], ticket: UInt64, isStopping: Bool) {
+    func dequeue() -> (operations: [StorageOperation], ticket: UInt64, isStopping: Bool) {
         System.drain(work)
         return state.withLock { state in
             defer { state.operations = [] }
@@ -282,7 +282,7 @@ private final class StorageWriter: Sendable {
         guard var file = file.withLock({ $0.take() }) else { return }
         var reported: UInt64 = 0
         while true {
-            let taken = channel.take()
+            let taken = channel.dequeue()
             raiseBoot(of: &file)
             let isNew = !taken.operations.isEmpty || taken.ticket != reported
             if isNew || file.isDoubtful, !channel.hasGivenUp, write(taken.operations, ticket: taken.ticket, to: &file) {

@@ -199,14 +199,14 @@ enum StorageFormat {
 
     /// Whether a valid frame with a higher sequence number follows a bad one.
     private static func hasFrame(_ bytes: [UInt8], after offset: Int, sequence: UInt64) -> Bool {
-        var place = offset + 1
-        while place < bytes.count {
-            if bytes[place] == magic[0], bytes.part(place, count: 4).elementsEqual(magic) {
-                var reader = ByteReader(bytes.part(place + 8, count: 8))
+        var position = offset + 1
+        while position < bytes.count {
+            if bytes[position] == magic[0], bytes.part(position, count: 4).elementsEqual(magic) {
+                var reader = ByteReader(bytes.part(position + 8, count: 8))
                 let number = reader.fixed64()
-                if number > sequence, case .good = read(bytes, at: place, sequence: number) { return true }
+                if number > sequence, case .good = read(bytes, at: position, sequence: number) { return true }
             }
-            place += 1
+            position += 1
         }
         return false
     }
