@@ -26,7 +26,8 @@ extension Member {
         if let problem = refusal(of: command) { return emit(.answer(request, .refused(problem))) }
         if let problem = disksProblem(now: now) {
             let remedy =
-                "nothing was changed: a majority of the nodes must store each change; free disk space or repair the disks"
+                "nothing was changed: a majority of the nodes must store each change; "
+                + "free disk space or repair the disks"
             return emit(.answer(request, .unacknowledged("\(problem), so \(remedy)")))
         }
         guard proposals.count < Limits.proposalsMax else {

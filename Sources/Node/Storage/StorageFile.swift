@@ -240,7 +240,8 @@ struct StorageFile {
         if !identity.isEmpty { recovery.image.identity = identity }
         if recovery.tornBytes == 0 { return (recovery.image, []) }
         let note =
-            "\(path): discarded \(recovery.tornBytes) bytes at offset \(recovery.end), left by a write that a crash interrupted"
+            "\(path): discarded \(recovery.tornBytes) bytes at offset \(recovery.end), "
+            + "left by a write that a crash interrupted"
         return (recovery.image, [note])
     }
 
@@ -264,8 +265,9 @@ struct StorageFile {
             throw StorageProblem(
                 description:
                     "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node may have lost "
-                    + "votes or changes, so it doesn't start: move \(directory) away, and the node rejoins empty and gets "
-                    + "everything from its peers (one node at a time, while a majority of the others is running)")
+                    + "votes or changes, so it doesn't start: move \(directory) away, and the node rejoins empty "
+                    + "and gets everything from its peers "
+                    + "(one node at a time, while a majority of the others is running)")
         }
     }
 
