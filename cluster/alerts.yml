@@ -95,7 +95,7 @@ groups:
         expr: sum by (job) (rate(triad_retries_denied_total[5m])) > 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "more requests fail at servers than the retry budget allows to retry" }
+        annotations: { summary: "more requests fail at servers than the retry budget covers" }
       - alert: TriadScalingUndecided
         expr: max by (job, backend) (triad_backend_scaling_decided) == 0
         for: 5m

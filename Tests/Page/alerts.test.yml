@@ -218,7 +218,7 @@ tests:
         alertname: TriadRetriesDenied
         exp_alerts:
           - exp_labels: { job: triad, severity: warning }
-            exp_annotations: { summary: more requests fail at servers than the retry budget allows to retry }
+            exp_annotations: { summary: more requests fail at servers than the retry budget covers }
       - eval_time: 10m
         alertname: TriadFrontendFull
         exp_alerts:
