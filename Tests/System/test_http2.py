@@ -70,3 +70,13 @@ def test_grpc_calls_survive_a_handover_and_resume_after_a_crash(cluster, tmp_pat
     assert client.stop() == 0
     report = json.loads(client.output.splitlines()[-1])
     assert (report["movedFailed"], report["wrong"], set(report["servers"])) == (0, 0, {"18011", "18012"})
+
+
+def test_a_reload_with_open_streams_keeps_the_connection_limit(cluster):
+    cluster.config["frontends"][0]["maxConnections"] = 4
+    (node,) = cluster.start(cluster.add_nodes(1))
+    streams = cluster.client.spawn("streams", "nghttp", "-m", "8", f"http://{VIP}/slow?bytes=36000&seconds=3600")
+    wait("eight streams", lambda: node.servers()[0]["sessions"] == 8)
+    node.reload(timeouts={"server": "41s"}).expect()
+    streams.kill()
+    wait("a new client to be served", cluster.serves)

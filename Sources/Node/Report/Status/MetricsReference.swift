@@ -19,8 +19,8 @@ package enum MetricsReference {
     }
 
     /// The labels of the metrics for which the example report has no sample.
-    private static let labelsByPrefix = [
-        (prefix: "triad_node_", labels: "peer"), ("triad_backend_", "backend"), ("triad_server_", "backend, server"),
+    private static let labelsByPrefix: [(prefix: String, labels: String)] = [
+        ("triad_node_", "peer"), ("triad_backend_", "backend"), ("triad_server_", "backend, server"),
         ("triad_certificate_", "name"), ("triad_vip_leads_", "address, to (here, elsewhere, nowhere, unknown)"),
     ]
 
