@@ -172,8 +172,8 @@ extension OperationTests {
         _ = try socket.wait(for: "READY=1")
         try lab.wait("the VIP, and the command that hears of it") { events().contains("\"event\":\"vip-acquired\"") }
         #expect(events().contains("\"vips\":[\"10.77.0.100/24\"]"), "\(events())")
-        #expect(log().contains("the kernel's gate stands") || !log().contains("CAP_"), "\(log())")
-        _ = try socket.wait(for: "STATUS=leads")
+        #expect(log().contains("the nftables gate protects") || !log().contains("CAP_"), "\(log())")
+        _ = try socket.wait(for: "STATUS=leader")
         _ = try socket.wait(for: "WATCHDOG=1")
 
         lab.signal(node, SIGHUP, group: false)

@@ -142,7 +142,7 @@ private final class LoneNode {
         var crowd: [Int32] = []
         for _ in 0..<150 { crowd.append(try lone.connect()) }
         try lone.wait("the shortage is told") {
-            lone.log("log").contains("a worker has as many as it may have (limits.connections, ulimit -n)")
+            lone.log("log").contains("a worker has reached its connection limit (limits.connections, ulimit -n)")
         }
         for _ in 0..<5 { #expect(lone.get("/", on: kept) == 200) }
         for descriptor in crowd { System.close(descriptor) }

@@ -54,7 +54,7 @@ def test_a_vip_on_a_bond(cluster, link):
     # Timings for an emulated machine.
     cluster.config["gossip"] |= {"heartbeat": "200ms", "lease": "2s", "electionTimeout": ["3s", "4s"]}
     for node in cluster.start(timeouts={"drain": "10m"}):
-        node.process.wait_for("the kernel's gate stands before the VIP")
+        node.process.wait_for("the nftables gate protects the VIP")
 
     with single_owner(cluster.client, VIPS["bond0"], "eth0", 0.2), single_owner(cluster.client, VIPS["bond0.20"], "eth0.20", 0.2):
         for node in (n1, n2):

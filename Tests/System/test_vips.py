@@ -21,7 +21,7 @@ def two_interfaces(cluster):
     cluster.client.ip("route add 10.80.0.0/16 dev eth0")
     cluster.start_api()
     for node in cluster.start(timeouts={"drain": "5s"}, leadership={"fitnessHold": "10m"}):
-        node.process.wait_for("the kernel's gate stands before the VIP")
+        node.process.wait_for("the nftables gate protects the VIP")
 
 
 def section(vips, **more):

@@ -1,38 +1,38 @@
-// AgreedVIPs: which VIPs the cluster has. They stand in the log, and files only propose them. Pure.
+// AgreedVIPs: the cluster's VIPs. The Raft log holds them, and configuration files only propose them. Pure.
 //
-// Each node's summaries say what its file names. When those of a majority name the same VIPs, and the log others, one node of that
-// majority writes them; the leader may not be among them. Until the log says anything, a node goes by its file.
+// Each node's gossip summary has a digest of the VIPs in its file. When a majority has the same VIPs and the log differs, one node of
+// that majority (not necessarily the leader) proposes them. Until the log has a list, each node uses its own file.
 
 import Gossip
 import NodeConfiguration
 
 struct AgreedVIPs {
-    /// Each node of a majority leaves so much time to those before it, which may be of a version that writes no VIPs.
+    /// The delay per rank before a node proposes. Nodes of lower rank may run a version that doesn't propose VIPs.
     static let turn = Duration.milliseconds(300)
-    /// Between two tries of one node.
+    /// The interval between two proposals of one node.
     static let pause = Duration.seconds(3)
 
-    /// How this machine has a VIP.
+    /// How a VIP is set up on this machine.
     private struct Place {
-        /// The interface by the cluster's name; nil: nothing was agreed on.
+        /// The interface name in the agreed list; nil: there is no agreed list.
         let agreed: String?
         let interface: String
         let platform: String?
     }
 
-    /// As this node's file has them.
+    /// The VIPs in this node's configuration file.
     var file: [Configuration.VIP] { didSet { wanted = VIPList(file) } }
     private(set) var wanted: VIPList
-    /// The log's last word that could be read; nil: there was none yet.
+    /// The last readable list in the log; nil: there was none yet.
     private(set) var agreed: VIPList?
-    /// The log's last index when that came.
+    /// The log's last index when `agreed` changed.
     private(set) var index: UInt64 = 0
-    /// What the log says now: a leader of an earlier version removes it.
+    /// The encoded list in the log. A leader of an earlier version removes it.
     private var bytes: [UInt8]?
     private var isInLog = false
-    /// When this node proposes its file's; nil: no majority wants them.
+    /// When this node proposes its file's VIPs; nil: no majority wants them.
     private var dueAt: Instant?
-    /// By VIP.
+    /// Keyed by the VIP's address.
     private var places: [String: Place] = [:]
 
     init(file: [Configuration.VIP]) { (self.file, wanted) = (file, VIPList(file)) }
@@ -40,24 +40,24 @@ struct AgreedVIPs {
     /// The file names other VIPs than the cluster has.
     var differs: Bool { agreed.map { $0 != wanted } ?? false }
 
-    /// The log doesn't have the file's.
+    /// The log lacks the file's VIPs.
     var isProposing: Bool { differs || !isInLog }
 
-    /// - Returns: whether the cluster has other VIPs now.
+    /// - Returns: whether the agreed VIPs changed.
     mutating func take(_ bytes: [UInt8]?, at index: UInt64) -> Bool {
         // The log may have lost entries that weren't committed.
         self.index = min(self.index, index)
         guard bytes != self.bytes else { return false }
         let list = bytes.flatMap { VIPList(bytes: $0) }
         (self.bytes, isInLog) = (bytes, list != nil)
-        // The rest of a long list is on its way: to begin again would keep it from ever being whole.
+        // A long list arrives in pieces. Resetting the timer on a partial list would restart the upload forever.
         if isInLog || bytes == nil { dueAt = nil }
         guard let list, list != agreed else { return false }
         (agreed, self.index) = (list, index)
         return true
     }
 
-    /// - Parameter rank: of this node in the majority that wants what its file names, from 0; nil: there is none.
+    /// - Parameter rank: this node's position, from 0, in the majority that wants the same VIPs; nil: no such majority.
     /// - Returns: whether to propose them now.
     mutating func isDue(rank: Int?, now: Instant) -> Bool {
         dueAt = rank.map { dueAt ?? now.advanced(by: Self.turn * $0) }
@@ -66,9 +66,9 @@ struct AgreedVIPs {
         return true
     }
 
-    /// What this node goes by from now on. Programs of platforms are its own, and stay when its file loses the VIP. A VIP stays on its
-    /// interface until the cluster moves it; at the start that is the file's, since machines may have got other names while they were off.
-    /// - Parameter interfaces: this machine's, by the names that its file gives them.
+    /// The VIPs that this node uses. Platform scripts are local settings, and are kept when the file drops a VIP. A VIP stays
+    /// on its interface until the cluster moves it. At startup the file's interface wins, since a reboot may rename interfaces.
+    /// - Parameter interfaces: this machine's interface names, keyed by the names in the file.
     mutating func inUse(interfaces: [String: String]) -> [Configuration.VIP] {
         let former = places
         places = [:]

@@ -1,7 +1,7 @@
-// CertificateWatch: notices when certificates or keys were written anew (certbot and the like do, and nobody tells triad). A thread of
-// its own looks at the files, so that a slow disk costs the control thread nothing.
+// CertificateWatch: detects rewritten certificate and key files, since tools like certbot don't notify Triad. It polls on its own
+// thread, so that a slow disk can't block the control thread.
 //
-// By looking, not by inotify: the files may stand behind links that are changed, on network disks or in mounted secrets.
+// Polling rather than inotify: the files may be behind symlinks that change, on network disks or in mounted secrets.
 
 import Glibc
 import Gossip
@@ -10,15 +10,15 @@ import Synchronization
 import NodeBase
 
 final class CertificateWatch: Sendable {
-    /// Between two looks. Files that changed have to stay as they are for one more: a chain and its key are written one after
-    /// the other.
+    /// The polling interval. Changed files must be stable for one more interval, because a chain and its key are written
+    /// separately.
     static let intervalMs: Int32 = 2_000
 
     /// Readable when files have changed.
     let descriptor: Int32
     private let files: Mutex<[FileState]>
 
-    /// - Parameter files: as they were right before they were read.
+    /// - Parameter files: the state of the files right before they were read.
     init(_ files: [FileState]) throws(SystemError) {
         descriptor = try System.eventDescriptor()
         self.files = Mutex(files)
@@ -27,10 +27,10 @@ final class CertificateWatch: Sendable {
 
     deinit { System.close(descriptor) }
 
-    /// Looks at these from now on.
+    /// Replaces the set of watched files.
     func watch(_ files: [FileState]) { self.files.withLock { $0 = files } }
 
-    /// Takes the news in.
+    /// Acknowledges the notification.
     func clear() { System.drain(descriptor) }
 
     private static func run(_ owner: () -> CertificateWatch?) {
@@ -52,7 +52,7 @@ final class CertificateWatch: Sendable {
 }
 
 extension Runtime {
-    /// Certificates were written anew: reads them, and nothing else of the file.
+    /// Reloads only the certificates, after their files changed.
     func takeFreshCertificates(now: Instant) {
         certificateWatch.clear()
         load(.certificates, now: now)

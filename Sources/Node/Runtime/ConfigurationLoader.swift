@@ -1,13 +1,13 @@
-// ConfigurationLoader: what takes long when the configuration changes, on a thread of its own: reading files, making ready what is told
-// to the data plane, and telling in words what is wrong or new. Neither a slow disk nor a large site may keep the control thread,
-// which owns this, from its heartbeats.
+// ConfigurationLoader: does the slow parts of a reload on a background thread: reading files, preparing the data plane's settings,
+// and describing errors and changes. Neither a slow disk nor a large site may delay the heartbeats of the control thread, which
+// owns the loader.
 //
 //   read ───────────▶ refused                     nothing changes
 //          └────────▶ read ──▶ describe ──▶ described
 //   certificates ───▶ certificates, refusedCertificates
 //
-// One of them at a time; what else there is to do waits in `Reloading`. Only what comes from here changes the configuration in use, so
-// each begins with what the one before has left.
+// One job runs at a time; the others wait in `Reloading`. Only these jobs change the configuration in use, so each starts from the
+// result of the previous one.
 
 import Glibc
 import Proxy
@@ -17,18 +17,18 @@ import NodeConfiguration
 
 final class ConfigurationLoader: Sendable {
     enum Outcome: Sendable {
-        /// The file as it is, and what this process makes of it.
+        /// The file as written, and the part of it that this process can apply.
         case read(Configuration, PreparedConfiguration)
-        /// The configuration in use with other certificates, and what an event says of them.
+        /// The configuration in use with new certificates, and the text of the event that announces them.
         case certificates(PreparedConfiguration, news: String)
-        /// Those that are there are in use.
+        /// The certificate files match the certificates in use.
         case sameCertificates
         case refusedCertificates(String)
-        /// What is wrong with the file, as much of it as an event holds.
+        /// The file's errors, truncated to the size of an event.
         case refused(String)
         /// The proposed configuration for the canary with this session id.
         case candidate(UInt64, Result<CanaryControl.Candidate, ChangeProblem>)
-        /// What the file that was taken over has changed.
+        /// A description of what the applied file changed.
         case described(String)
     }
 
@@ -45,10 +45,10 @@ final class ConfigurationLoader: Sendable {
 
     deinit { System.close(descriptor) }
 
-    /// From the beginning of some work until its outcome is taken.
+    /// True from the start of a job until its outcome is taken.
     var isBusy: Bool { state.withLock { $0.isBusy } }
 
-    /// Reads the file of the configuration in use anew.
+    /// Rereads the file of the configuration in use.
     /// - Parameter connectionsMax: what `limits.connections` can grow to.
     func read(_ used: Configuration, connectionsMax: Int, workers: Int) throws(SystemError) {
         try run {
@@ -68,8 +68,8 @@ final class ConfigurationLoader: Sendable {
         try run { .candidate(session, Result(catching: make).mapError { ChangeProblem(description: "\($0)") }) }
     }
 
-    /// Reads the certificates anew that the configuration in use names.
-    /// - Parameter ownersDigest: of the configuration that the VIP's owner uses; nil: this is that node.
+    /// Rereads the certificates that the configuration in use names.
+    /// - Parameter ownersDigest: the configuration digest of the VIP's owner; nil on the owner itself.
     func readCertificates(_ used: Configuration, ownersDigest: UInt64?, workers: Int) throws(SystemError) {
         try run {
             var reader = ConfigurationReader(file: used.file) { Environment.variable($0) }
@@ -77,12 +77,12 @@ final class ConfigurationLoader: Sendable {
             case .success(let fresh):
                 var after = used
                 after.takeCertificates(of: fresh)
-                // A node that stands by is asked for nothing, and may serve all of them in a moment. The owner knows what is asked for.
+                // A standby node sees no SNI names but may have to serve all of them soon. Only the owner knows which are in use.
                 let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
                 let asked = Configuration.askedNames.lately
                 let standing = asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
                 after.keepCertificates(of: used, asked: isOwners ? [] : standing)
-                // Nodes that stand by take the owner's digest for its word that all of these files are good.
+                // Standby nodes take the owner's digest as confirmation that all of these files are good.
                 if after.source.certificateProblem != nil { after.adoptDigests(of: used, without: []) }
                 let isSame =
                     (after.certificates, after.frontends, after.backends)
@@ -97,7 +97,7 @@ final class ConfigurationLoader: Sendable {
         }
     }
 
-    /// Makes ready that clients meet these, which the cluster has agreed on.
+    /// Prepares settings that serve the certificates that the cluster has agreed on.
     func prepare(_ agreed: [TLSCertificate], in used: Configuration, workers: Int) throws(SystemError) {
         try run {
             var after = used
@@ -116,7 +116,7 @@ final class ConfigurationLoader: Sendable {
         String(problems.description.cut(toBytes: EventLog.textBytesMax))
     }
 
-    /// Makes a text of what was taken over. Right after `take`.
+    /// Builds the description of an applied reload in the background. Call it right after `take`.
     func describe(_ changes: @escaping @Sendable () -> String) {
         do {
             try run { .described(changes()) }
@@ -126,16 +126,16 @@ final class ConfigurationLoader: Sendable {
         }
     }
 
-    /// Frees what was in use and is large, where nobody waits for that.
+    /// Frees a large, replaced value on a background thread.
     static func discard(_ former: some Sendable) {
         _ = try? BackgroundThread(name: "former") {
-            // WHY the pause: who lets go last has to free it. Until then the control thread and the workers have.
+            // WHY the pause: the last owner pays for freeing. After a second the control thread and the workers have released it.
             sleep(1)
             withExtendedLifetime(former) {}
         }
     }
 
-    /// What the last work came to, once; nil when there is none.
+    /// Returns the last job's outcome once; nil when there is none.
     func take() -> Outcome? {
         System.drain(descriptor)
         return state.withLock { state in
@@ -151,8 +151,8 @@ final class ConfigurationLoader: Sendable {
             state.isBusy = true
         }
         do {
-            // WHY nobody waits for its end, which is near when it has signalled: it has an ordinary priority, and on a busy
-            // machine whoever waits for it, with whatever priority, waits for a lease's length.
+            // WHY the thread isn't joined: it has normal priority, and on a busy machine joining it can block the control
+            // thread for longer than the lease.
             _ = try BackgroundThread(name: "reload") { [self] in finish(work()) }
         } catch {
             state.withLock { $0 = State() }

@@ -14,7 +14,7 @@ struct Drain: Sendable {
         case beforeMove
         /// Another node owns the VIP and forwards the packets of this node's connections.
         case afterMove
-        /// The same after a canary.
+        /// Like `afterMove`, for a node that served a canary's clients.
         case afterCanary
 
         /// A drain lasts at least this long, unless its time limit is shorter.

@@ -1,9 +1,8 @@
-// EventCommand: runs the operator's command when something happened (`notify`), one event after the other, on a thread of its
-// own. Whatever the command does, the node goes on: the control thread only puts events into a bounded queue. The command's standard
-// input is the event as JSON.
+// EventCommand: runs the operator's `notify` command for events, one at a time, on a background thread. The command can't block the
+// node: the control thread only appends events to a bounded queue. The command's standard input is the event as JSON.
 //
-// With `retry` a command that failed is run again until it succeeds, unless what it tells is over: who lost the VIP may not
-// act as its owner.
+// With `retry`, a failed command is rerun until it succeeds or a later event supersedes its event: a node that lost the VIP must
+// not act as its owner.
 
 import Glibc
 import Proxy
@@ -14,21 +13,21 @@ import NodeReport
 
 final class EventCommand: Sendable {
     static let queueMax = 64
-    /// An event that nothing ends is told again for so long.
+    /// How long an event is retried when nothing supersedes it.
     private static let retriesMs: Int64 = 3_600_000
 
     private struct Order {
         var job: EventJob
         var event: StatusEvent?
-        /// Until it is run again after it failed; nil: it isn't.
+        /// The delay before a retry; nil: no retries.
         var retryMs: Int?
-        /// Then it is.
+        /// When the retry is due (boot clock, nanoseconds).
         var again: UInt64 = 0
     }
 
     private struct State {
         var queue: [Order] = []
-        /// Those that failed.
+        /// Runs that wait for a retry.
         var failed: [Order] = []
         var isRunning = false
         var metrics = EventCommandMetrics()
@@ -40,7 +39,7 @@ final class EventCommand: Sendable {
 
     var metrics: EventCommandMetrics { state.withLock { $0.metrics } }
 
-    /// Why the latest command failed, once.
+    /// Returns the latest failure once.
     func takeProblem() -> String? { state.withLock { $0.problem.take() } }
 
     /// Nothing runs or waits.
@@ -62,7 +61,7 @@ final class EventCommand: Sendable {
             return !state.isRunning
         }
         guard mustStart else { return }
-        // WHY a thread per burst: events are rare, and a thread that waits for years is one more thing to explain.
+        // WHY a thread per burst: events are rare, so a permanent thread would be idle.
         do {
             _ = try BackgroundThread(name: "notify") { [self] in
                 while let order = next() { run(order) }
@@ -76,9 +75,9 @@ final class EventCommand: Sendable {
         }
     }
 
-    /// Runs one of those again that failed and whose time has come, if nothing else runs or waits: so what it tells is still true, and
-    /// no new event waits for more than one of them. Once a second.
-    /// - Parameter anew: what to run for an event now; nil: it is over.
+    /// Retries one failed run that is due, but only when nothing else runs or waits. So its event is still current, and a new
+    /// event waits for at most one retry. Called once a second.
+    /// - Parameter anew: builds the current job for an event; nil: the event is superseded.
     func repeatFailed(_ anew: (StatusEvent) -> EventJob?) {
         while var order = takeDue() {
             guard let job = order.event.flatMap(anew) else { continue }
@@ -128,7 +127,7 @@ final class EventCommand: Sendable {
 }
 
 extension EventJob {
-    /// What the command is told of `event`.
+    /// Builds the command's environment and input for `event`.
     /// - Parameter role: this node's, so that a command can act on the leader alone.
     init(
         _ event: StatusEvent, section: Configuration.NotifySection, configuration: Configuration, role: String
@@ -162,18 +161,18 @@ extension EventJob {
 }
 
 extension StatusEvent {
-    /// What it tells of. A later event of the same says that this one is over.
+    /// The thing that the event is about. A later event with the same subject supersedes this one.
     private var subject: Substring? {
         switch EventKind(rawValue: kind) {
         case .vipAcquired, .vipReleased: "vip"
         case .leaderElected, .leaderLost: "leader"
-        // Their first word names the server or node.
+        // The first word of these events names the server or node.
         case .serverUp, .serverDown, .nodeUp, .nodeDown: text.prefix { $0 != " " }
         default: nil
         }
     }
 
-    /// - Parameter events: of this node, oldest first.
+    /// - Parameter events: this node's events, oldest first.
     func isOver(after events: [StatusEvent]) -> Bool {
         guard let subject else { return false }
         let later = events.lastIndex(of: self).map { events[($0 + 1)...] } ?? events[...]
@@ -182,7 +181,7 @@ extension StatusEvent {
 }
 
 extension Runtime {
-    /// Starts the operator's command for those of `events` that it is to hear of.
+    /// Queues the operator's command for the events that `notify.events` selects.
     func runCommand(for events: [StatusEvent]) {
         guard let section = configuration.notify else { return }
         let kinds = section.events.map(\.rawValue)
@@ -199,7 +198,7 @@ extension Runtime {
     /// Once a second.
     func tellCommandProblems() {
         command.repeatFailed { event in
-            // The file may name another command by now.
+            // A reload may have changed the command.
             guard let section = configuration.notify, section.retry != nil, !event.isOver(after: log.events)
             else { return nil }
             return job(for: event, section)
@@ -207,7 +206,7 @@ extension Runtime {
         if let problem = command.takeProblem() { log.log(.warning, "notify: \(problem)") }
     }
 
-    /// Gives commands of the last events a moment when the node has stopped: it serves nobody any more.
+    /// Waits up to 2 s for the commands of the last events. Called after the node has stopped serving.
     func finishCommands() {
         for _ in 0..<200 where !command.isIdle { usleep(10_000) }
     }

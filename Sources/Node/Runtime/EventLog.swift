@@ -1,4 +1,4 @@
-// EventLog: what happened on this node: the last events for the status, and a line each on stderr, and for a syslog receiver.
+// EventLog: this node's events. It keeps the latest for the status, and writes each to stderr and to a syslog receiver.
 // Control thread only. It never blocks: a line that stderr has no room for is dropped and counted.
 
 import CLinux
@@ -11,11 +11,11 @@ import NodeReport
 
 struct EventLog {
     static let eventsMax = 200
-    /// Of an event's text. The status shows events again and again, and all nodes' of them.
+    /// The limit on an event's text. Every status response repeats the events of all nodes.
     static let textBytesMax = 32 << 10
-    /// What happened longer ago than this keeps its own time, and isn't news.
+    /// An event older than this keeps its original time and isn't published.
     private static let oldMs: Int64 = 30_000
-    /// What a pipe takes in one piece (PIPE_BUF), or nothing of it.
+    /// The longest line that a pipe takes atomically (PIPE_BUF, less the journal's priority prefix).
     static let lineBytesMax = Int(PIPE_BUF) - 3
 
     let node: String
@@ -37,7 +37,7 @@ struct EventLog {
         openSyslog()
     }
 
-    /// Goes on as a changed file says.
+    /// Applies reloaded settings.
     mutating func adopt(_ fresh: Configuration.LogSection) {
         let isOther = fresh.receiver != settings.receiver || fresh.syslog != settings.syslog
         settings = fresh
@@ -51,19 +51,19 @@ struct EventLog {
         do {
             syslog = try SyslogSender(receiver, settings.syslog)
         } catch {
-            log(.error, "events can't go to syslog: \(error)")
+            log(.error, "can't send events to syslog: \(error)")
         }
     }
 
-    /// Waits until the syslog receiver has the last lines, or they are given up.
+    /// Waits until the last lines are sent to the syslog receiver or dropped.
     func finish() { syslog?.stop(waits: true) }
 
-    /// An event of the cluster's vocabulary: kept, and logged.
+    /// Records and logs an event of the cluster core.
     mutating func note(_ note: Note) {
         add(EventKind(note.kind), note.text, level: note.kind == .forced ? .error : .info, atMs: note.atMs)
     }
 
-    /// - Parameter atMs: when it happened, if that was a while ago: while this node was away.
+    /// - Parameter atMs: the original time of an event that happened while this node was down; 0: now.
     mutating func add(
         _ kind: EventKind, _ text: String, level: Configuration.LogSection.Level = .info, atMs: Int64 = 0
     ) {
@@ -77,7 +77,7 @@ struct EventLog {
         events.append(event)
         count += 1
         counted[kind, default: 0] += 1
-        // Nobody is called for what is long over.
+        // Old events must not trigger notifications.
         if !isOld { unpublished.append(event) }
         if events.count > Self.eventsMax { events.removeFirst(events.count - Self.eventsMax) }
         write(event, level: level)
@@ -89,7 +89,7 @@ struct EventLog {
         return unpublished
     }
 
-    /// Every kind, how often it happened since the start.
+    /// The number of events of each kind since the start.
     var counts: [EventCount] { EventKind.allCases.map { EventCount(kind: $0, count: counted[$0] ?? 0) } }
 
     /// The last `limit` events, numbered from 1, for the other nodes.
@@ -102,7 +102,7 @@ struct EventLog {
         }
     }
 
-    /// A line that is no event.
+    /// Writes a log line that isn't an event.
     mutating func log(_ level: Configuration.LogSection.Level, _ text: String) {
         let text = Printable.lines(text)
         write(StatusEvent(atMs: System.wallMilliseconds(), node: node, kind: level.rawValue, text: text), level: level)
@@ -136,7 +136,7 @@ struct EventLog {
         }
     }
 
-    /// A line of the log, its end included. What is no event has its level for a kind.
+    /// Formats a log line, including the newline. A line that isn't an event has its level as its kind.
     static func line(
         _ event: StatusEvent, level: Configuration.LogSection.Level, _ format: Configuration.LogSection.Format
     ) -> String {

@@ -1,18 +1,18 @@
-// FenceNews: what the fence has said and what still holds of it, in the status' words: why the VIP can't be owned here, and
-// what keeps clients from it.
+// FenceNews: the current problems that the fence (the process that adds and removes the VIP) has reported: why this node can't own
+// the VIP, and why clients can't reach it.
 
 import Gossip
 import NodeFence
 
 struct FenceNews {
-    /// What the fence says for as long as it lasts, every ten seconds at least.
+    /// Conditions that the fence repeats at least every ten seconds while they last.
     private struct Lasting {
         private static let heldFor: Duration = .seconds(25)
 
         /// `FenceLimits.vipsMax` at most.
         private var said: [(text: String, at: Instant)] = []
 
-        /// False when it was said a moment ago.
+        /// Records a report. Returns false when it repeats a recent one.
         mutating func isNews(_ text: String, now: Instant) -> Bool {
             said.removeAll { $0.at.duration(to: now) >= Self.heldFor }
             if let known = said.firstIndex(where: { $0.text == text }) {
@@ -27,13 +27,13 @@ struct FenceNews {
         func texts(now: Instant) -> [String] { said.filter { $0.at.duration(to: now) < Self.heldFor }.map(\.text) }
     }
 
-    /// Why the fence has no gate, if it was to have one.
+    /// Why the fence couldn't install the gate (its nftables rules), if the gate is wanted.
     var gateProblem: String?
     private var failure: String?
     private var hindrances = Lasting()
     private var contests = Lasting()
 
-    /// - Returns: what is new and worth a line in the log.
+    /// - Returns: a line to log, for a new problem.
     mutating func note(_ answer: FenceAnswer, now: Instant) -> String? {
         switch answer {
         case .failed(let reason): failure = reason
@@ -44,8 +44,8 @@ struct FenceNews {
         return nil
     }
 
-    /// Another machine claims a VIP of ours.
-    /// - Returns: the event, when that has just begun.
+    /// Records that another machine claims one of the VIPs.
+    /// - Returns: the event's text, if the conflict is new.
     mutating func note(contest text: String, now: Instant) -> String? {
         contests.isNews(text, now: now) ? Self.advise(text) : nil
     }
@@ -53,7 +53,7 @@ struct FenceNews {
     func contests(now: Instant) -> [String] { contests.texts(now: now).map(Self.advise) }
 
     private static func advise(_ contest: String) -> String {
-        "\(contest): clients reach the one or the other; take it away there, or choose a spare address as the VIP"
+        "\(contest): clients may reach either machine; remove the address there, or choose an unused address as the VIP"
     }
 
     func problems(now: Instant) -> [String] {

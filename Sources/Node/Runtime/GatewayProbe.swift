@@ -1,18 +1,17 @@
 // GatewayProbe: whether this node reaches the network's gateway (`leadership.gateway`): one ICMP echo a second.
 //
-// Part of a node's fitness to lead: a node whose uplink is dead may still hear its peers. It decides nothing itself.
-// Control thread only; never blocks, starts no process, and is never in the way: a node that may not send echoes knows
-// nothing about the gateway, which counts for nothing.
+// The result is part of a node's fitness to lead, since a node with a dead uplink may still hear its peers. Control thread only;
+// never blocks and starts no process. If the process may not send echoes, the state is unknown, which doesn't affect fitness.
 //
 //   unknown --an answer--> reachable --three echoes unanswered--> unreachable --an answer--> reachable
 //      └----------------------three echoes unanswered-----------------▲
 //
-// The echoes themselves: `Echo` and `EchoSocket`, as for checks.
+// `Echo` and `EchoSocket`, shared with ICMP health checks, build and send the packets.
 
 import Gossip
 import Proxy
 
-/// Which answers count, and what losses come to.
+/// Matches replies to echoes, and derives reachability from the losses.
 struct GatewayEchoes: Equatable, Sendable {
     static let lossesMax = 3
 
@@ -20,14 +19,14 @@ struct GatewayEchoes: Equatable, Sendable {
     private var sequence: UInt16 = 0
     private var isWaiting = false
     private var losses = 0
-    /// The last ones sent, the newest last: a late answer to one of them counts as well.
+    /// The latest echoes, newest last. A late reply to any of them counts.
     private var recent: [Echo] = []
     /// nil: nothing is known yet.
     private(set) var isReachable: Bool?
 
     init(_ form: EchoForm) { self.form = form }
 
-    /// The next echo to send. What the one before came to is decided now.
+    /// Returns the next echo to send, and counts the previous one as lost if it is unanswered.
     mutating func next(token: UInt64) -> Echo {
         if isWaiting { losses += 1 }
         if losses >= Self.lossesMax { isReachable = false }
@@ -38,7 +37,7 @@ struct GatewayEchoes: Equatable, Sendable {
         return echo
     }
 
-    /// A datagram came from the gateway.
+    /// Handles a datagram from the gateway.
     mutating func take(_ datagram: [UInt8]) {
         guard let echo = recent.first(where: { $0.isAnswered(by: datagram) }) else { return }
         isReachable = true
@@ -54,7 +53,7 @@ struct GatewayProbe {
     /// When to `tick`.
     private(set) var deadline: Instant
     private let gateway: SocketAddress
-    /// What it was told to send from.
+    /// The requested source address.
     let source: SocketAddress?
     private let socket: EchoSocket
     private var isConnected = false
@@ -84,19 +83,19 @@ struct GatewayProbe {
     mutating func tick(now: Instant) {
         guard now >= deadline else { return }
         deadline = now.advanced(by: Self.interval)
-        // Connected, it hears the gateway only. Without a route that fails, and is tried again; it counts as unanswered.
+        // A connected socket receives only from the gateway. Without a route, connecting fails and the echo counts as lost.
         if !isConnected { isConnected = socket.connect(gateway) == 0 }
         let echo = echoes.next(token: .random(in: 0...(.max)))
         if isConnected { _ = socket.send(echo) }
     }
 
-    /// Takes in what came.
+    /// Reads the pending replies.
     mutating func handle() {
         var datagram: [UInt8] = []
         for _ in 0..<Self.datagramsPerTurn {
             switch socket.receive(into: &datagram) {
             case .moved: echoes.take(datagram)
-            // The network's word that an earlier echo didn't arrive: it will show as unanswered.
+            // An ICMP error for an earlier echo, which will count as unanswered.
             case .failed: continue
             case .wouldBlock, .ended: return
             }

@@ -1,15 +1,15 @@
 // GossipAddresses: where gossip goes and where it comes from, while addresses and ports change. Pure.
 //
-// The log says where a node is, and a file proposes. Each node listens at both, and sends to both. What has worked stays until the
-// agreed address has proved to work: a member is also sent to where it was last heard from, and is spoken to from this node's former
-// address until it has reached the agreed one. So nodes may learn of a change in any order, one that was away finds the others where it
-// left them, and a port that a firewall closes cuts nobody off.
+// The log has each node's agreed address, and the file may propose another. Each node listens at both and sends to both. The old path
+// stays in use until the agreed address has proved to work: a node also sends to the address that it last heard a member from, and sends
+// from its own former address until that member has reached the agreed one. So nodes may learn of a change in any order, a node that was
+// down finds the others at their old addresses, and a firewall that blocks the new port isolates no node.
 
 import Gossip
 import Proxy
 
 struct GossipAddresses: Equatable {
-    /// One member's; `.nowhere` for what isn't known.
+    /// One member's addresses; `.nowhere` when unknown.
     struct Named: Equatable {
         var agreed: SocketAddress
         var file: SocketAddress
@@ -17,13 +17,13 @@ struct GossipAddresses: Equatable {
 
     private let me: Int
     private var named: [Named]
-    /// By member: from which of its addresses it spoke last; nil: it hasn't yet.
+    /// By member: the address that it last sent from; nil: nothing was received yet.
     private var heard: [SocketAddress?]
     /// By member: where gossip for it goes.
     private(set) var targets: [[SocketAddress]] = []
-    /// By member: from which of its own addresses this node speaks to it.
+    /// By member: the local address that this node sends from.
     private(set) var sources: [SocketAddress]
-    /// The last agreed address of this node that somebody has reached; before that, its file's.
+    /// The last agreed address of this node that a member has reached; initially the address in the file.
     private var own: SocketAddress
 
     /// - Parameter named: by member.
@@ -34,18 +34,18 @@ struct GossipAddresses: Equatable {
         aim()
     }
 
-    /// - Parameter newcomers: seats that are somebody else's now.
+    /// - Parameter newcomers: the member ids that were reassigned to other nodes.
     mutating func name(_ named: [Named], newcomers: [Int]) {
         self.named = named
         for index in newcomers { (heard[index], sources[index]) = (nil, own) }
         aim()
     }
 
-    /// Something authentic of a member has come.
+    /// Records an authenticated datagram from a member.
     /// - Parameters:
-    ///   - source: where from; nil when that says nothing, as of a datagram that may be old.
-    ///   - target: at which of this node's addresses.
-    /// - Returns: whether that changes anything.
+    ///   - source: the sender's address; nil when it isn't reliable, as for a datagram that may be a replay.
+    ///   - target: the local address that received the datagram.
+    /// - Returns: whether an address in use changed.
     mutating func hear(_ member: MemberID, from source: SocketAddress?, at target: SocketAddress) -> Bool {
         let index = member.index
         let before = (heard[index], sources[index])
@@ -56,7 +56,7 @@ struct GossipAddresses: Equatable {
         return true
     }
 
-    /// Nobody has to reach a node that is alone.
+    /// Adopts the agreed address at once in a cluster of one, where no peer can confirm it.
     mutating func settleAlone(listensAt addresses: [SocketAddress]) {
         if peers.isEmpty, addresses.contains(agreed) { own = agreed }
         aim()
@@ -64,10 +64,10 @@ struct GossipAddresses: Equatable {
 
     private var peers: [Int] { named.indices.filter { $0 != me && named[$0].file != .nowhere } }
 
-    /// Where the cluster wants this node.
+    /// This node's address in the log.
     var agreed: SocketAddress { named[me].agreed }
 
-    /// Where a member is, as far as is known here.
+    /// A member's best known address.
     func current(_ index: Int) -> SocketAddress { index == me ? own : heard[index] ?? named[index].file }
 
     private mutating func aim() {
@@ -77,7 +77,7 @@ struct GossipAddresses: Equatable {
     /// Where this node listens.
     var listening: [SocketAddress] { Self.distinct(targets[me] + peers.map { sources[$0] }) }
 
-    /// Whom it listens to.
+    /// The source addresses that this node accepts.
     var accepted: [SocketAddress] { targets.flatMap(\.self) }
 
     private static func distinct(_ addresses: [SocketAddress]) -> [SocketAddress] {

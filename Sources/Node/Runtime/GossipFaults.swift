@@ -1,12 +1,12 @@
-// GossipFaults: what stands between this node and each other one, as far as this end can tell: datagrams that the kernel doesn't
-// send, ones that are refused here, a node that sends and doesn't hear. Pure, and only for what people read.
+// GossipFaults: gossip failures between this node and each peer, as seen from here: send errors, rejected datagrams, and peers that
+// send but don't receive. Pure, and only used for diagnostics.
 //
-// What passes by itself (a packet of an earlier life, a node that is just starting) isn't told: a fault has to last a second.
+// A failure must last a second to be reported. That hides transient ones, such as a packet from before a restart.
 
 import Gossip
 import Proxy
 
-/// Something that happens again and again. Times are of the boot clock, nanoseconds.
+/// Tracks whether something keeps recurring. Times are nanoseconds of the boot clock.
 struct Episode: Equatable, Sendable {
     static let lasting: UInt64 = 1_000_000_000
     static let pause: UInt64 = 2_000_000_000
@@ -38,10 +38,10 @@ struct GossipFaults: Equatable, Sendable {
 
     init(memberCount: Int) { peers = Array(repeating: Peer(), count: memberCount) }
 
-    /// Another member has its number.
+    /// Resets the state of a member id that was reassigned.
     mutating func forget(_ member: MemberID) { peers[member.index] = Peer() }
 
-    /// A datagram to that member was sent, or wasn't.
+    /// Records the result of sending a datagram to a member.
     mutating func sent(to member: MemberID, _ outcome: Transfer, now: UInt64) {
         guard case .failed(let code) = outcome else {
             if case .moved = outcome, peers[member.index].code != 0 {
@@ -53,7 +53,7 @@ struct GossipFaults: Equatable, Sendable {
         peers[member.index].failing.note(now)
     }
 
-    /// A datagram from a member's address was dropped. Whose it is it says itself, which is good enough for a hint.
+    /// Records a rejected datagram. Its sender field is unauthenticated, which is good enough for a diagnostic.
     mutating func refused(_ datagram: [UInt8], _ reason: DropReason, now: UInt64) {
         guard reason.charge != nil, datagram.count > Self.senderOffset else { return }
         let sender = Int(datagram[Self.senderOffset])
@@ -62,10 +62,10 @@ struct GossipFaults: Equatable, Sendable {
         peers[sender].refused.note(now)
     }
 
-    /// A member sent something that shows that it hasn't heard this node in its present life.
+    /// Records a hello, which shows that the member hasn't heard this node since this node started.
     mutating func greeted(by member: MemberID, now: UInt64) { peers[member.index].deaf.note(now) }
 
-    /// A member sent something that counts.
+    /// Records an accepted datagram from a member.
     mutating func understood(_ member: MemberID) {
         (peers[member.index].refused, peers[member.index].deaf) = (Episode(), Episode())
     }
@@ -75,7 +75,7 @@ struct GossipFaults: Equatable, Sendable {
         peers[member.index].failing.isOn(now) ? peers[member.index].code : nil
     }
 
-    /// Why what that member sends is refused.
+    /// Why that member's datagrams are rejected.
     func refusal(of member: MemberID, now: UInt64) -> DropReason? {
         peers[member.index].refused.isOn(now) ? peers[member.index].reason : nil
     }

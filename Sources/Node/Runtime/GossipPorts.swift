@@ -13,15 +13,15 @@ struct GossipPorts {
     struct Port {
         let address: SocketAddress
         let descriptor: Int32
-        /// What the kernel had dropped when it was last asked; its counter is too narrow for a long flood.
+        /// The kernel's drop counter when last read. It wraps in a long flood.
         var drops: UInt32 = 0
     }
 
     private(set) var open: [Port] = []
     private var drops: UInt64 = 0
 
-    /// Has sockets at these addresses and no others, and has the kernel drop what isn't from a member (PacketFilter).
-    /// - Returns: those that it can't have, and why.
+    /// Opens and closes sockets to match `addresses`, and has the kernel drop datagrams from non-members (PacketFilter).
+    /// - Returns: the addresses that can't be bound, with their errors.
     mutating func listen(
         at addresses: [SocketAddress], to members: [SocketAddress], reactor: borrowing Reactor
     ) -> [(address: SocketAddress, error: SystemError)] {
@@ -50,14 +50,14 @@ struct GossipPorts {
         let descriptor = try System.socket(address.family, SOCK_DGRAM.rawValue)
         do throws(SystemError) {
             try attach(filter, to: descriptor)
-            // Room for a burst while the control thread is busy for a moment; without the privilege the system's limit,
-            // a fifth of that by default, is what we get.
+            // Room for a burst while the control thread is busy. Without CAP_NET_ADMIN the system's limit applies, by default
+            // a fifth of this size.
             do throws(SystemError) {
                 try System.setOption(descriptor, SOL_SOCKET, SO_RCVBUFFORCE, bufferBytes)
             } catch {
                 try System.setOption(descriptor, SOL_SOCKET, SO_RCVBUF, bufferBytes)
             }
-            // Ahead of bulk traffic where the network looks at it: DSCP CS6, network control (RFC 4594).
+            // Priority over bulk traffic on networks that honor it: DSCP CS6, network control (RFC 4594).
             if !address.isIPv6 { try System.setOption(descriptor, Int32(IPPROTO_IP), IP_TOS, 0xc0) }
             try System.bind(descriptor, address)
             try reactor.registerForReading(descriptor, Token(kind: ControlToken.gossip, slot: 0))
@@ -74,20 +74,20 @@ struct GossipPorts {
         }
     }
 
-    /// From that address, or else from one of the target's family; nil: there is none.
+    /// Sends from `source`, or else from any socket of the target's family; nil: there is no such socket.
     func send(_ datagram: [UInt8], from source: SocketAddress, to target: SocketAddress) -> Transfer? {
         let isOfFamily = { (port: Port) in port.address.isIPv6 == target.isIPv6 }
         let port = open.first { $0.address == source && isOfFamily($0) } ?? open.first(where: isOfFamily)
         return port.map { System.send($0.descriptor, datagram, to: target) }
     }
 
-    /// nil: there is none now.
+    /// The next datagram; nil: none is waiting.
     func receive() -> (bytes: [UInt8], source: SocketAddress, target: SocketAddress)? {
         var (datagram, source) = ([UInt8](), SocketAddress.nowhere)
         for port in open {
-            // An ICMP error of an earlier datagram (a peer is down) is told instead of one: ask again.
+            // The call may return the ICMP error of an earlier datagram (a peer is down) instead: retry.
             asking: for _ in 0...Limits.seatsMax {
-                // One byte more than allowed, so that a longer datagram shows as one.
+                // One byte more than allowed, to detect oversized datagrams.
                 switch System.receive(
                     port.descriptor, into: &datagram, atMost: Limits.datagramBytesMax + 1, from: &source)
                 {
@@ -100,7 +100,7 @@ struct GossipPorts {
         return nil
     }
 
-    /// What the kernel dropped: not from a member's address, or there was no room. Ask once a day at least.
+    /// Datagrams that the kernel dropped, by the filter or for a full buffer. Call it at least daily, before the counter wraps.
     mutating func dropsOfKernel() -> UInt64 {
         for index in open.indices {
             let count = clinux_socket_drops(open[index].descriptor)

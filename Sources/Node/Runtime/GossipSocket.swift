@@ -1,4 +1,4 @@
-// GossipSocket: what the members say to each other over UDP, with the envelope around each message.
+// GossipSocket: sends and receives the members' UDP messages, each in its authenticated envelope.
 // Control thread only; never blocks. A datagram that can't be sent is counted and forgotten: the protocol repeats.
 //
 // Against floods: the kernel drops what isn't from a member's address (PacketFilter); a turn of the loop takes a bounded
@@ -12,14 +12,14 @@ import NodeReport
 struct GossipSocket {
     /// Datagrams taken in one turn of the loop, so that a flood can't keep heartbeats waiting.
     static let datagramsPerTurn = 64
-    /// And how long a turn takes them: a heartbeat must not wait for what is slow to refuse.
+    /// The time limit for receiving in one turn, so that datagrams that are slow to reject can't delay heartbeats.
     static let nanosecondsPerTurn: UInt64 = 4_000_000
-    /// Between two hellos to a member that all say the same. A recorded datagram replayed would otherwise make us send one.
+    /// The minimum interval between identical hellos to a member. Without it every replayed datagram would trigger one.
     static let helloPauseNanoseconds: UInt64 = 5_000_000
 
     private(set) var ports = GossipPorts()
     private(set) var addresses: GossipAddresses
-    /// Somebody was heard elsewhere than before: `listen` is due.
+    /// A member's address changed, so `listen` must be called.
     private(set) var hasMoved = false
     private var envelope: Envelope
     private(set) var datagramsSent: UInt64 = 0
@@ -30,21 +30,21 @@ struct GossipSocket {
     /// Datagrams sent to each member, and authentic ones received.
     private(set) var sent: [UInt64]
     private(set) var received: [UInt64]
-    /// The last datagram from a node's address that was refused for how it or this node is set up, and when (boot clock).
+    /// The last datagram that was rejected because of a misconfiguration at either end, and when (boot clock).
     private(set) var refusal: (reason: DropReason, atNanoseconds: UInt64)?
     private(set) var faults: GossipFaults
     private(set) var twins: DuplicateNode
-    /// Authentic, but not a message: a sender with other code.
+    /// Authenticated datagrams that don't decode, as from another version.
     private(set) var undecodable: UInt64 = 0
-    /// What came beside the messages, for `takeBulletins`; bounded by what one turn takes.
+    /// Received bulletins, for `takeBulletins`; bounded by the datagrams of one turn.
     private var bulletins: [(bulletin: Bulletin, from: MemberID, boot: UInt64)] = []
-    /// The last datagram that counted. Sent to two of this node's addresses it comes again, and shows that the other one works, too.
+    /// The last accepted datagram. If its duplicate arrives at another local address, that address works too.
     private var last: (datagram: [UInt8], sender: MemberID)?
     /// The last hello to each member: which boot it named, and when.
     private var hellos: [(boot: UInt64, at: UInt64)]
 
-    /// It has no socket before `listen`.
-    /// - Parameter named: where each member hears gossip, by index.
+    /// No socket is opened before `listen`.
+    /// - Parameter named: each member's gossip addresses, by index.
     init(_ named: [GossipAddresses.Named], envelope: Envelope) {
         addresses = GossipAddresses(named, me: envelope.me)
         self.envelope = envelope
@@ -55,8 +55,8 @@ struct GossipSocket {
         received = sent
     }
 
-    /// Has the sockets follow the addresses.
-    /// - Returns: those of this node that it can't listen at, and why.
+    /// Opens and closes sockets to match the addresses.
+    /// - Returns: the local addresses that can't be bound, with their errors.
     mutating func listen(reactor: borrowing Reactor) -> [(address: SocketAddress, error: SystemError)] {
         hasMoved = false
         let failures = ports.listen(at: addresses.listening, to: addresses.accepted, reactor: reactor)
@@ -67,16 +67,16 @@ struct GossipSocket {
 
     var knownBoots: [UInt64] { envelope.knownBoots }
 
-    /// The latest life of this node that the members know and that is over, the present one not included; 0: none.
+    /// The latest finished boot of this node that the members know; 0: none.
     func formerBoot(now: UInt64) -> UInt64 { max(envelope.namedBoot, twins.former(now: now) ?? 0) }
 
-    /// Goes on under a later boot, which is durable.
+    /// Continues under a later boot, which must already be on disk.
     mutating func raiseBoot(to boot: UInt64) {
         envelope.raiseBoot(to: boot)
         twins.endLater()
     }
 
-    /// Members came, left, or are elsewhere; `listen` is due. This node keeps its number.
+    /// Applies a change of members or their addresses. Call `listen` afterwards. This node keeps its member id.
     mutating func seat(_ named: [GossipAddresses.Named], _ naming: Naming) {
         let newcomers = named.indices.filter { $0 != envelope.me.index && naming.name($0) != envelope.name($0) }
         for index in newcomers {
@@ -88,10 +88,10 @@ struct GossipSocket {
         addresses.name(named, newcomers: newcomers)
     }
 
-    /// That member knows what came with wire version 5; nil: it hasn't spoken yet.
+    /// Whether the member speaks wire version 5 or later; nil: it hasn't sent anything yet.
     func knowsNames(_ member: MemberID) -> Bool? { envelope.knowsNames(member) }
 
-    /// Signs with the first of these from now on, and accepts what any of them signed.
+    /// Signs with the first key, and accepts datagrams signed with any of them.
     mutating func use(keys: [[UInt8]]) { envelope.use(keys: keys) }
 
     /// Which of the keys a member signed with lately, from 0.
@@ -128,7 +128,7 @@ struct GossipSocket {
         }
     }
 
-    /// The next message that counts; nil when there is none now. Hellos are answered on the way.
+    /// The next accepted message; nil when none is waiting. Also answers hellos.
     /// - Parameter end: when to leave the rest for the next turn.
     mutating func receive(
         budget: inout Int, until end: UInt64
@@ -171,8 +171,8 @@ struct GossipSocket {
         return nil
     }
 
-    /// The boot of a machine that runs as that member besides the one that is listened to; nil: there is none. One that has just started
-    /// was a stranger until a moment ago.
+    /// The boot of a second machine that runs as that member; nil: there is none. A member that has just restarted isn't a
+    /// duplicate, although its boot was unknown until a moment ago.
     func second(of member: MemberID, now: UInt64) -> UInt64? {
         let second = twins.second(of: member, now: now)
         return second == envelope.knownBoots[member.index] ? nil : second
@@ -202,7 +202,7 @@ struct GossipSocket {
         return bulletins
     }
 
-    /// A boot lower than one answered before is of an earlier life: nobody is there to be told.
+    /// A boot lower than one already answered belongs to a process that has ended, and needs no answer.
     private mutating func isWorthAnAnswer(_ sender: MemberID, _ boot: UInt64) -> Bool {
         let (last, now) = (hellos[sender.index], System.bootNanoseconds())
         guard boot > last.boot || boot == last.boot && now >= last.at + Self.helloPauseNanoseconds else { return false }
@@ -212,7 +212,7 @@ struct GossipSocket {
 }
 
 extension Message {
-    /// The one thing a fence may say for its dead main process.
+    /// Whether a fence may send this message on behalf of its dead main process.
     fileprivate var isFenceWord: Bool {
         if case .released = self { return true }
         return false

@@ -1,23 +1,22 @@
-// HeldServers: what backends whose servers are all new go on with, after a reload, until the cluster has checked them.
+// HeldServers: keeps a backend's previous servers in use after a reload, until the cluster has checked its new ones.
 //
-// A server gets requests once a majority of the nodes says that it is up. A reload can bring a backend of which no server
-// has a verdict yet (new servers, or a frontend's new backend), and the nodes read the file one after the other: for
-// seconds or minutes there would be nobody to ask, while the former servers still answer. So such a backend has the
-// former ones until the first of its own is up, or all are down. Pure.
+// A server gets requests once a majority of the nodes finds it up. After a reload, none of a backend's servers may have an agreed
+// health yet (new servers, or a frontend's new backend). Nodes reload one after the other, so the backend could be empty for
+// minutes while the previous servers still work. Such a backend keeps the previous servers until one of its own is up or all are
+// down. Pure.
 
 import Proxy
 import NodeBase
 import NodeConfiguration
 
 struct HeldServers: Sendable, Equatable {
-    /// The servers that a backend has beside its own, by its name.
+    /// The previous servers that are held, by backend name.
     private(set) var byBackend: [String: [ServerEntry]] = [:]
     /// The host names of each backend. A server isn't in the list until its name is resolved.
     private var names: [String: [HostName]] = [:]
 
-    /// Notes for each backend which servers did its work so far: its own, or those of the backend that the frontends had
-    /// which it serves now.
-    /// - Parameter table: what workers went by until now.
+    /// Records each backend's previous servers: its own, or those of the backend that its frontends used before.
+    /// - Parameter table: the table that the workers used until now.
     mutating func begin(from before: Configuration, to after: Configuration, table: ServerTable) {
         let tables = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
         let places = after.formerBackends(in: before)
@@ -53,7 +52,7 @@ struct HeldServers: Sendable, Equatable {
 }
 
 extension Configuration {
-    /// For each backend where the requests went before that the frontends send to it now, in their order.
+    /// For each backend index, the backends in `before` that got the requests now routed to it, in the order of the frontends.
     func formerBackends(in before: Configuration) -> [Int: [Int]] {
         let known = Dictionary(before.frontends.map { ($0.endpoint, $0) }, uniquingKeysWith: { first, _ in first })
         var places: [Int: [Int]] = [:]

@@ -5,9 +5,9 @@
 //                              ▲                          │
 //                              └─────── it goes again ────┘  and the next trial lasts twice as long
 //
-// Down counts at once, for everybody. On trial a node isn't given the VIP; a leader that has it keeps it, since it is
-// reached now, unless its link went `flapsMax` times within `flapSpan`. So a link that comes and goes moves the VIP once,
-// away from it, and a switch that restarts moves it not at all. Where no node can serve clients, there are no trials either.
+// A link that is down counts at once. A node on trial (probation) isn't given the VIP. A leader on trial keeps it, unless its link
+// went down `flapsMax` times within `flapSpan`. So a flapping link moves the VIP once, and a switch that restarts doesn't move it.
+// The trial is skipped when no node can serve clients.
 
 import Gossip
 
@@ -17,7 +17,7 @@ enum LinkFault: UInt64, Sendable, CaseIterable {
     /// Not set up (`ip link set … down`).
     case off = 2
     case noCarrier = 3
-    /// There is a link, on trial.
+    /// The link is up but still on probation.
     case unproven = 4
 }
 
@@ -29,13 +29,13 @@ struct LinkHealth: Equatable, Sendable {
 
     /// nil: there is a link; never `unproven`.
     private var fault: LinkFault?
-    /// How often it went.
+    /// The recent losses of the link.
     private var losses = Losses(memory: .seconds(300))
-    /// The end of the trial since it came back.
+    /// The end of the probation that began when the link came back.
     private var provenAt = Instant(nanoseconds: 0)
 
-    /// Takes in what the kernel says now.
-    /// - Returns: whether that is news.
+    /// Records the link's current state.
+    /// - Returns: whether the state changed.
     mutating func note(_ fault: LinkFault?, now: Instant) -> Bool {
         guard fault != self.fault else { return false }
         if self.fault == nil {
@@ -47,14 +47,14 @@ struct LinkHealth: Equatable, Sendable {
         return true
     }
 
-    /// What this link has against this node as the VIP's owner; nil: nothing.
+    /// Why this link disqualifies the node as the VIP's owner; nil: it doesn't.
     /// - Parameter leads: this node has the VIP, or is about to.
     func fault(leads: Bool, now: Instant) -> LinkFault? {
         if let fault { return fault }
         return now >= provenAt || leads && !isFlapping(now: now) ? nil : .unproven
     }
 
-    /// No node can serve clients now, so that one on trial is better than none: its trial is over.
+    /// Ends the probation early. Call it when no node can serve clients.
     mutating func spare(now: Instant) {
         if fault == nil, !isFlapping(now: now) { provenAt = min(provenAt, now) }
     }

@@ -1,8 +1,8 @@
-// LinkWatch: hears from the kernel when an interface changes, and looks at those that get the VIPs.
+// LinkWatch: receives the kernel's link notifications, and reads the state of the interfaces that carry the VIPs.
 //
-// rtnetlink(7), group RTMGRP_LINK. An announcement is only a reason to look: what is then asked by name is never older
-// than it, also when some were lost, when an interface was replaced by another, or goes by an alternative name. Looking
-// takes no lock that a busy kernel holds for long, as RTM_GETLINK would. Control thread only; nothing waits.
+// rtnetlink(7), group RTMGRP_LINK. A notification only triggers a query by interface name. That stays correct when notifications
+// are lost, or an interface is replaced or has an alternative name. Unlike RTM_GETLINK, the query takes no lock that a busy kernel
+// holds for long. Control thread only; never blocks.
 
 import Gossip
 import Proxy
@@ -10,46 +10,46 @@ import NodeBase
 import NodeFence
 
 struct LinkWatch: ~Copyable {
-    /// Readable when an interface changed; nil when the kernel can't be heard, which leaves the look once a second.
+    /// Readable when an interface changed; nil without netlink, which leaves the poll once a second.
     let descriptor: Int32?
-    /// Each once, as the kernel calls them, and how they are.
+    /// The distinct interfaces, by their kernel names.
     private var links: [(name: String, health: LinkHealth)] = []
-    /// By VIP: which of them it is on.
+    /// For each VIP, its index in `links`.
     private var places: [Int] = []
 
     private static let readsPerTurn = 64
 
-    /// - Parameter interfaces: that of each VIP.
+    /// - Parameter interfaces: the interface of each VIP.
     init(_ interfaces: [String]) {
         descriptor = try? Netlink.socket(Netlink.route, groups: 0x1)
         follow(interfaces)
     }
 
-    /// These from now on; what is known of those that stay, stays.
+    /// Replaces the watched interfaces, and keeps the state of those that remain.
     mutating func follow(_ interfaces: [String]) {
         let names = Set(interfaces).sorted()
         links = names.map { name in links.first { $0.name == name } ?? (name, LinkHealth()) }
         places = interfaces.map { names.firstIndex(of: $0) ?? 0 }
     }
 
-    /// The kernel's numbers of those there are.
+    /// The kernel's indices of the watched interfaces that exist.
     var indices: [UInt32] { links.compactMap { Subprocess.interface($0.name).map { UInt32($0.index) } } }
 
     deinit { if let descriptor { System.close(descriptor) } }
 
-    /// Takes in that something was announced; what it was, `look` finds out.
+    /// Discards pending notifications; `look` finds out what changed.
     func drain() {
         guard let descriptor else { return }
         for _ in 0..<Self.readsPerTurn {
             switch Subprocess.read(descriptor, max: 16) {
-            // The rest of a message is gone with it.
+            // A short read discards the rest of the message.
             case .bytes, .failed: continue
             case .nothing, .ended: return
             }
         }
     }
 
-    /// - Returns: the interfaces that lost their link or have it again, nil: they have it.
+    /// - Returns: the interfaces whose state changed; a nil fault means that the link is up.
     mutating func look(now: Instant) -> [(name: String, fault: LinkFault?)] {
         var news: [(name: String, fault: LinkFault?)] = []
         for index in links.indices {
@@ -59,7 +59,7 @@ struct LinkWatch: ~Copyable {
         return news
     }
 
-    /// What the links have against this node as the VIPs' owner: for each VIP `LinkFault.bits`, 0 when there is nothing.
+    /// The `LinkFault` of each VIP, packed into `LinkFault.bits` bits each; 0 when all links are good.
     func faults(leads: Bool, now: Instant) -> UInt64 {
         places.indices.reduce(0) { faults, vip in
             let fault = links[places[vip]].health.fault(leads: leads, now: now)

@@ -1,11 +1,11 @@
-// OwnedVIPs: which VIPs this cluster has had. One that it never had may be somebody else's, by a mistake in the file or because an
-// old balancer still runs: the fence asks the network for it before this node takes it (AddressProbe).
+// OwnedVIPs: the VIPs that this cluster has owned before. Any other VIP may belong to another machine, through a mistake in the file
+// or an old balancer that still runs, so the fence probes the network for it before adding it (AddressProbe).
 //
-// Each node learns them from whoever owns them, and keeps them in the file `vips` of its data directory, an address a line. So no
-// failover waits for an answer. In a directory without that file a node has worked that knew of no such list: what is configured
-// there counts as the cluster's.
+// Each node learns the list from the current owner and stores it in the file `vips` of its data directory, one address per line, so
+// that no failover waits for a probe. A used directory without that file comes from an earlier version, and its configured VIPs
+// count as owned.
 //
-// Rejected: a mark on the agreed VIPs. All nodes hear of an owner anyway, and a node that forgot one asks once more than needed.
+// Rejected: a flag on the agreed VIPs. All nodes learn of an owner anyway, and a node that forgets a VIP only probes once more.
 
 import Gossip
 import Proxy
@@ -16,13 +16,13 @@ struct OwnedVIPs {
 
     private let path: String
     private var vips: [String]
-    /// Since when the owner has had them all, as far as is known here; nil: it hasn't.
+    /// Since when the owner has held all VIPs, as far as this node knows; nil: it doesn't.
     private var ownedSince: Instant?
-    /// Whoever owns the VIPs asks the network for one that comes while it does, for half a second: before that, having them all says
-    /// nothing.
+    /// How long the owner must hold all VIPs before they count as owned. It probes a newly added VIP for half a second, and
+    /// reports no failure meanwhile.
     private var patience = Duration.zero
     private var known: Set<String> { didSet { new = places } }
-    /// Those that the cluster hasn't had yet, by their places.
+    /// The indices of the VIPs that the cluster has never owned.
     private(set) var new: [Int] = []
 
     /// Reads a file: only before the control thread's first turn.
@@ -31,7 +31,7 @@ struct OwnedVIPs {
         path = "\(directory)/vips"
         self.vips = vips
         if let bytes = try? Disk().read(path, limit: Self.fileBytesMax) {
-            // One that the file has no more may have been given to another machine while the cluster was down.
+            // A VIP that is no longer configured may have been given to another machine while the cluster was down.
             let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
             known = Set(lines.map { String($0) }).intersection(vips)
         } else {
@@ -43,7 +43,7 @@ struct OwnedVIPs {
 
     private var places: [Int] { vips.indices.filter { !known.contains(vips[$0]) } }
 
-    /// The cluster has these now. One that goes is anybody's.
+    /// Applies a new list of VIPs. A removed VIP no longer counts as owned.
     mutating func follow(_ vips: [String]) {
         if vips == self.vips { return }
         self.vips = vips
@@ -52,8 +52,8 @@ struct OwnedVIPs {
         save()
     }
 
-    /// - Parameter hasAll: the owner has them all, as far as is known now.
-    /// - Returns: whether the cluster has had them.
+    /// - Parameter hasAll: the owner holds all VIPs, as far as this node knows.
+    /// - Returns: whether all VIPs now count as owned.
     mutating func learn(_ hasAll: Bool, now: Instant) -> Bool {
         ownedSince = hasAll ? ownedSince ?? now : nil
         guard let ownedSince, ownedSince.duration(to: now) >= patience else { return false }
@@ -62,7 +62,7 @@ struct OwnedVIPs {
         return true
     }
 
-    /// What can't be written is asked for again after the next start.
+    /// A failed write is harmless: the VIPs are probed again after the next start.
     private func save() {
         let (path, bytes) = (path, Array(known.sorted().map { "\($0)\n" }.joined().utf8))
         _ = try? BackgroundThread(name: "vips") { try? Disk().replace(path, with: bytes) }
@@ -80,19 +80,19 @@ extension Runtime {
         followVIPs(now: now)
     }
 
-    /// Those to ask the network for, by their places. Where a platform leads a VIP, it answers for all addresses of its network.
+    /// The indices of the VIPs to probe. VIPs with a cloud platform are skipped: its network answers ARP for every address.
     var unownedVIPs: [Int] {
         (network.ownedVIPs?.new ?? []).filter { configuration.vips[$0].platform == nil }
     }
 
-    /// In every turn: a node that has just started hears of the owner before it has to know.
+    /// Called in every turn, so that a node that has just started learns of the owner before a failover.
     func learnVIPs(now: Instant) {
         guard network.ownedVIPs?.new.isEmpty == false else { return }
         guard let owner = core.owner(now: now) else {
             fence?.inquire(unownedVIPs)
             return
         }
-        // A node that misses one of them says that it fails.
+        // An owner that lacks one of the VIPs reports that it can't answer clients.
         var hasAll = core.condition.answersClients
         if owner != me {
             let peer = core.peerStatus(now: now).first { $0.member == owner }
@@ -101,7 +101,7 @@ extension Runtime {
             hasAll = hasSame && peer?.condition?.answersClients == true
         }
         let isKnown = network.ownedVIPs?.learn(hasAll, now: now) == true
-        // Another owner would answer.
+        // If another node owns the VIPs, it would answer the probe.
         fence?.inquire(isKnown || owner != me ? [] : unownedVIPs)
     }
 }

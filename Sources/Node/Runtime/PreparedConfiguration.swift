@@ -1,17 +1,17 @@
-// PreparedConfiguration: a configuration with what its certificates come to. A site may have thousands of them, so a thread of its own
-// makes it (ConfigurationLoader), and the control thread only takes it over.
+// PreparedConfiguration: a configuration with its TLS contexts built. A site may have thousands of certificates, so a background
+// thread prepares it (ConfigurationLoader), and the control thread only swaps it in.
 
 import Proxy
 import NodeConfiguration
 
 struct PreparedConfiguration: Sendable {
     let configuration: Configuration
-    /// What the data plane is told.
+    /// The data plane's settings.
     let proxy: ProxySettings
-    /// The status port's side of TLS; nil: clear text.
+    /// The status port's TLS context; nil: clear text.
     let statusTLS: TLSServer?
 
-    /// - Parameter workers: as they are.
+    /// - Parameter workers: the number of running workers.
     init(_ configuration: Configuration, workers: Int) {
         self.configuration = configuration
         proxy = configuration.proxySettings(workers: workers)
@@ -20,7 +20,7 @@ struct PreparedConfiguration: Sendable {
 }
 
 extension Configuration {
-    /// Which certificates clients meet after this one that they didn't before, for an event.
+    /// Describes how the served certificates differ from those of `before`, for an event.
     func certificateNews(after before: Configuration) -> String {
         let (old, new) = (before.servedCertificates, servedCertificates)
         let (known, served) = (Set(old.map(\.fingerprint)), Set(new.map(\.fingerprint)))
@@ -31,15 +31,15 @@ extension Configuration {
             return "certificates are no longer in use: \(text)"
         }
         let text = fresh.map { "\($0.names.first ?? $0.file) until \($0.lastDay)" }.joined(separator: ", ")
-        return "new certificates are in use: \(text.isEmpty ? "of authorities, or for servers" : text)"
+        return "new certificates are in use: \(text.isEmpty ? "CA or backend certificates" : text)"
     }
 
-    /// The status port's side of TLS; nil: clear text.
+    /// The status port's TLS context; nil: clear text.
     var statusTLS: TLSServer? {
         guard status.usesTLS else { return nil }
-        // The file's come first: by those commands know the node.
+        // The file's certificates come first, because commands identify the node by them.
         var settings = TLSServerSettings(certificates: certificates + agreedCertificates)
-        // For those who go by an address: one for each kind of key.
+        // For clients that connect by address, without SNI: one certificate for each key type.
         var kinds: Set<TLSCertificate.KeyKind> = []
         settings.defaultCertificates = certificates.filter { kinds.insert($0.keyKind).inserted }
         settings.protocols = ["http/1.1"]

@@ -1,9 +1,9 @@
-// ProcessorLimit: whether this process gets the processor time that it needs, and how much of it the workers may use up. By the
-// kernel's files, once a second; none of them is on a disk. Control thread.
+// ProcessorLimit: detects CPU throttling and steal time, and sets the workers' CPU budget. It reads /proc and cgroup files once a
+// second, which never touches a disk. Control thread.
 //
-// A limit on the process (a container's `cpus`, a unit's CPUQuota) stops all of its threads once it is used up. So the workers keep the
-// process at a part of it (ProcessorShare). The rest is for its fence and what else runs under that limit: more when the kernel
-// stopped them all the same, and a little less in each second without that.
+// A CPU quota (a container's `cpus`, a unit's CPUQuota) stops all threads once it is used up. So the workers keep the process below a
+// share of the quota (ProcessorShare). The rest is for the fence and whatever else runs under the quota. The share shrinks when the
+// kernel throttles the process anyway, and grows slowly otherwise.
 
 import CLinux
 import Glibc
@@ -14,17 +14,17 @@ import NodeReport
 
 struct ProcessorLimit {
     private static let fileBytesMax = 64 << 10
-    /// Of the limit, for this process while it serves: at first, and the least and the most.
+    /// The share of the quota that this process may use: the initial value, and the range.
     private static let firstShare = 0.65
     private static let shares = 0.3...0.8
-    /// Of all workers in a second, in nanoseconds: more is felt by clients.
+    /// The pause of all workers per second, in nanoseconds, above which clients notice.
     private static let restMax = 100_000_000
-    /// The same: now and then one is nobody's loss.
+    /// The number of throttled periods per second that is harmless.
     private static let standstillsMax = 2
-    /// What has happened within so many looks is told.
+    /// A shortage is reported for this many samples.
     private static let looksKept = 10
 
-    /// What counts up.
+    /// Cumulative counters.
     private struct Counts {
         var standstills = 0
         var rested = 0
@@ -32,12 +32,12 @@ struct ProcessorLimit {
         var ticks = 0
     }
 
-    /// Folders of the groups that may limit this process: its own, and those around it, whose limits count as well.
+    /// The cgroup directories that may limit this process: its own and its ancestors.
     private let folders = Self.groups(Self.text("/proc/self/cgroup")).flatMap { group in
         let root = Self.root(of: group.controllers)
         return group.places.map { root + $0 }
     }
-    /// Processors, such as 0.2; nil: none is known.
+    /// The quota in CPUs, such as 0.2; nil: none is known.
     private var limit: Double?
     private var share = Self.firstShare
     private var counts: Counts?
@@ -49,7 +49,7 @@ struct ProcessorLimit {
         let group = folders.compactMap(Self.limit).min { $0.processors < $1.processors }
         var now = Counts(standstills: group?.standstills ?? 0, rested: ProcessorShare.restedNanoseconds)
         (now.stolen, now.ticks) = Self.stolen(Self.text("/proc/stat"))
-        // One that is new has counted before.
+        // Skip the sample in which a quota appears or disappears: its counter isn't comparable.
         if let before = counts, (limit == nil) == (group == nil) { adapt(now, since: before) }
         (limit, counts) = (group?.processors, now)
         ProcessorShare.limit(to: limit.map { $0 * share })
@@ -59,7 +59,7 @@ struct ProcessorLimit {
         let ticks = Double(max(now.ticks - before.ticks, 1))
         stolenShares = stolenShares.suffix(Self.looksKept - 1) + [Double(max(now.stolen - before.stolen, 0)) / ticks]
         let standstills = now.standstills - before.standstills
-        // Slower where the limit may be near.
+        // Grow more slowly near the quota.
         let change = standstills > 0 ? 0.8 : share < Self.firstShare ? 1.02 : 1.002
         share = min(max(share * change, Self.shares.lowerBound), Self.shares.upperBound)
         let isShort = standstills > Self.standstillsMax || now.rested - before.rested > Self.restMax
@@ -81,7 +81,7 @@ struct ProcessorLimit {
         (try? Disk().read(path, limit: fileBytesMax)).map { String(decoding: $0, as: UTF8.self) } ?? ""
     }
 
-    /// Where a process is, by /proc/self/cgroup (`4:cpu,cpuacct:/a/b`; of version 2 `0::/a/b`), from the outermost group on.
+    /// Parses /proc/self/cgroup (`4:cpu,cpuacct:/a/b`, or `0::/a/b` in v2) into cgroup paths, outermost first.
     static func groups(_ membership: String) -> [(controllers: String, places: [String])] {
         membership.split(separator: "\n").compactMap { line in
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
@@ -97,7 +97,7 @@ struct ProcessorLimit {
     private static func root(of controllers: String) -> String {
         let root = "/sys/fs/cgroup"
         guard (Disk.names(in: root) ?? []).isEmpty else { return controllers.isEmpty ? root : "\(root)/\(controllers)" }
-        // For as long as this process lives.
+        // The descriptor stays open for the life of the process.
         let descriptor = clinux_open_groups(controllers)
         return descriptor < 0 ? root : "/proc/self/fd/\(descriptor)"
     }
@@ -106,7 +106,7 @@ struct ProcessorLimit {
         // cgroup v2: `20000 100000`, or `max 100000`. v1: a file for each.
         var numbers = text("\(folder)/cpu.max").split(separator: " ").map { Double($0.trimmed) }
         if numbers.isEmpty { numbers = ["quota", "period"].map { Double(text("\(folder)/cpu.cfs_\($0)_us").trimmed) } }
-        // As much as the machine has is no limit.
+        // A quota of all CPUs is no limit.
         guard numbers.count == 2, let quota = numbers[0], let period = numbers[1], quota > 0, period > 0,
             quota / period < Double(processors)
         else { return nil }
@@ -114,7 +114,7 @@ struct ProcessorLimit {
         return (quota / period, line.flatMap { Int($0.dropFirst(13).trimmed) } ?? 0)
     }
 
-    /// Of all processors, in ticks: what the host took, and everything, by the first line of /proc/stat.
+    /// The steal time and the total time of all CPUs, in ticks, from the first line of /proc/stat.
     static func stolen(_ text: String) -> (stolen: Int, ticks: Int) {
         let numbers = text.prefix { $0 != "\n" }.split(separator: " ").dropFirst().prefix(8).map { Int($0) ?? 0 }
         return (numbers.count == 8 ? numbers[7] : 0, numbers.reduce(0) { $0 &+ $1 })

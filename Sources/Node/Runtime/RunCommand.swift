@@ -6,24 +6,24 @@ import NodeConfiguration
 
 package enum RunCommand {
     package static let command = Subcommand(
-        name: "run", summary: "runs a node in the foreground; logs to stderr",
+        name: "run", summary: "run a node in the foreground, logging to stderr",
         options: [
             .value("config", "FILE", "the cluster's configuration file", .file, variable: "TRIAD_CONFIG"),
             .value(
                 "node", "ID",
-                "which of the file's nodes this is; by default the one that `triad init` or `triad join` made",
+                "this node's id in the file (default: the node that `triad init` or `triad join` created)",
                 variable: "TRIAD_NODE"),
-            .value("directory", "DIR", "runs the node that one of them made there", .file),
+            .value("directory", "DIR", "run the node that `triad init` or `triad join` created in DIR", .file),
         ],
         details: [
-            "SIGTERM and SIGINT hand over, drain and exit 0; a second one doesn't wait for the drain.",
-            "SIGHUP reads the file again; an invalid file changes nothing. SIGUSR1 opens the access log's file again.",
+            "SIGTERM and SIGINT hand over the VIP, drain connections and exit 0. A second signal skips the drain.",
+            "SIGHUP reloads the configuration; an invalid file changes nothing. SIGUSR1 reopens the access log.",
         ]
     ) { (arguments) throws(UsageProblem) in
         if let directory = arguments["directory"] {
             let folder = NodeFolder(directory)
             if folder.node != nil { return run(folder) }
-            throw UsageProblem("\(folder.path) has no node: `triad init` or `triad join` makes one")
+            throw UsageProblem("\(folder.path) has no node: create one with `triad init` or `triad join`")
         }
         guard let config = arguments["config"] else {
             throw UsageProblem("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR")
@@ -37,7 +37,7 @@ package enum RunCommand {
         return run(config: config, node: node)
     }
 
-    /// The node that `triad init` or `triad join` made there.
+    /// Runs the node that `triad init` or `triad join` created in `folder`.
     static func run(_ folder: NodeFolder) -> Int32 {
         if !folder.isStandard { setenv("TRIAD_DATA", folder.data, 0) }
         WaitingNode.wait(in: folder)
@@ -66,9 +66,9 @@ package enum RunCommand {
                 }
                 if let problem = start.problem {
                     runtime.reloading.problem =
-                        "it can't be used, and this node goes on with what it ran by last: \(problem)"
+                        "it can't be used, so this node keeps its last good configuration: \(problem)"
                     runtime.log.add(
-                        .reload, "the file can't be used; this node runs by its last good one: \(problem)",
+                        .reload, "the file can't be used; this node uses its last good configuration: \(problem)",
                         level: .error)
                 }
                 for warning in configuration.warnings { runtime.log.log(.warning, warning.description) }

@@ -1,7 +1,7 @@
-// Runtime+Addresses: has the sockets for gossip and status follow addresses and ports that change while the node runs.
+// Runtime+Addresses: rebinds the gossip and status sockets when addresses or ports change while the node runs.
 //
-// This node listens where the log says, where its file says, and where others still look for it (`GossipAddresses`). People go by
-// the file, other nodes by the log.
+// This node listens at its address in the log, at the one in its file, and at a former one that peers still use
+// (`GossipAddresses`). Operators use the file's address, and other nodes the log's.
 
 import CLinux
 import Glibc
@@ -11,7 +11,7 @@ import NodeReport
 import Proxy
 
 extension Runtime {
-    /// After something of it has changed, and once a second while a port can't be had.
+    /// Call it after an address changed, and once a second while a port can't be bound.
     func followAddresses() {
         let roster = core.configuration.roster
         let (agreed, named) = (reloading.nodes.agreed(roster), reloading.nodes.seated(roster))
@@ -37,13 +37,13 @@ extension Runtime {
             switch error.code {
             case EADDRINUSE: "another process uses it, perhaps another triad; stop that one or set gossip.port"
             case EADDRNOTAVAIL:
-                "this machine doesn't have the address; is --node right, and the node's address in the file?"
+                "this machine doesn't have the address; check --node and the node's address in the file"
             default: "\(error)"
             }
         return "gossip (UDP) \(address): \(text)"
     }
 
-    /// nil: this node is reached where it should be.
+    /// nil: all ports are bound, and all peers reach this node at its agreed address.
     func addressFact(now: Instant) -> AddressFact? {
         let (addresses, roster) = (gossip.addresses, core.configuration.roster)
         let peers = core.peerStatus(now: now).filter { $0.lastHeard.map { $0 < PeerFact.hearingPause } ?? false }
@@ -64,13 +64,13 @@ extension Runtime {
 /// Where a node listens for gossip and status.
 struct OwnPorts: Sendable {
     var node = ""
-    /// `status.address`, which a process has for life.
+    /// `status.address`, which only a restart changes.
     var statusHost: String?
     var gossip: [SocketAddress] = []
     var status: [SocketAddress] = []
 
-    /// Why the node can't have the ports that a file gives it; nil: it can. An address that the machine hasn't may be about to come, or
-    /// be that of its replacement.
+    /// Why the node can't bind the ports in `fresh`; nil: it can. An address that the machine lacks is no error: it may be about
+    /// to be added, or belong to a replacement machine.
     func problem(in fresh: Configuration) -> String? {
         guard let own = fresh.nodes.first(where: { $0.id == node }) else { return nil }
         if let address = own.gossipAddress, !gossip.contains(address), let error = Self.refusal(SOCK_DGRAM, at: address)

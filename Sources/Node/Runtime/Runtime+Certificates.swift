@@ -1,5 +1,5 @@
-// Runtime+Certificates: what the control thread has to do with certificates that the cluster has agreed on: it hands documents over to
-// be read, has clients meet what comes of them, and tells the scout, which orders them, whether this node leads.
+// Runtime+Certificates: the control thread's part in the cluster's agreed certificates. It passes documents to the store for
+// decoding, serves the resulting certificates, and tells the scout (the process that orders them) whether this node leads.
 
 import Gossip
 import Proxy
@@ -7,7 +7,7 @@ import NodeCertificates
 import NodeConfiguration
 
 extension Runtime {
-    /// The agreed documents have changed, or the keys that they are read with.
+    /// Call it when the agreed documents or the keys that decrypt them change.
     func updateDocuments() {
         let documents = core.table.documents.published
         if !documents.isEmpty { System.forbidCoreDumps() }
@@ -29,7 +29,7 @@ extension Runtime {
         load(.agreedCertificates, now: now)
     }
 
-    /// Has clients meet other certificates: of files, or agreed ones.
+    /// Starts serving new certificates, from files or agreed by the cluster.
     func serve(_ fresh: PreparedConfiguration, _ news: String, now: Instant) {
         let isOfFiles = fresh.configuration.agreedCertificates == configuration.agreedCertificates
         do throws(ProxyProblem) {
@@ -51,7 +51,7 @@ extension Runtime {
         if let problem { return refuseCertificates(problem) }
         if reloading.certificateProblem == nil { return }
         reloading.certificateProblem = nil
-        log.add(.reload, "the files with certificates are good again")
+        log.add(.reload, "the certificate files are valid again")
     }
 
     func refuseCertificates(_ reason: String) {
@@ -62,7 +62,7 @@ extension Runtime {
         log.add(.reload, "certificates have changed and can't be used; the old ones stay: \(text)", level: .error)
     }
 
-    /// The configuration of the VIP's owner; nil when it isn't known, and at that node.
+    /// The configuration digest of the VIP's owner; nil when it is unknown or this node is the owner.
     func ownersDigest(now: Instant) -> UInt64? {
         guard let owner = core.owner(now: now), owner != me else { return nil }
         return core.peerStatus(now: now).first { $0.member == owner }?.configuration
@@ -72,7 +72,7 @@ extension Runtime {
         scout.order(duty, core.table.documents.published, gossipKeys: configuration.gossip.keys)
     }
 
-    /// What the file has the cluster order, and whether that is this node's part.
+    /// The certificates to order, and whether this node orders them.
     private func duty(now: Instant) -> CertificateOrders.Duty {
         CertificateOrders.Duty(
             leads: core.hasAppliedOwnTerm && core.hasQuorum(now: now) && core.wireVersion >= WireVersion.documents,
@@ -80,7 +80,7 @@ extension Runtime {
     }
 
     func tellOrders(now: Instant) {
-        // A certificate that isn't valid yet will be, and the one that is kept for it ends; or the VIP's owner has found it good.
+        // Retry rejected files: a certificate may have become valid, the kept one may expire, or the owner may have accepted it.
         if reloading.certificateProblem != nil,
             now >= reloading.looksAgainAt || reloading.ownersDigest != ownersDigest(now: now)
         {
@@ -91,7 +91,7 @@ extension Runtime {
         tellDuty(duty)
         if duty.leads, proposals.tidiedTerm != core.term {
             proposals.tidiedTerm = core.term
-            // Whoever is still at it is refused, and begins again.
+            // Discard the unfinished writes of earlier terms. A writer that is still active is refused and starts again.
             for name in core.table.documents.unfinished {
                 feed(.propose(.discard(document: name, revision: 0), nextRequest()), now: now)
             }
@@ -101,8 +101,8 @@ extension Runtime {
 }
 
 extension Configuration {
-    /// How an authority can see that a name leads here, the best way first: it comes to port 443 or 80, from where other ports may be
-    /// forwarded.
+    /// The ACME challenge types to try, best first. The CA connects to port 443 or 80, which may be forwarded to other
+    /// ports.
     var proofWays: [ACMEProof.Way] {
         if acme.dns != nil { return [.dns] }
         let secure = frontends.filter { $0.tlsOptions != nil }.map(\.port)

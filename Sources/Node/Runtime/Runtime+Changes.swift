@@ -22,7 +22,7 @@ struct ChangeControl {
     var expiredRevision: Int?
     var restartAt: Instant?
     var rates = TrafficRates()
-    /// The numbers of the other nodes' requests.
+    /// Detects replays of the other nodes' requests.
     var replays = ReplayWindow(capacity: 65_536)
 
     var deadline: Instant? { [machine.deadline, restartAt].compactMap(\.self).min() }
@@ -41,11 +41,11 @@ extension Runtime {
                 follower.run()
             }
         } catch {
-            log.log(.error, "this node doesn't follow changes of the configuration: \(error)")
+            log.log(.error, "this node can't follow configuration changes: \(error)")
         }
     }
 
-    /// Renews what the machine and the other threads know of this node: when something has changed, and once a second.
+    /// Refreshes the state that the machine and the other threads see. Called after a change and once a second.
     func tellChanges(now: Instant) {
         updateView(now: now)
         let (view, wantsChecks) = (changeControl.view, changes.wantsChecks)
@@ -110,7 +110,7 @@ extension Runtime {
             case .join: work = (.join, try joinServer.authenticate(request.body))
             default:
                 guard let origin = status.origin(of: ticket) else {
-                    throw ChangeProblem(description: "the client is gone")
+                    throw ChangeProblem(description: "the client has disconnected")
                 }
                 work = (
                     .admin,

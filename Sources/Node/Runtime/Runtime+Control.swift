@@ -2,7 +2,7 @@
 //
 // A planned move (a hand-over, or a stop of the leader):
 //
-//   with the gate, which keeps connections:
+//   with the gate (nftables rules that let connections survive a move):
 //     moving ───────────────▶ draining ──────────────▶ done: exit if stopping
 //       the successor is        this node serves the connections it has, and says
 //       elected; this node      `Connection: close` on each response; over when none
@@ -14,8 +14,8 @@
 //       clients are shed        elected and this node   └ nobody took over: go on as before,
 //                               lets go (core)            or, when stopping, resign and exit
 //
-// With the gate and nobody to take over, a stop goes the way without. A stop of a follower does, too, with nothing to move. A move
-// that drains changes to the way with the gate if there is one soon: a node that has just started needs a moment for it.
+// A stop also takes the second path when no node can take over, or on a follower, which has nothing to move. A move on the second
+// path switches to the first if the gate becomes available soon: a node that has just started needs a moment to install it.
 
 import Glibc
 import Gossip
@@ -34,15 +34,15 @@ struct Move {
     var thenExit: Bool
     /// The gate lets this node serve its connections after the move: it drains last instead of first.
     var keepsFlows: Bool
-    /// It began without, and takes the other way if that opens before this time.
+    /// A move that began without the gate switches to it if it becomes available before this time.
     var awaitsGateUntil: Instant?
     let startedAt: Instant
     var phase: Phase
-    /// What the kernel still has for clients whose connections are closed.
+    /// Data that the kernel still has to deliver on closed connections.
     let deliveries = UnackedBytes()
 }
 
-/// An operator who waits for a move.
+/// An operator's pending handover request.
 struct MoveRequest {
     let ticket: AdminTicket
     let target: MemberID?
@@ -53,22 +53,22 @@ struct MoveRequest {
     var hasMoved = false
 }
 
-/// Planned moves, and who waits for one.
+/// The planned move and the requests that wait for it.
 struct Moves {
     var current: Move?
-    /// In a planned move: the order to let go, kept until no request is under way, and when to pass it on at the latest.
+    /// The order to drop the VIP, delayed until no client is connected or until `at`.
     var pendingDrop: (order: UInt64, at: Instant)?
     var requests: [MoveRequest] = []
-    /// A move has begun, or a stopping node has given the VIP away: the core is told in the next turn, since it may be in
-    /// the middle of telling us.
+    /// Events for the core that are deferred to the next turn, because they arise while the core's effects are being
+    /// carried out.
     var mustHandOver = false
     var mustResign = false
 }
 
-/// Changes on their way through the cluster.
+/// Commands that were proposed to the cluster and aren't committed yet.
 struct Proposals {
     var count: UInt64 = 0
-    /// Operators'.
+    /// The operators' requests that wait for an outcome.
     var waiting: [RequestID: AdminTicket] = [:]
     var document: DocumentWriting?
     /// The term in which this node, as leader, last cleaned up after writers that died.
@@ -76,11 +76,11 @@ struct Proposals {
 }
 
 extension Runtime {
-    /// Between two looks at how far a drain has come.
+    /// The polling interval during a drain.
     private static var drainLook: Duration { .milliseconds(2) }
     private static var dropLook: Duration { .milliseconds(1) }
     private static var dropPatience: Duration { .milliseconds(60) }
-    /// The drain begins anew with the gate, and a stop has to end within what systemd was told.
+    /// How long a move may wait for the gate. The drain then restarts, and a stop must end within the time given to systemd.
     private static var gatePatience: Duration { .seconds(5) }
 
     // MARK: Operators
@@ -95,7 +95,7 @@ extension Runtime {
                 guard configuration.backends.contains(where: { $0.name == id.backend }) else {
                     let known = configuration.backends.map(\.name).joined(separator: ", ")
                     status.answer(
-                        ticket, status: 404, text: "there is no backend \(id.backend); there are \(known)",
+                        ticket, status: 404, text: "there is no backend \(id.backend); the backends are \(known)",
                         now: now.nanoseconds)
                     continue
                 }
@@ -117,18 +117,19 @@ extension Runtime {
         }
     }
 
-    /// For the last survivor: what nobody else can be asked about, so only the node itself is.
+    /// Makes the last surviving node the leader. There is no quorum to relay the request, so it must be sent to that node.
     private func forceLeader(_ node: String, _ ticket: AdminTicket, now: Instant) {
         func answer(_ code: Int, _ text: String) {
             status.answer(ticket, status: code, text: text, now: now.nanoseconds)
         }
         guard let place = configuration.index(of: node) else {
             let known = configuration.memberNames
-            return answer(404, "there is no node \(node); there are \(known)")
+            return answer(404, "there is no node \(node); the nodes are \(known)")
         }
         guard MemberID(place) == me else {
             let url = configuration.statusURL(of: MemberID(place))
-            return answer(409, "this is \(configuration.nodes[me.index].id); say it to \(node) itself: --url \(url)")
+            return answer(
+                409, "this is \(configuration.nodes[me.index].id); send the command to \(node) itself: --url \(url)")
         }
         if let problem = core.forceProblem(now: now) { return answer(409, problem) }
         let awaited = core.hasMajority(now: now) ? core.awaitedFounders(now: now) : []
@@ -139,7 +140,7 @@ extension Runtime {
         }
         answer(
             200,
-            "\(node) takes the VIP without a majority. As soon as a majority is in touch, the cluster elects a leader again"
+            "\(node) takes the VIP without a majority. As soon as a majority is reachable, the cluster elects a leader again"
         )
     }
 
@@ -176,14 +177,14 @@ extension Runtime {
         if let node {
             guard let place = configuration.index(of: node) else {
                 return refuse(
-                    404, "there is no node \(node); there are \(configuration.memberNames)")
+                    404, "there is no node \(node); the nodes are \(configuration.memberNames)")
             }
             target = MemberID(place)
         }
         guard let leader = core.knownLeader(now: now) else { return refuse(503, "there is no leader to hand over now") }
-        if target == leader { return refuse(409, "\(configuration.nodes[leader.index].id) leads already") }
+        if target == leader { return refuse(409, "\(configuration.nodes[leader.index].id) is already the leader") }
         if let target, !core.isAlive(target, now: now) {
-            return refuse(409, "\(configuration.nodes[target.index].id) can't take over: it has not been heard from")
+            return refuse(409, "\(configuration.nodes[target.index].id) can't take over: it is unreachable")
         }
         if core.role == .leader, let problem = core.handoverProblem(to: target, now: now) {
             return refuse(409, problem)
@@ -207,9 +208,9 @@ extension Runtime {
 
     /// - Parameter thenExit: the process ends afterwards.
     func beginMove(to target: MemberID?, thenExit: Bool, now: Instant) {
-        // An election and the resignation after it, beside the drain.
+        // The stop timeout covers the drain, an election and the resignation after it.
         if isRestarting {
-            // systemd would wait for the end of a process that stops.
+            // After STOPPING=1 systemd would wait for the process to exit.
             service.reloading()
         } else if thenExit {
             service.stopping(within: configuration.timeouts.drain + electionPatience + .seconds(10))
@@ -223,7 +224,7 @@ extension Runtime {
             return
         }
         let keepsFlows = canKeepFlows(to: target, now: now)
-        // Who can't serve clients has nothing to finish for them.
+        // A node that can't serve clients has nothing to drain.
         let drain = Drain(
             canaryPath.serving == nil ? .beforeMove : .afterCanary, startedAt: now,
             deadline: now.advanced(by: core.condition.serves ? configuration.timeouts.drain : .zero))
@@ -234,7 +235,7 @@ extension Runtime {
         log.add(
             .drain,
             (isRestarting ? "restarting" : thenExit ? "stopping" : "handing over")
-                + (keepsFlows ? ": what is in flight goes on here" : ": finishing what is in flight"))
+                + (keepsFlows ? ": open connections continue on this node" : ": draining open connections"))
         if !keepsFlows { dataPlane.setDraining(true) }
         moves.mustHandOver = keepsFlows
     }
@@ -245,7 +246,7 @@ extension Runtime {
 
     private var electionPatience: Duration { configuration.gossip.electionTimeoutMax * 2 }
 
-    /// The core gave the VIP away; its connections stay until they are over.
+    /// The core gave the VIP away. This node keeps serving its open connections until they end.
     func yield(order: UInt64, now: Instant) {
         fence?.yield(order: order)
         dataPlane.setDraining(true)
@@ -254,22 +255,22 @@ extension Runtime {
             moves.current = Move(
                 target: nil, thenExit: false, keepsFlows: true, startedAt: now, phase: .draining(drain))
         }
-        // Whatever the move began as: the core decides for the node that takes over.
+        // However the move began, the core has decided that connections are kept.
         moves.current?.keepsFlows = true
         moves.current?.phase = .draining(drain)
-        // It will not be back.
+        // A stopping node must not be elected again.
         if moves.current?.thenExit ?? false { moves.mustResign = true }
     }
 
-    /// This node owns the VIP again: the connections that it kept are like any other.
+    /// Ends the drain when this node owns the VIP again.
     func endDrainAsOwner(now: Instant) {
         if let current = moves.current, current.keepsFlows, case .draining = current.phase, !current.thenExit {
             endMove(now: now)
         }
     }
 
-    /// In a planned move the VIP stays until no client is connected, for a moment: the lease still runs, and the
-    /// successor waits for the word that it is gone. The fence ends it with the lease in any case.
+    /// Drops the VIP. In a planned move it first waits briefly for a moment without clients. That is safe: the lease still
+    /// runs, the successor waits for the release, and the fence removes the VIP when the lease expires.
     func relinquish(order: UInt64, now: Instant) {
         guard let move = moves.current, !move.keepsFlows else {
             fence?.drop(order: order)
@@ -307,7 +308,7 @@ extension Runtime {
         switch current.phase {
         case .draining
         where !current.keepsFlows && now < current.awaitsGateUntil ?? now && canKeepFlows(to: current.target, now: now):
-            log.add(.drain, "connections can move along now: what is in flight goes on here")
+            log.add(.drain, "the gate is available now: open connections continue on this node")
             moves.current?.awaitsGateUntil = nil
             moves.current?.keepsFlows = true
             handOver(to: current.target, now: now)
@@ -317,7 +318,7 @@ extension Runtime {
             guard drain.isFinished else { return }
             guard current.keepsFlows else { return handOver(to: current.target, now: now) }
             feed(.drained, now: now)
-            // Others may still need this node on the way to an earlier owner.
+            // This node may still have to forward packets to an earlier owner.
             if !current.thenExit || !core.keepsFlows { endMove(now: now) }
         case .moving(let deadline):
             if core.isIdle { return endMove(now: now) }
@@ -336,7 +337,7 @@ extension Runtime {
         feed(.handover(to: target), now: now)
     }
 
-    /// Nobody took over, and this node stops: its clients get what time there is.
+    /// Drains a stopping node that no other node took over from.
     private func drainAsOwner(_ move: Move, now: Instant) {
         let deadline = now.advanced(by: configuration.timeouts.drain)
         moves.current?.keepsFlows = false
@@ -360,7 +361,7 @@ extension Runtime {
         moves.current = nil
         if ended.thenExit {
             fence?.finish()
-            log.add(.stopped, "stopped")
+            log.add(.stopped, isRestarting ? "the node has shut down to restart" : "the node has shut down")
             exitCode = 0
         } else {
             dataPlane.setDraining(false)
@@ -379,7 +380,7 @@ extension Runtime {
                     request.ticket, status: isWanted ? 200 : 503,
                     text: "\(configuration.nodes[leader.index].id) leads now", now: now.nanoseconds)
             } else if request.hasMoved, leader == request.from {
-                // Asked again it would go there and back until the deadline.
+                // Another request would move the VIP back and forth until the deadline.
                 let name = configuration.nodes[request.from.index].id
                 status.answer(
                     request.ticket, status: 503,
@@ -388,7 +389,7 @@ extension Runtime {
             } else if now >= request.deadline {
                 let name = configuration.nodes[request.from.index].id
                 status.answer(
-                    request.ticket, status: 503, text: "\(name) still leads: nobody took over in time; see its events",
+                    request.ticket, status: 503, text: "\(name) still leads: no node took over in time; see its events",
                     now: now.nanoseconds)
             } else {
                 if now >= request.askAgainAt {
@@ -401,8 +402,8 @@ extension Runtime {
         moves.requests = open
     }
 
-    /// Cuts off who is still here so that none takes it for an end, and writes the access log's last lines: for when the node
-    /// has stopped. A worker that hangs isn't waited for. The last events go to syslog, too.
+    /// Resets the remaining connections, so that no client mistakes them for complete, and flushes the access log and syslog.
+    /// Called after the node has stopped. Waits at most a second for a worker that hangs.
     func endDataPlane() {
         defer { log.finish() }
         for _ in 0..<100 {
@@ -419,7 +420,7 @@ extension Runtime {
             case SIGHUP: reload(now: now)
             case SIGUSR1: dataPlane.reopenLog()
             default:
-                // A second one: whoever sends it doesn't want to wait.
+                // A second signal skips the drain.
                 let isSecond = !isRestarting && (moves.current?.thenExit ?? false)
                 isRestarting = false
                 if isSecond {

@@ -1,24 +1,24 @@
-// Runtime+Documents: takes changes of agreed documents to the cluster, one after the other (`DocumentWriteQueue`).
+// Runtime+Documents: writes changes of agreed documents to the Raft log, one at a time (`DocumentWriteQueue`).
 //
-//   its pieces, one after the other ──▶ all live nodes have them ──▶ it is published ──▶ all live nodes have that
+//   stage the pieces in order ──▶ all live nodes have them ──▶ publish ──▶ all live nodes have the document
 //
-// So whoever wrote a certificate knows that no node is without it.
+// So the writer of a certificate knows that every live node has it.
 
 import Gossip
 import Proxy
 import NodeCertificates
 
-/// A change on its way.
+/// A document write in progress.
 struct DocumentWriting {
-    /// A node that lives and can't follow doesn't keep the others from their certificates for longer.
+    /// How long a live node that lags may delay the write.
     static let patience = Duration.seconds(5)
 
     let change: DocumentChange
-    /// What the cluster is still to be asked for, in this order.
+    /// The commands that remain to be proposed, in order.
     var commands: ArraySlice<Command>
-    /// What it has been asked for.
+    /// The proposal in flight.
     var request: RequestID?
-    /// All live nodes are to come to this index before it goes on; it doesn't wait for longer.
+    /// The log index that all live nodes must reach before the write continues, and the deadline for that.
     var awaited: (index: UInt64, until: Instant)?
     var isEverywhere = true
     var isRetry = false
@@ -36,7 +36,7 @@ struct DocumentWriting {
 }
 
 extension Runtime {
-    /// Goes on with the change that is under way, and begins with the next one.
+    /// Continues the current write, or starts the next one.
     func writeDocuments(now: Instant) {
         while true {
             if proposals.document == nil {
@@ -63,13 +63,13 @@ extension Runtime {
         }
     }
 
-    /// What became of the last thing that it asked for.
+    /// Handles the outcome of the write's last proposal.
     func goOn(with writing: DocumentWriting, _ outcome: Outcome, now: Instant) {
         var writing = writing
         writing.request = nil
         switch outcome {
         case .done:
-            // The pieces follow each other; all nodes have them, and what they come to, before it goes on.
+            // Pieces are sent without waiting. Wait for all nodes only before and after publishing.
             if writing.commands.count < 2 {
                 writing.awaited = (core.appliedIndex, now.advanced(by: DocumentWriting.patience))
             }
@@ -89,7 +89,7 @@ extension Runtime {
         }
     }
 
-    /// Tells whoever waits for it.
+    /// Reports the result to the writer.
     private func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
         if change.scout == nil { certificates.desk.finish(change, result) } else { scout.finish(change, result) }
     }

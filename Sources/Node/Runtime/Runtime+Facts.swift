@@ -1,5 +1,5 @@
-// Runtime+Facts: gathers what this node knows that may be wrong, as plain values. What is said of them, and what is worst, stands in
-// Report/Problems/. Nothing here grows with the servers: those the reporter looks at.
+// Runtime+Facts: collects the state from which problems are derived, as plain values. Report/Problems/ words and ranks them.
+// Nothing here grows with the number of servers: the reporter examines those.
 
 import Gossip
 import Proxy
@@ -30,13 +30,13 @@ extension Runtime {
         return facts
     }
 
-    /// The same with what the reporter needs for the rest.
+    /// The facts, plus the state that the reporter needs to find the remaining problems.
     func situation(now: Instant) -> Situation {
         var situation = Situation(facts: facts(now: now))
         situation.held = published.held.byBackend.mapValues { $0.map(\.id) }
         situation.heard = configuration.nodes.indices.compactMap { heard(from: MemberID($0), now: now) }
         situation.isCutOff = !core.hasQuorum(now: now) && !isAsked
-        // Without a quorum everybody has other worries.
+        // Without a quorum, scaling problems would only be noise.
         if core.hasQuorum(now: now) {
             for (index, backend) in configuration.backends.enumerated() where backend.autoscale != nil {
                 situation.scaling[backend.name] = scalingProblem(index, now: now)
@@ -49,7 +49,7 @@ extension Runtime {
         return situation
     }
 
-    /// Once a second: what began and what ended goes into the journal.
+    /// Logs the problems that began or ended. Called once a second.
     func take(_ findings: Findings, now: Instant) {
         (overview.unserved, overview.shutOut) = (findings.unserved, findings.shutOut)
         overview.outages = isAsked ? findings.outages : []
@@ -68,7 +68,7 @@ extension Runtime {
 
     private func name(_ member: MemberID) -> String { configuration.nodes[member.index].id }
 
-    /// Clients come to this node.
+    /// Whether clients connect to this node.
     private var isAsked: Bool { configuration.vips.isEmpty || core.holdsAddress }
 
     // MARK: The VIP
@@ -115,7 +115,7 @@ extension Runtime {
         return fact
     }
 
-    /// Refused gossip that no other problem tells of: the likeliest mistake of a first start.
+    /// The remedy for rejected gossip that no other problem reports. This is the likeliest mistake at a first start.
     private func strangeGossip(_ peers: [PeerStatus], _ others: [PeerFact], now: Instant) -> String? {
         guard let (reason, at) = gossip.refusal, let remedy = reason.remedy,
             Instant(nanoseconds: at).duration(to: now) < .seconds(5), peers.contains(where: { !$0.isAlive }),
@@ -135,7 +135,7 @@ extension Runtime {
         return DriftFact(revision: revision, nodes: drifted.map(name).sorted())
     }
 
-    /// Of every node, by what it last said of itself.
+    /// Each node's CPU state, from its latest metrics.
     private func processorFacts(now: Instant) -> [ProcessorFact] {
         configuration.nodes.indices.compactMap { index in
             guard let word = overview.metrics.whole(of: index), word.isFresh(now: now) else { return nil }
@@ -156,14 +156,14 @@ extension Runtime {
         }
         fact.disagrees = disagrees(member)
         fact.key = gossip.key(of: member) ?? 0
-        // Where none is, the nodes' own addresses are in another network than the VIP, which is nobody's mistake.
+        // If no peer is on the VIP's link, the nodes use a separate network, which is no mistake.
         fact.isNeighbour =
             !core.hasGate || !network.offLink.contains(member)
             || network.offLink.count == configuration.members.count - 1
         return fact
     }
 
-    /// What keeps clients from it, as it says.
+    /// The outages that a peer reports about itself.
     private func heard(from member: MemberID, now: Instant) -> HeardFact? {
         guard let word = overview.metrics.whole(of: member.index), word.isFresh(now: now), member != me else {
             return nil
@@ -179,7 +179,7 @@ extension Runtime {
 
     private func hearing(_ peer: PeerStatus, now: Instant) -> PeerFact.Hearing {
         let member = peer.member
-        // Nobody is heard then, and that is no fault of theirs.
+        // Without its own address this node hears no peer, which isn't the peers' fault.
         if !network.hasOwnAddress { return .good }
         if let code = gossip.faults.sendError(to: member, now: now.nanoseconds) { return .unsendable(code) }
         if let reason = gossip.faults.refusal(of: member, now: now.nanoseconds), reason.charge != nil {
@@ -191,24 +191,24 @@ extension Runtime {
             let word = overview.metrics.whole(of: member.index), word.isFresh(now: now)
         {
             let code = word.metrics[.deafTo] >> UInt64(me.index * PeerFact.deafnessBits) & 15
-            // It hears this node, and another machine that runs as this one (DuplicateNodeFact).
+            // The peer hears this node and also a duplicate of it (DuplicateNodeFact).
             if code == DropReason.oldBoot.told { return .good }
             if code > 0 { return .deaf(DropReason(rawValue: Int(code) - 1)) }
         }
         return peer.lastHeard.map { $0 < PeerFact.hearingPause } ?? false ? .good : .onlyByOthers
     }
 
-    /// What makes nodes worse owners of the VIP than they could be, this one too.
+    /// Each live node's fitness to own the VIP, including this node's.
     private func fitness(_ peers: [PeerStatus], now: Instant) -> [FitnessFact] {
         let known = peers.filter(\.isAlive).compactMap { peer in peer.condition.map { (peer.member, $0) } }
         let conditions = known + [(me, core.condition)]
-        // Where all are alike, clients find the VIP another way. A leader doesn't tell others what it is.
+        // If all nodes are off the VIP's link, clients reach it by a route. A leader doesn't report this flag.
         let tellers = conditions.filter { member, _ in !peers.contains { $0.member == member && $0.role == .leader } }
         let areAlike = tellers.allSatisfy { $0.1.isOffLink }
         return conditions.map { member, condition in
             var fact = FitnessFact(id: name(member), fencing: configuration.fencing, unfit: condition.unfit)
             if !configuration.vips.isEmpty {
-                // The own fence has a second to find out before it counts as a lack.
+                // The local fence needs a moment to try the gate; until then the state is unknown.
                 let isKnown = member != me || condition.hasGate || fenceNews.gateProblem != nil
                 fact.hasGate = isKnown ? condition.hasGate : nil
             }

@@ -1,5 +1,5 @@
-// Runtime+Gossip: datagrams in. A bounded number each turn, so that a flood can't keep the rest waiting; the
-// descriptor is level-triggered and brings us back for what is left.
+// Runtime+Gossip: receives datagrams. Each turn reads a bounded number, so that a flood can't starve other work. The descriptor is
+// level-triggered, so the next turn reads the rest.
 
 import Gossip
 import NodeReport
@@ -11,10 +11,10 @@ extension Runtime {
         let end = System.bootNanoseconds() + GossipSocket.nanosecondsPerTurn
         while let (message, sender, boot, isFromFence) = gossip.receive(budget: &budget, until: end) {
             if isFromFence { feed(.ended(sender), now: Self.now()) }
-            // Read after the datagram: were it older than the datagram's arrival, the promise that an answer makes would
-            // end too early.
+            // Read the clock after the datagram. With a time before its arrival, the lease promise in the reply would
+            // expire too early.
             feed(.message(message, from: sender, boot: boot), now: Self.now())
-            // Its metrics say it exactly, a second later. A new cluster has to know at once who can't say what its file names.
+            // The exact wire version comes with the metrics a second later, but a new cluster needs a lower bound at once.
             if core.wireVersion(of: sender) == nil, let isNamed = gossip.knowsNames(sender),
                 isNamed || core.isRecovering
             {
@@ -27,9 +27,9 @@ extension Runtime {
         recallLives(now: Self.now())
     }
 
-    /// The members know a life of this node that its disk doesn't: the disk was replaced, or went back to an earlier state, or a
-    /// copy of this machine ran for a while. What was promised then is unknown, so the node has to be brought up to date first.
-    /// Where that life had the later boot, what this one says is refused: it takes a still later one, once that is on disk.
+    /// Handles members that know a boot of this node that its disk doesn't: the disk was replaced or restored, or a clone ran.
+    /// The promises of that boot are unknown, so the node must catch up before it votes. If that boot is later than the current
+    /// one, peers reject this node's datagrams, so it switches to a still later boot once that is on disk.
     private func recallLives(now: Instant) {
         let former = gossip.formerBoot(now: now.nanoseconds)
         guard former > knownBoot else { return }
@@ -44,11 +44,11 @@ extension Runtime {
         knownBoot = max(former, boot)
         log.log(
             .warning,
-            "the other nodes know a start of this node that its disk doesn't (\(DuplicateNodeFact.text(boot: former))): "
+            "the other nodes know a start of this node that its disk has no record of (\(DuplicateNodeFact.text(boot: former))): "
                 + (isLater
-                    ? "a copy of this machine ran, or its clock was behind when it started (set it: NTP)"
+                    ? "a copy of this machine ran, or its clock was behind when it started (check NTP)"
                     : "its disk was replaced, or restored from a copy")
-                + ". It takes no part in elections until it has everything from them"
+                + ". It takes no part in elections until it has caught up with them"
         )
         feed(.forgotten(boot: boot), now: now)
     }

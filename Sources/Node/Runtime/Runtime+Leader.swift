@@ -1,5 +1,5 @@
-// Runtime+Leader: whether clients would find this node as the owner of the VIP, and what keeps nodes from being elected or from
-// getting it back.
+// Runtime+Leader: checks whether clients could reach this node as the VIP's owner, and collects the facts that keep nodes from
+// being elected or from regaining leadership.
 
 import Gossip
 import Proxy
@@ -7,11 +7,11 @@ import NodeBase
 import NodeReport
 
 extension Runtime {
-    /// Clients look for the VIP on the link of its subnet. Where the way to it leads through a router, an owner would answer
-    /// nobody. Where that is so on all nodes, it says nothing about any.
+    /// Checks that the VIP's subnet is on this node's link. Clients look for the VIP there, so an owner behind a router would
+    /// get no traffic. The result is ignored if it is the same on all nodes.
     func checkVIPLink(now: Instant) {
         let loopback: UInt32 = 1
-        // The way to an address of one's own says nothing: what was known before stays.
+        // The route to a local address says nothing, so keep the previous result.
         if core.holdsAddress || core.keepsFlows { return }
         var isHere = true
         for vip in configuration.vips {
@@ -24,7 +24,7 @@ extension Runtime {
         feed(.vipLink(isHere: isHere), now: now)
     }
 
-    /// What is wrong with the nodes' disks and lives, as far as the others feel it.
+    /// The facts about failing disks, duplicate nodes and unstable nodes.
     func memberFacts(now: Instant) -> [any Fact] {
         let name = { (member: MemberID) in self.configuration.nodes[member.index].id }
         var disks = DiskFact(data: configuration.data)
@@ -59,6 +59,6 @@ extension Runtime {
 }
 
 extension DropReason {
-    /// In `NodePlace.deafTo`.
+    /// The code of this reason in `NodePlace.deafTo`.
     var told: UInt64 { UInt64(rawValue) + 1 }
 }

@@ -1,7 +1,7 @@
 // Runtime+Links: whether clients, the other nodes and the gateway can be reached from here, as far as this machine knows.
 //
-// A node whose VIP's interface has no link isn't fit to lead: the core is told in the same turn of the loop, since a cut
-// cable is certain. Routes and this node's own address come and go without a word to us, and are looked at once a second.
+// A node whose VIP interface has no link isn't fit to lead. The core learns that in the same turn of the loop, since a lost link is
+// certain. Routes and the node's own address change without notification, so they are polled once a second.
 
 import Gossip
 import Proxy
@@ -10,9 +10,9 @@ import NodeFence
 
 /// What is known of this machine: its links and routes, and how much processor time it gives.
 struct NetworkView: ~Copyable {
-    /// Of the interfaces that get the VIPs.
+    /// The interfaces that carry the VIPs.
     var vipLinks: LinkWatch
-    /// What the core was told of them.
+    /// The link state that was last reported to the core.
     var hasLink = true
     /// nil: the kernel can't be asked for routes.
     var routes = try? LinkCheck()
@@ -20,19 +20,19 @@ struct NetworkView: ~Copyable {
     var offLink: [MemberID] = []
     /// This machine has the address that the file gives this node.
     var hasOwnAddress = true
-    /// It has that of this one instead.
+    /// The node whose address this machine has instead of its own.
     var namesake: MemberID?
     /// nil: not read yet.
     var ownedVIPs: OwnedVIPs?
     var processor = ProcessorLimit()
-    /// What keeps gossip from being sent, as was told.
+    /// The gossip send errors that were already logged.
     var sendProblems: [String] = []
-    /// Where this node should listen and can't.
+    /// The ports that this node can't bind.
     var portProblems: [String] = []
 }
 
 extension Runtime {
-    /// Has the kernel's announcements wake the loop. Before the first turn.
+    /// Registers the link notifications with the reactor. Call it before the first turn.
     func hearLinks() {
         guard let descriptor = network.vipLinks.descriptor else { return }
         try? reactor.registerForReading(descriptor, Token(kind: ControlToken.links, slot: 0))
@@ -53,10 +53,10 @@ extension Runtime {
         }
     }
 
-    /// In every turn, since time and a new role change what a link is worth.
+    /// Reports the link state to the core. Called in every turn, since it also depends on time and on the node's role.
     func tellLinks(now: Instant) {
         learnVIPs(now: now)
-        // Whether others can serve is worth a look only while a trial lasts.
+        // Whether other nodes can serve matters only while a link is on probation.
         if network.vipLinks.deadline(now: now) != nil,
             !core.peerStatus(now: now).contains(where: { $0.isAlive && $0.condition?.answersClients ?? false })
         {
@@ -68,7 +68,7 @@ extension Runtime {
         feed(.link(isUp: isUp), now: now)
     }
 
-    /// What keeps clients from this node, also for the others to know.
+    /// This node's link faults, packed as the other nodes receive them.
     func linkFaults(now: Instant) -> UInt64 { network.vipLinks.faults(leads: core.role == .leader, now: now) }
 
     /// Once a second.
@@ -103,8 +103,8 @@ extension Runtime {
         // The kernel lets a program use an address that the machine doesn't have where ip_nonlocal_bind is 1.
         if let namesake = network.namesake.map({ configuration.nodes[$0.index] }) {
             return
-                "this machine is node \(namesake.id), by its address \(namesake.address), and runs as node \(node.id), so nobody "
-                + "hears it: set TRIAD_NODE=\(namesake.id) (in /etc/default/triad, or --node) and restart it"
+                "this machine has the address of node \(namesake.id) (\(namesake.address)) but runs as node \(node.id), so no node "
+                + "can reach it: set TRIAD_NODE=\(namesake.id) (in /etc/default/triad, or --node) and restart it"
         }
         return
             "this machine has lost \(node.address), the address of node \(node.id), so the other nodes can't reach it: add "
@@ -115,7 +115,7 @@ extension Runtime {
         let interfaces = network.vipLinks.indices
         let found = configuration.nodes.indices.map { MemberID($0) }.filter { member in
             guard member != me, network.routes != nil, let host = host(of: member) else { return false }
-            // Networks of clouds deliver no packet that another machine passes on.
+            // Cloud networks drop packets that one machine forwards for another.
             if configuration.hasPlatform { return true }
             return !interfaces.allSatisfy { network.routes?.isOnLink(host, interface: $0) ?? true }
         }
@@ -128,8 +128,8 @@ extension Runtime {
         SocketAddress(address: configuration.nodes[member.index].address, port: 0)
     }
 
-    /// What echoes to the gateway are sent from: this machine's address on the VIP's interface where the way goes through that,
-    /// since an answer to one on another network proves nothing; else the node's own.
+    /// The source address for pings to the gateway: this machine's address on the VIP's interface if the route uses that
+    /// interface, since a reply on another network proves nothing. Otherwise the node's own address.
     func gatewaySource(_ gateway: SocketAddress) -> SocketAddress? {
         guard let route = network.routes?.route(to: gateway), network.vipLinks.indices.contains(route.interface),
             let source = route.source,
@@ -140,20 +140,20 @@ extension Runtime {
 }
 
 extension LinkFault {
-    /// In the number that says it of every VIP.
+    /// The bits per VIP in the packed faults.
     static let bits: UInt64 = 3
 
-    /// Of the VIP at that place; a number of a later version may say what this one doesn't know.
+    /// Unpacks the fault of one VIP; nil also for a code from a later version.
     static func at(_ index: Int, of faults: UInt64) -> LinkFault? {
         LinkFault(rawValue: faults >> (UInt64(index) * bits) & 7)
     }
 
     func text(_ interface: String) -> String {
         switch self {
-        case .missing: "there is no interface \(interface) any more"
+        case .missing: "interface \(interface) no longer exists"
         case .off: "\(interface) is down (ip link set \(interface) up)"
-        case .noCarrier: "\(interface) has no carrier (its cable, the switch's port)"
-        case .unproven: "\(interface) lost its link a moment ago, and must keep it for a while first"
+        case .noCarrier: "\(interface) has no carrier (check the cable and the switch port)"
+        case .unproven: "\(interface) lost its link a moment ago and must stay up for a while first"
         }
     }
 }

@@ -1,17 +1,17 @@
-// Runtime+Listeners: whether every frontend accepts clients on this node, looked at once a second, and what is told of it.
+// Runtime+Listeners: checks once a second that every frontend accepts clients on this node, and logs changes.
 //
-// A node with a frontend that doesn't is less fit than others, so that a leader hands over (Member+Fitness).
+// A node with a frontend that doesn't listen is less fit than others, so a leader hands over (Member+Fitness).
 
 import NodeReport
 import Proxy
 
-/// What was told of the frontends' listeners.
+/// The state of the frontends' listeners as last logged.
 struct ListenerNews {
     private(set) var deaf: [DeafFrontend] = []
     private var reopenings = 0
 
-    /// What there is to tell now.
-    /// - Parameter reopenings: of listeners, since the node's start.
+    /// Returns the events for what changed since the last call.
+    /// - Parameter reopenings: how often listeners were reopened since the node started.
     mutating func news(_ now: [DeafFrontend], reopenings count: Int) -> [(text: String, isFault: Bool)] {
         var news: [(text: String, isFault: Bool)] = []
         if count > reopenings {

@@ -1,7 +1,7 @@
-// Runtime+Members: who belongs to the cluster, for the parts around the core: where gossip goes, whom the fence tells, what people see.
+// Runtime+Members: applies the cluster's membership to the gossip sockets, the fence and the status.
 //
-// The log decides (Gossip's Roster), and this node's file adds what it says of those members. Everywhere here a node's place in
-// `configuration.nodes` is its `MemberID`, so there is a place without a node where a seat is free.
+// The log defines the members (Gossip's Roster), and this node's file adds their settings. A node's index in
+// `configuration.nodes` is its `MemberID`, so an unused member id has an empty entry.
 
 import CLinux
 import Gossip
@@ -12,16 +12,16 @@ import NodeReport
 import Proxy
 
 extension Runtime {
-    /// Somebody came, left, or is reached elsewhere.
+    /// Call it when a member joined, left or changed its address.
     func takeMembers(now: Instant) {
         let roster = core.configuration.roster
         gossip.seat(reloading.nodes.gossipAddresses(roster), configuration.naming(roster))
         followAddresses()
-        // Priorities are by number, too.
+        // Priorities are indexed by member id, too.
         tellConfiguration(now: now)
     }
 
-    /// From now on the log says who they are.
+    /// Deletes the members file once the log defines the members.
     func forgetFormerMembers() {
         guard mayHaveMembersFile, core.hasAgreedMembers else { return }
         mayHaveMembersFile = false
@@ -29,17 +29,17 @@ extension Runtime {
         _ = try? BackgroundThread(name: "members") { MembersFile.remove(in: directory) }
     }
 
-    /// The log numbers the members otherwise than this process, which has nothing that anybody relies on yet.
+    /// Restarts the process because the log assigns other member ids than it assumed. No peer relies on its state yet.
     func startAgain() {
-        log.log(.info, "this node has another place in the cluster than it knew: it starts again")
+        log.log(.info, "the cluster assigned this node a different member number: restarting")
         fence?.finish()
         exitCode = Self.startsAgain
     }
 
-    /// No exit code.
+    /// The pseudo exit code that requests a restart.
     static var startsAgain: Int32 { -1 }
 
-    /// What the nodes' files want otherwise than it is; nil: nothing.
+    /// How the nodes' files differ from the current membership; nil: they don't.
     func membersFact(now: Instant) -> MembersFact? {
         let name = { (member: MemberID) in self.configuration.nodes[member.index].id }
         let present = core.configuration.roster.nodes.map(\.name)
@@ -57,9 +57,9 @@ extension Runtime {
 }
 
 extension [Configuration.NodeEntry] {
-    /// A file's nodes by the numbers of members. Of those that the file doesn't name the cluster knows where they are.
+    /// The file's nodes, indexed by member id. Members that the file lacks get their address from the roster.
     func seated(_ roster: Roster) -> Self {
-        // A place for each number that there may be, since somebody who has left is still spoken of.
+        // One entry for every possible id, since messages may still refer to a member that has left.
         (0..<Limits.seatsMax).map { index in
             let member = MemberID(index)
             let name = roster.name(member)
@@ -67,7 +67,7 @@ extension [Configuration.NodeEntry] {
         }
     }
 
-    /// The same, each where the cluster has agreed that it is.
+    /// Like `seated`, but with each node's agreed address.
     func agreed(_ roster: Roster) -> Self {
         seated(roster).enumerated().map { index, node in
             let agreed = Element(id: node.id, place: roster.address(MemberID(index)))
@@ -83,10 +83,10 @@ extension [Configuration.NodeEntry] {
 }
 
 extension Configuration {
-    /// Who belongs to the cluster.
+    /// The member ids that are in use.
     var members: [MemberID] { nodes.indices.filter { !nodes[$0].id.isEmpty }.map { MemberID($0) } }
 
-    /// For people.
+    /// The members' names, for messages.
     var memberNames: String { members.map { nodes[$0.index].id }.joined(separator: ", ") }
 
     /// What the file proposes.
@@ -94,7 +94,7 @@ extension Configuration {
         nodes.map { Roster.Node(name: $0.id, address: $0.place) }.sorted { $0.name < $1.name }
     }
 
-    /// By number; nowhere for a free one.
+    /// Indexed by member id; `.nowhere` for an unused id.
     var gossipAddresses: [SocketAddress] { nodes.map { $0.gossipAddress ?? .nowhere } }
 
     func naming(_ roster: Roster) -> Naming {

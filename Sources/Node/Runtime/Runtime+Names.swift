@@ -1,5 +1,5 @@
-// Runtime+Names: servers that the file has by name. Each node looks the names up for itself; the leader's answers become the
-// cluster's, so that all nodes use the same addresses, and have them after a restart without a name server.
+// Runtime+Names: servers that are configured by host name. Each node resolves the names itself. The leader's answers go into the log,
+// so that all nodes use the same addresses and still have them after a restart without DNS.
 
 import Gossip
 import Proxy
@@ -7,14 +7,14 @@ import NodeBase
 import NodeConfiguration
 
 extension Configuration {
-    /// Addresses of one name that become servers, at most.
+    /// The maximum number of servers that one name can yield.
     static let locatedMax = 256
 
     var names: Set<HostName> {
         Set(backends.flatMap { $0.servers.compactMap(\.hostName) + [$0.discovery].compactMap { $0 } })
     }
 
-    /// The file's servers where names lead now. One whose name leads nowhere has no address.
+    /// The configuration with host names resolved. A server whose name doesn't resolve has no address.
     func located(by answers: [HostName: NameAnswer]) -> Configuration {
         if names.isEmpty { return self }
         var located = self
@@ -37,7 +37,7 @@ extension Configuration {
         return located
     }
 
-    /// What the leader has to tell the cluster: servers that names lead elsewhere, or to which none leads any more.
+    /// The changes that the leader must propose: servers whose address changed, and servers that no name resolves to any more.
     func places(by answers: [HostName: NameAnswer], _ table: BackendTable) -> [LocatedServer] {
         var places: [LocatedServer] = []
         var kept: Set<ServerID> = []
@@ -55,7 +55,7 @@ extension Configuration {
             }
             guard let name = backend.discovery else { continue }
             guard let answer = answers[name], !answer.recent.isEmpty else {
-                // Nothing is known yet, or any more: what the cluster has stays.
+                // Without an answer, keep the servers that the cluster has.
                 kept.formUnion(table.added.map(\.id).filter { $0.backend == backend.name })
                 continue
             }
@@ -69,7 +69,7 @@ extension Configuration {
 }
 
 extension SocketAddress {
-    /// What a server is called that is known by its address alone: `10.0.0.5_8080`.
+    /// The id of a discovered server: `10.0.0.5_8080`.
     fileprivate var serverID: String { "\(host.replacing(":", with: "-"))_\(port)" }
 }
 
@@ -81,7 +81,7 @@ extension Runtime {
         names.answers = names.answers.filter { wanted.contains($0.key) }
     }
 
-    /// A name leads elsewhere, or nowhere.
+    /// Applies new DNS answers from the scout.
     func takeNames(now: Instant) {
         guard let answers = scout.takeAnswers() else { return }
         let configured = configuration.names
@@ -91,7 +91,7 @@ extension Runtime {
             if let problem = answer.problem {
                 log.add(.names, Self.text(name, answer, problem), level: .warning)
             } else {
-                log.add(.names, "\(name.name) is found again")
+                log.add(.names, "\(name.name) resolves again")
             }
         }
         names.answers = answers
@@ -102,7 +102,7 @@ extension Runtime {
         if changes.wantsChecks { tellChanges(now: now) }
     }
 
-    /// As leader; again and again, until the cluster has heard it.
+    /// On the leader, proposes changed addresses. Called repeatedly until the log has them.
     func tellPlaces(now: Instant) {
         guard core.role == .leader, !configuration.names.isEmpty || core.table.wireVersion > 2 else { return }
         let places = configuration.places(by: names.answers, core.table)
@@ -125,9 +125,9 @@ extension Runtime {
     }
 }
 
-/// Where names lead.
+/// The state of DNS resolution.
 struct Names {
     var answers: [HostName: NameAnswer] = [:]
-    /// As leader.
+    /// Used only on the leader.
     var turns = AddressTurns()
 }

@@ -1,5 +1,5 @@
-// Runtime+Outliers: what this node's own requests and the state of its backends say beside the checks: servers that are set
-// aside, and backends of which too few are up to believe it.
+// Runtime+Outliers: events for passive health checks (outliers that this node ejects) and for backends in panic mode, where so few
+// servers are up that health checks are ignored.
 
 import Gossip
 import Proxy
@@ -16,12 +16,12 @@ extension Runtime {
             let errors = backend?.outlier?.errors ?? 0
             log.add(
                 .serverOutlier,
-                "\(name) made \(errors) errors in a row: this node sets it aside, every node checks it now",
+                "\(name) had \(errors) errors in a row: this node stops using it, and every node checks it now",
                 level: .warning)
         }
     }
 
-    /// Backends in which too few servers are up to believe it: an event when that begins and when it ends.
+    /// Logs an event when a backend enters or leaves panic mode.
     func tellPanics() {
         for (name, panic) in zip(servers.names, servers.panics) {
             let was = published.panicking.contains(name)
@@ -30,7 +30,7 @@ extension Runtime {
                 log.add(.panic, BackendFact.text(of: panic, backend: name), level: .warning)
             } else if panic == nil, was {
                 published.panicking.remove(name)
-                log.add(.panicOver, "backend \(name): enough servers are up: the verdicts count again")
+                log.add(.panicOver, "backend \(name): enough servers are up: health checks apply again")
             }
         }
         published.panicking.formIntersection(servers.names)

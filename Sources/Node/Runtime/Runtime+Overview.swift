@@ -1,29 +1,29 @@
-// Runtime+Overview: tells the other nodes once a second what this one does, and takes in what they tell: the metrics and
-// events of the whole cluster, for status, page and metrics.
+// Runtime+Overview: exchanges metrics and events with the other nodes once a second, so that the status, the page and the metrics
+// cover the whole cluster.
 
 import Gossip
 import Proxy
 import NodeBase
 import NodeReport
 
-/// What this node knows of everybody's work; what the nodes did with each server, the reporter knows.
+/// This node's view of all nodes' activity. The reporter keeps the metrics per server.
 struct Overview {
-    /// Of the nodes as a whole.
+    /// The totals of each node.
     var metrics: ClusterMetrics
     var news: ClusterNews
     var tenure: Tenure
-    /// The least that was left of this node's lease in the last second.
+    /// The minimum remaining time of this node's lease in the last second.
     var leaseLow: Duration?
-    /// What is lost on the way from each node.
+    /// The gossip packet loss from each node.
     var losses: [LossMeter]
-    /// What the journal was told of problems.
+    /// The problems that were already logged.
     var problems = ProblemWatch()
     /// Why no server of a backend answers clients, by the last second's metrics.
     var unserved: String?
-    /// What keeps clients from this node, and a frontend that most can't connect to here: the other nodes are told.
+    /// This node's outages, and a frontend that most clients can't connect to. Both are sent to the other nodes.
     var outages: [String] = []
     var shutOut: String?
-    /// The same of the other nodes, each with the time when it was told.
+    /// The other nodes' outages, with the time when they were received.
     var heard: [MemberID: (outages: [String], at: Instant)] = [:]
 
     init(nodeCount: Int, now: Instant) {
@@ -34,10 +34,10 @@ struct Overview {
     }
 }
 
-/// The page, for those who look at it live.
+/// The refresh state of the live status page.
 struct PageState {
     var shownAt: Instant
-    /// What they see is old.
+    /// The viewers' page is out of date.
     var isStale = false
 }
 
@@ -80,7 +80,7 @@ extension Runtime {
         tellPlaces(now: now)
     }
 
-    /// What the reporter has made.
+    /// Collects the reporter's results.
     func takeReports(now: Instant) {
         let results = reporter.take()
         for payload in results.bulletins { tellPeers(payload) }
@@ -90,7 +90,7 @@ extension Runtime {
         if let frame = results.frame { status.show(frame, now: now.nanoseconds) }
     }
 
-    /// The latest events, which hold those that nobody was told yet.
+    /// Sends the latest events to the other nodes.
     func tellNews() {
         if let payload = Bulletin.news(latestOf: log.latest(NewsItem.perDatagramMax)) { tellPeers(payload) }
     }
@@ -100,7 +100,7 @@ extension Runtime {
     }
 
     func takeBulletins(now: Instant) {
-        // Each costs an exchange of keys, and the last one of a node says all.
+        // Each ticket note costs a key exchange, and a node's last one supersedes the others.
         var notes: [MemberID: TicketNote] = [:]
         for (bulletin, sender, boot) in gossip.takeBulletins() where sender != me {
             switch bulletin {
@@ -125,7 +125,7 @@ extension Runtime {
         for (sender, note) in notes { take(note, from: sender, now: now) }
     }
 
-    /// Whether those who look at the page live are to get a new one: once a second, and soon after something happened.
+    /// Whether to refresh the live page: once a second, and soon after an event.
     func mustShowPage(now: Instant) -> Bool {
         guard page.isStale, status.hasViewers, now >= page.shownAt.advanced(by: .milliseconds(100)) else {
             return false
@@ -135,7 +135,7 @@ extension Runtime {
         return true
     }
 
-    /// Looks who leads and who owns, in every turn.
+    /// Tracks the leader and the VIP's owner. Called in every turn.
     func watchTenure(now: Instant) {
         let owner = core.owner(now: now)
         let heardAt = owner.flatMap { $0 == me ? nil : core.heardAt($0) }
@@ -144,7 +144,7 @@ extension Runtime {
         if before != (overview.tenure.leader, overview.tenure.owner) { page.isStale = true }
     }
 
-    /// This node has just taken the VIP.
+    /// Logs the failover time when this node has just taken the VIP.
     func noteMove(now: Instant) {
         guard let move = overview.tenure.takeMove(now: now) else { return }
         let span = JSONWriter.text(move.after.milliseconds, decimals: 0)
@@ -158,6 +158,6 @@ extension Runtime {
 }
 
 extension NewsItem {
-    /// More don't fit, however short they are.
+    /// More items never fit into a datagram, however short they are.
     static let perDatagramMax = 40
 }

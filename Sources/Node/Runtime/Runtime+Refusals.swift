@@ -1,17 +1,17 @@
-// Runtime+Refusals: why requests and responses were refused, and what this machine lacks to reach servers: told with an example.
+// Runtime+Refusals: logs examples of rejected requests and responses, failed TLS handshakes, and local resource shortages.
 //
-// The data plane gives one example of each cause a second. Here the same cause at the same place is told once a minute, so that
-// a crawler that sends nonsense all day doesn't fill the log; the latest ones stand in the status.
+// The data plane gives one example of each cause per second. Each cause is logged once a minute per frontend or server, so that a
+// misbehaving crawler can't fill the log. The status shows the latest examples.
 
 import Gossip
 import Proxy
 import NodeConfiguration
 
-/// What was refused last, and what was told of it. Pure.
+/// Keeps the latest refusals and limits how often they are logged. Pure.
 struct RefusalWatch {
-    /// A cause that was told isn't told again for so long.
+    /// The minimum interval between two events for the same cause.
     static let silence = Duration.seconds(60)
-    /// Of the latest ones, in the status.
+    /// The number of refusals in the status.
     static let latestMax = 16
 
     struct Refusal: Sendable, Equatable {
@@ -30,7 +30,7 @@ struct RefusalWatch {
     private(set) var latest: [Refusal] = []
     private var told: [Cause: Instant] = [:]
 
-    /// Takes notices in; returns those that are news.
+    /// Records notices, and returns those to log.
     /// - Parameter atMs: the time of day, for people.
     mutating func take(_ notices: [ProxyNotice], now: Instant, atMs: Int64) -> [ProxyNotice] {
         told = told.filter { $0.value.advanced(by: Self.silence) > now }
@@ -55,7 +55,7 @@ struct RefusalWatch {
 extension ProxyNotice {
     var event: EventKind { kind == .shortage ? .shortage : .refusal }
 
-    /// That its cause is the frontend's clients.
+    /// Whether a frontend's client caused the notice, rather than a server.
     var isAboutClients: Bool { kind == .requestRefused || kind == .clientHandshake }
 
     /// In one line: where, what, and why.
@@ -68,7 +68,7 @@ extension ProxyNotice {
             let name = self.request.isEmpty ? "" : " for \(self.request)"
             return "frontend \(frontend): no TLS connection\(name) with \(client.host): \(reason)"
         case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
-        case .shortage: return "server \(server) can't be connected to for \(request): \(reason)"
+        case .shortage: return "can't connect to server \(server) for \(request): \(reason)"
         }
     }
 }

@@ -1,15 +1,15 @@
-// Runtime+Reload: SIGHUP. The file is read again; what a running process can change, it changes, without dropping a
-// connection, and of the rest it says what waits for a restart.
+// Runtime+Reload: reloads the configuration file (SIGHUP). It applies what a running process can change, without dropping a
+// connection, and reports the settings that need a restart.
 //
-// All or nothing: the data plane comes first, since a port that can't be had is found out there, and a file that can't be
-// served changes nothing at all. Whatever isn't `afterRestart` in the configuration's key tables follows the file.
+// A reload is atomic. The data plane is updated first, since only it can find that a port can't be bound; if that fails, nothing
+// changes. Every key that isn't `afterRestart` in the configuration's key tables is applied.
 
 import Gossip
 import Proxy
 import NodeConfiguration
 import NodeReport
 
-/// What became of the configuration file since the start.
+/// The state of configuration reloads.
 struct Reloading {
     /// What the loader does, the most important first.
     enum Work: CaseIterable {
@@ -17,23 +17,23 @@ struct Reloading {
     }
 
     let loader: ConfigurationLoader
-    /// As the file names them; `configuration.nodes` are the members.
+    /// The nodes in the file; `configuration.nodes` are the members.
     var nodes: [Configuration.NodeEntry]
-    /// What it has to do next.
+    /// The loader's pending jobs.
     var waiting: Set<Work> = []
-    /// What the file says otherwise than this process does, until it is started again.
+    /// The changed settings that need a restart.
     var awaitsRestart: [String] = []
-    /// Why the file as it was last read again isn't what this process does.
+    /// Why the last reload was rejected.
     var problem: String?
-    /// Why certificates that were written anew aren't used.
+    /// Why changed certificate files were rejected.
     var certificateProblem: String?
-    /// What the VIP's owner used when certificates were last looked at.
+    /// The configuration digest of the VIP's owner when the certificates were last read.
     var ownersDigest: UInt64?
-    /// Between two looks at certificates that aren't used.
+    /// The interval at which rejected certificates are reread.
     static let patience = Duration.seconds(300)
-    /// Then they are looked at again, although they didn't change.
+    /// When rejected certificates are next reread, even if unchanged.
     var looksAgainAt = Instant(nanoseconds: 0)
-    /// Operators who wait to hear what came of it.
+    /// The operators' requests that wait for the reload's result.
     var tickets: [AdminTicket] = []
     /// How often an operator has asked for a reload.
     var requested = 0
@@ -55,13 +55,13 @@ extension Runtime {
         load(.file, now: now)
     }
 
-    /// The same through the status port.
+    /// A reload that was requested through the status port.
     func reload(for ticket: AdminTicket, now: Instant) {
         reloading.tickets.append(ticket)
         reload(now: now)
     }
 
-    /// Has it done as soon as the loader can.
+    /// Queues a job for the loader.
     func load(_ work: Reloading.Work, now: Instant) {
         reloading.waiting.insert(work)
         loadNext(now: now)
@@ -110,7 +110,7 @@ extension Runtime {
         case .candidate(let session, let result): useCandidate(result, of: session, now: now)
         case .sameCertificates: noteCertificates()
         case .refusedCertificates(let problems): refuseCertificates(problems)
-        // Asked for again meanwhile, perhaps with the file as it was before it changed.
+        // Another reload was requested meanwhile, so this result may be out of date.
         case _ where reloading.waiting.contains(.file): break
         case .refused(let problems): refuseReload("the file is not valid: \(problems)", now: now)
         case .read(let fresh, let prepared): apply(fresh, prepared, now: now)
@@ -170,15 +170,16 @@ extension Runtime {
         status.access = configuration.statusAccess
         let rest =
             reloading.awaitsRestart.isEmpty
-            ? "" : "; changed too, but only after a restart: \(reloading.awaitsRestart.joined(separator: ", "))"
+            ? ""
+            : "; these changes take effect only after a restart: \(reloading.awaitsRestart.joined(separator: ", "))"
         let isProposal = vips.differs && fresh.nodes.count > 1
-        let proposal = isProposal ? "; the VIPs change once most nodes have this file" : ""
+        let proposal = isProposal ? "; the VIPs change once a majority of the nodes has this file" : ""
         reloading.loader.describe { [before, shown] in
             before.changes(to: shown) + rest + proposal
         }
     }
 
-    /// Puts in use what the loader has made. The cluster may have agreed on other members and VIPs since it began.
+    /// Swaps in the loader's result, but keeps the agreed members and VIPs, which may have changed since it began.
     func use(_ fresh: Configuration, statusTLS: TLSServer?) {
         var fresh = fresh
         fresh.keepAgreed(of: configuration)
@@ -186,10 +187,10 @@ extension Runtime {
         (configuration, status.tls) = (fresh, statusTLS)
     }
 
-    /// What concerns the other nodes, too.
+    /// Applies the settings that involve other nodes: gossip keys, members and VIPs.
     private func propose(_ fresh: Configuration) {
         rekey(fresh)
-        // A file that leaves this node out says nothing of where it is.
+        // If the file omits this node, keep its current entry.
         let own = configuration.nodes[me.index]
         reloading.nodes = fresh.nodes + (fresh.index(of: own.id) == nil ? [own] : [])
         vips.file = fresh.vips
@@ -205,7 +206,7 @@ extension Runtime {
             now: now)
     }
 
-    /// Gossip goes on with the new keys from here on: none of it is lost as long as each node knows what the others sign with.
+    /// Switches gossip to the new keys. No datagram is lost as long as each node has the keys that the others sign with.
     private func rekey(_ fresh: Configuration) {
         let keys = fresh.gossip.keys
         guard configuration.takesKeys(of: fresh) else { return }

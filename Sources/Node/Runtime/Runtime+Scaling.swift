@@ -1,12 +1,12 @@
-// Runtime+Scaling: once a second, what each backend's load asks for. Every node looks, so that a new leader knows what came
-// before it; the leader alone tells the cluster.
+// Runtime+Scaling: computes each backend's desired number of servers once a second. Every node does so, which gives a new leader
+// the load history, but only the leader proposes changes.
 
 import Gossip
 import Proxy
 import NodeReport
 
 extension Runtime {
-    /// Why a backend's number of servers isn't decided now; nil: nothing stands against it.
+    /// Why autoscaling of a backend is paused; nil: it isn't.
     func scalingProblem(_ backend: Int, now: Instant) -> String? {
         if !core.hasQuorum(now: now) { return "no quorum" }
         let version = Command.scale(backend: "", nil).wireVersion
@@ -16,17 +16,17 @@ extension Runtime {
             }
             let told = former.map { member in
                 let id = configuration.nodes[member.index].id
-                return core.wireVersion(of: member).map { "\(id) speaks \($0)" } ?? "\(id) hasn't said what it speaks"
+                return core.wireVersion(of: member).map { "\(id) speaks \($0)" } ?? "\(id) hasn't reported its version"
             }
-            return "it takes wire version \(version) on every node: \(told.joined(separator: ", "))"
+            return "it needs wire version \(version) on every node: \(told.joined(separator: ", "))"
         }
-        if servers.panics[backend] != nil { return "so few servers are up that verdicts are ignored" }
-        // Any of them may have the traffic.
+        if servers.panics[backend] != nil { return "so few servers are up that health checks are ignored" }
+        // Any live node may be carrying the traffic.
         let stale = core.peerStatus(now: now).filter(\.isAlive).map(\.member).filter { member in
             overview.metrics.whole(of: member.index).map { $0.age(now: now) > ClusterMetrics.freshFor } ?? true
         }
         guard stale.isEmpty else {
-            return "no fresh metrics of \(stale.map { configuration.nodes[$0.index].id }.joined(separator: ", "))"
+            return "no recent metrics from \(stale.map { configuration.nodes[$0.index].id }.joined(separator: ", "))"
         }
         return nil
     }
@@ -44,7 +44,7 @@ extension Runtime {
                 scaling[backend.name] = nil
                 continue
             }
-            // One that has just come is in the next metrics.
+            // A new backend has no load until the next sample.
             guard let load = loads[backend.name] else { continue }
             var decision = scaling[backend.name] ?? ScalingDecision()
             defer { scaling[backend.name] = decision }
@@ -68,7 +68,7 @@ extension Runtime {
         return servers.backends[backend].count { $0.health == .up && $0.admin == .ready && !$0.isBackup }
     }
 
-    /// As leader: what the file doesn't scale any more is no business of the cluster either.
+    /// On the leader, removes the scaling records of backends that no longer have `autoscale`.
     private func forgetScaling(now: Instant) {
         guard core.role == .leader else { return }
         if core.table.scalings.isEmpty { return }
@@ -78,7 +78,7 @@ extension Runtime {
         }
     }
 
-    /// What the status says of it; nil for a backend that isn't scaled.
+    /// A backend's autoscaling state for the status; nil without `autoscale`.
     func autoscale(_ backend: Int, now: Instant) -> StatusReport.Autoscale? {
         let name = configuration.backends[backend].name
         guard let rules = configuration.backends[backend].autoscale else { return nil }

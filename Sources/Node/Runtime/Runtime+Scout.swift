@@ -1,5 +1,5 @@
-// Runtime+Scout: what the control thread has to do with the scout beside servers' verdicts: it says how one ended, hears where names lead, and
-// takes in again what was left out.
+// Runtime+Scout: handles crashes and DNS answers of the scout (the process that runs checks, lookups and certificate orders), and
+// re-enables quarantined work.
 
 import Gossip
 import Proxy
@@ -11,16 +11,16 @@ extension Runtime {
         takeNames(now: now)
     }
 
-    /// For an operator.
+    /// Re-enables a quarantined check, lookup or order at an operator's request.
     func retry(_ name: String, _ ticket: AdminTicket, now: Instant) {
         let found = scout.retry(name)
         if found.isEmpty {
             let known = scout.leftOut.works.isEmpty ? "nothing" : scout.leftOut.works.joined(separator: ", ")
             return status.answer(
-                ticket, status: 404, text: "this node doesn't leave out \(name.printable); it leaves out \(known)",
+                ticket, status: 404, text: "\(name.printable) isn't quarantined on this node; quarantined: \(known)",
                 now: now.nanoseconds)
         }
-        let text = "taken in again: \(found.joined(separator: ", "))"
+        let text = "re-enabled: \(found.joined(separator: ", "))"
         log.add(.admin, text)
         status.answer(ticket, status: 200, text: text, now: now.nanoseconds)
     }

@@ -1,8 +1,8 @@
 // Runtime+Servers: tells workers and checks which servers there are and which of them are usable.
 //
-// Once a turn, at its end, whatever happened in it. What changed of a server is told of that server alone: with a thousand
-// of them the whole table costs a millisecond, and changes may come by the hundred each second. The whole is told when
-// servers come or go, and when one server's change means something for others (panics, reloads).
+// This happens once, at the end of each turn. A change to one server updates only its entry: rebuilding a table of a thousand servers
+// costs a millisecond, and there may be hundreds of changes a second. The whole table is rebuilt when servers are added or removed,
+// and when one server's change affects others (panic mode, reloads).
 
 import Gossip
 import Proxy
@@ -11,7 +11,7 @@ import NodeConfiguration
 /// Servers, or this node's view of them, that changed since workers and checks were last told.
 enum StaleServers: Equatable {
     case all
-    /// As the list of servers has them now.
+    /// Positions in the current server list.
     case some(Set<ServerList.Position>)
 
     static let none = StaleServers.some([])
@@ -23,14 +23,14 @@ enum StaleServers: Equatable {
     }
 }
 
-/// What has been published of servers to workers and checks.
+/// The server state that was last published to workers and checks.
 struct PublishedServers {
     var table = ServerTable(version: 0, backends: [])
-    /// Beside those that the file and the cluster name.
+    /// Previous servers that stay in use after a reload.
     var held = HeldServers()
-    /// Of whom they are told at the end of the turn.
+    /// The servers to publish at the end of the turn.
     var stale = StaleServers.all
-    /// Backends whose verdicts are ignored, as was told.
+    /// The backends whose panic mode was logged.
     var panicking: Set<String> = []
 }
 
@@ -42,7 +42,7 @@ extension Runtime {
 
     func tellServers(now: Instant) {
         guard published.stale != .none else { return }
-        // Held servers stand among a backend's own.
+        // Held servers are mixed into a backend's entries, so they need a full rebuild.
         if case .some(let positions) = published.stale, published.held.byBackend.isEmpty, canary.candidate == nil {
             published.table.version += 1
             for position in positions {
@@ -63,7 +63,7 @@ extension Runtime {
         tellPanics()
     }
 
-    /// What workers are to be told of these servers.
+    /// Builds the workers' table for these servers.
     func freshTable(of servers: ServerList) -> ServerTable {
         let table = servers.table(version: published.table.version + 1, isOutHere: isOutHere)
         return published.held.complete(table, of: servers, answers: names.answers)

@@ -1,13 +1,13 @@
-// Runtime+Shortages: what the data plane runs out of, told once a second: places, descriptors, the access log's file.
+// Runtime+Shortages: logs when the data plane runs out of connection slots or file descriptors, or can't write the access log.
 //
 // An event when it begins and one when it has been over for a while: a node at its limit would otherwise fill the
 // list with one event per pause.
 
 import Proxy
 
-/// What was told of the data plane's shortages, and when.
+/// The data plane's shortages as last logged.
 struct Shortages {
-    /// How long nothing must have been short before that is told.
+    /// How long a shortage must be over before its end is logged.
     static let calmSeconds = 10
 
     private var pauses = 0
@@ -16,7 +16,7 @@ struct Shortages {
     private var calm = 0
     private var logProblem: String?
 
-    /// What there is to tell now, called once a second.
+    /// Returns the events for what changed. Called once a second.
     mutating func news(_ totals: Tally<WorkerMetric>, logProblem problem: String?) -> [(text: String, isOver: Bool)] {
         var news: [(text: String, isOver: Bool)] = []
         let all = totals[.acceptPausesSystem] + totals[.acceptPausesFull]
@@ -42,19 +42,19 @@ struct Shortages {
         return news
     }
 
-    /// That fewer clients are let in than the file says, for want of open files; nil when they aren't.
+    /// A warning that the limit on open files allows fewer clients than configured; nil if it doesn't.
     static func clientLimit(configured: Int, _ dataPlane: DataPlane) -> String? {
         let servable = dataPlane.connectionsServable
         guard servable < configured else { return nil }
         return
-            "each worker lets in \(servable) clients at a time, not the \(configured) of limits.connections: this process "
-            + "may open too few files to serve more; raise its limit (LimitNOFILE, ulimit -n)"
+            "each worker accepts \(servable) clients at a time, not the \(configured) of limits.connections: the limit "
+            + "on open files is too low; raise it (LimitNOFILE, ulimit -n)"
     }
 
     private static func reason(_ totals: Tally<WorkerMetric>, since last: Shortages) -> String {
         totals[.acceptPausesFull] > last.pausesFull
-            ? "no new connections are accepted for a moment: a worker has as many as it may have (limits.connections, ulimit -n)"
-            : "no new connections are accepted for a moment: descriptors or memory are used up (see ulimit -n)"
+            ? "no new connections are accepted for a moment: a worker has reached its connection limit (limits.connections, ulimit -n)"
+            : "no new connections are accepted for a moment: out of file descriptors or memory (see ulimit -n)"
     }
 }
 

@@ -16,7 +16,7 @@ import NodeFence
 /// What a node is put together from.
 struct RuntimeParts: ~Copyable {
     let configuration: Configuration
-    /// As the file names them.
+    /// The nodes as listed in the file.
     let fileNodes: [Configuration.NodeEntry]
     let me: MemberID
     let boot: UInt64
@@ -37,7 +37,7 @@ struct RuntimeParts: ~Copyable {
 }
 
 extension Runtime {
-    /// - Parameter former: this process's life before, if it ended by a fault.
+    /// - Parameter former: the previous run of this process, if it crashed.
     /// - Throws: everything that keeps this node from starting, with remedies.
     static func start(
         _ configuration: Configuration, node: String, after former: PreviousRun?
@@ -85,9 +85,9 @@ extension Runtime {
 
         if let snapshot = storage.recovered.snapshot, !BackendTable.isReadable(snapshot.bytes) {
             throw RuntimeProblem(
-                description: "\(configuration.data): the snapshot was written by another version of triad and can't be "
-                    + "read by \(Version.text): run that version, or move the directory away, and the node rejoins empty "
-                    + "and gets everything from its peers")
+                description: "\(configuration.data): the snapshot was written by another version of Triad and can't be "
+                    + "read by \(Version.text): run that version, or move the directory away so that the node rejoins empty "
+                    + "and syncs from its peers")
         }
 
         let (roster, me) = seat(node, file, storage.recovered)
@@ -129,14 +129,14 @@ extension Runtime {
                 changes: changes, reporter: reporter, log: log, reactor: reactor))
     }
 
-    /// Who belongs to the cluster, as far as this node knows, and its own number.
+    /// The members as far as this node knows them, and its own member id.
     private static func seat(
         _ node: String, _ file: Configuration, _ recovered: RecoveredState
     ) -> (Roster, MemberID) {
         var recovered = recovered
         recovered.lastRoster = MembersFile.read(in: file.data)
         let (roster, me) = Roster.atStart(recovered, of: node, wanted: file.wantedNodes, timing: file.timing)
-        // A full disk is no reason not to start: then the file counts, as it did before there were rosters.
+        // A full disk must not prevent the start. Without the members file, the configuration file defines the members.
         if recovered.roster != nil {
             MembersFile.remove(in: file.data)
         } else if recovered.lastRoster != roster {
@@ -145,7 +145,7 @@ extension Runtime {
         return (roster, me)
     }
 
-    /// The file's address has to work; the cluster's may be another one that doesn't (`AddressFact`).
+    /// Fails only if the file's address can't be bound. A failure at the agreed address becomes a problem (`AddressFact`).
     private static func openGossip(
         _ file: Configuration, _ roster: Roster, me: MemberID, boot: UInt64, reactor: borrowing Reactor
     ) throws(RuntimeProblem) -> GossipSocket {
@@ -162,16 +162,16 @@ extension Runtime {
 }
 
 extension Configuration {
-    /// Of sites, in this process's memory.
+    /// Whether this process holds sites' private keys in memory.
     var hasPrivateKeys: Bool {
         !agreedCertificates.isEmpty || !certificates.isEmpty || !orderedSites.isEmpty
             || frontends.contains { $0.settings.tls != nil }
     }
 
-    /// The VIPs, on interfaces as the file calls them.
+    /// The VIPs, with the file's interface names.
     var fenceAddresses: [FenceAddress] { fenceAddresses(\.interface) }
 
-    /// The same on a node's interfaces as its kernel calls them: `nft` knows no other names.
+    /// The VIPs, with the kernel's interface names on one node: `nft` knows no alternative names.
     func fenceAddresses(on me: MemberID) -> [FenceAddress] {
         fenceAddresses { vip in
             let name = interface(of: vip, on: me.index)
@@ -216,7 +216,7 @@ extension Configuration {
             sections: sectionDigests, leadership: leadershipRules, servers: serverIDs)
     }
 
-    /// The same for a node that knows no more than its file.
+    /// The core's configuration for a node without stored state.
     func clusterConfiguration(me: MemberID) -> ClusterConfiguration {
         let (roster, seat) = Roster.atStart(
             RecoveredState(), of: nodes[me.index].id, wanted: wantedNodes, timing: timing)
@@ -226,7 +226,7 @@ extension Configuration {
     var leadershipRules: LeadershipRules {
         LeadershipRules(
             fitnessHold: leadership.fitnessHold, preemptHold: leadership.preemptHold, priorities: nodes.map(\.priority),
-            // Whether all only vote, free seats have no say in.
+            // Unused member ids must not count when the core asks whether all nodes only vote.
             votesOnly: nodes.map { $0.votesOnly || $0.id.isEmpty })
     }
 }

@@ -1,7 +1,7 @@
-// Runtime+Status: this node's view of everything, as one value for the status port. Made when somebody asks.
+// Runtime+Status: builds this node's status report on request.
 //
-// The control thread fills in what doesn't grow with the number of servers or certificates. The reporter does the rest (ReportDraft), and makes
-// text of it.
+// The control thread fills in the parts that don't grow with the number of servers or certificates. The reporter thread adds the rest
+// (ReportDraft) and renders it.
 
 import Gossip
 import Proxy
@@ -10,8 +10,8 @@ import NodeConfiguration
 import NodeReport
 
 extension Runtime {
-    /// Answers those who ask the status port, and shows the page to those who look at it live. One round at a time: whoever asks
-    /// while the reporter is at work gets a later report, and any number of readers cost one of each view.
+    /// Answers status requests and refreshes the live page, one batch at a time. Requests that arrive while the reporter is busy
+    /// join the next batch, and each view is rendered once however many clients ask for it.
     func answerViews(now: Instant) {
         if let denial = status.takeDenials(now: now.nanoseconds) { log.add(.denied, denial, level: .warning) }
         for view in status.takeViews(where: \.isBrief) {
@@ -39,12 +39,12 @@ extension Runtime {
             hasServers: servers.backends.contains { !$0.isEmpty }, outage: unserved)
     }
 
-    /// Why no server of a backend answers clients. That all fail everybody is known by metrics, a second later.
+    /// Why no server of a backend answers clients. Servers that fail every request show in the metrics a second later.
     private var unserved: String? {
         servers.outage(used: configuration.backendsInUse, held: Set(published.held.byBackend.keys)) ?? overview.unserved
     }
 
-    /// What `ReportDraft` begins with.
+    /// The control thread's part of the report, which `ReportDraft` completes.
     private func report(now: Instant) -> StatusReport {
         let leader = core.knownLeader(now: now)
         var report = StatusReport(
@@ -105,7 +105,7 @@ extension Runtime {
         return String(repeating: "0", count: 16 - digits.count) + digits
     }
 
-    /// Asking whether an election could be won is what a follower does that hears no leader.
+    /// A pre-candidate is shown as a follower: it only asks whether it could win an election.
     private func shown(_ role: Role) -> String { role == .preCandidate ? Role.follower.rawValue : role.rawValue }
 
     private func nodes(now: Instant) -> [StatusReport.Peer] {
@@ -135,7 +135,7 @@ extension Runtime {
         return nodes.sorted { $0.id < $1.id }
     }
 
-    /// Told of the same index, and another state: never, unless something is broken.
+    /// Whether a member reports a different state at the same log index, which indicates a bug or corruption.
     func disagrees(_ member: MemberID) -> Bool {
         guard let word = overview.metrics.whole(of: member.index)?.metrics, word.stateDigest > 0 else { return false }
         return word[.stateIndex] == core.appliedIndex && word.stateDigest != core.table.digest
@@ -159,7 +159,7 @@ extension Runtime {
         configuration.vips.isEmpty ? nil : condition?.hasGate
     }
 
-    /// `auto` is as good as the weakest of the nodes that are there: any of them may be the next owner.
+    /// The effective fencing mode. `auto` is as strong as the weakest live node, since any of them may be the next owner.
     private func fencing(now: Instant) -> String? {
         guard !configuration.vips.isEmpty else { return nil }
         guard configuration.fencing == .auto else { return configuration.fencing.rawValue }
@@ -194,7 +194,7 @@ extension Configuration {
 }
 
 extension Summary.Condition {
-    /// What is amiss, in the status' words.
+    /// The reasons why the node is unfit, as the status names them.
     var unfit: [String] {
         (answersClients ? [] : ["clients"]) + (reachesGateway ? [] : ["gateway"]) + (reach < 2 ? ["servers"] : [])
     }

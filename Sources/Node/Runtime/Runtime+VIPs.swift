@@ -1,4 +1,4 @@
-// Runtime+VIPs: proposes the file's VIPs, and has core, fence and the watch of links go by those that were agreed on (`AgreedVIPs`).
+// Runtime+VIPs: proposes the file's VIPs, and passes the agreed ones (`AgreedVIPs`) to the core, the fence and the link watch.
 
 import Gossip
 import NodeConfiguration
@@ -26,7 +26,7 @@ extension Runtime {
         }
     }
 
-    /// Those whose files name the same as this one's, by what they have said since the last change: an older word would undo it.
+    /// The nodes whose files have the same VIPs as this node's. Summaries from before the last change are ignored: they would undo it.
     private func nodesWantingOwnVIPs(now: Instant) -> [MemberID] {
         let peers = core.peerStatus(now: now).filter {
             $0.isAlive && $0.applied ?? 0 >= vips.index && vips.wanted.isNamed(by: $0.sections)
@@ -34,7 +34,7 @@ extension Runtime {
         return peers.map(\.member) + [me]
     }
 
-    /// The VIPs may be others, or be elsewhere on this machine.
+    /// Applies a change of the VIPs or of their interfaces.
     func followVIPs(now: Instant) {
         configuration.vips = vips.inUse(interfaces: configuration.nodes[me.index].interfaces)
         let addresses = configuration.fenceAddresses(on: me)
@@ -46,7 +46,7 @@ extension Runtime {
         page.isStale = true
         if !addresses.isEmpty {
             if fence == nil { startFence(addresses, now: now) }
-            // Another owner would answer.
+            // If another node owns the VIPs, it would answer the probe.
             let isAsking = core.owner(now: now).map { $0 == me } ?? true
             fence?.use(addresses, new: isAsking ? unownedVIPs : [])
         }
@@ -66,7 +66,7 @@ extension Runtime {
         fence?.inquire(unownedVIPs)
     }
 
-    /// Once a second: a fence would keep the last VIP from whoever is to have it on this machine.
+    /// Stops the fence when no VIP is left: it would remove the last VIP if another program on this machine added it.
     func endIdleFence(now: Instant) {
         guard fence != nil, !core.needsFence else { return }
         fence?.finish()
@@ -89,12 +89,12 @@ extension Runtime {
 }
 
 extension Configuration {
-    /// Why this node can't have VIPs that a file has and the one in use hasn't; nil: it can.
+    /// Why this node can't set up the VIPs that `fresh` adds; nil: it can.
     func vipProblem(in fresh: Configuration, on me: MemberID) -> String? {
         guard let place = fresh.index(of: nodes[me.index].id) else { return nil }
         let known = fenceAddresses(on: me)
         let new = fresh.fenceAddresses(on: MemberID(place)).filter { !known.contains($0) }
-        // The first one needs capabilities and programs, too.
+        // The first VIP also needs capabilities and the fence's tools.
         let problems = known.isEmpty ? FencePreflight.check(vips: new, gate: gateUse) : FencePreflight.problems(of: new)
         return problems.first(where: \.isFatal)?.text
     }

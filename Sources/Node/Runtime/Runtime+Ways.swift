@@ -1,4 +1,4 @@
-// Runtime+Ways: why this node and another one don't hear each other, and why clients don't reach one, in words.
+// Runtime+Ways: explains why two nodes don't hear each other, and why clients can't reach a node.
 //
 // Each end knows a part of it, so the nodes tell each other whom they don't hear and why (`NodePlace.deafTo`), and which of
 // their VIPs' interfaces fail (`NodePlace.linkFaults`).
@@ -18,8 +18,8 @@ extension Runtime {
         }
     }
 
-    /// Whom this node doesn't hear and why, for the others to know: for each member 0 (it is heard), a reason for refusing it
-    /// and one, or 15 (nothing comes). Of a member that runs twice, one is heard and the other refused for its boot.
+    /// The members that this node doesn't hear, packed for its peers. Per member: 0 (heard), a `DropReason` plus one, or 15
+    /// (nothing arrives). A member that runs twice gets `oldBoot`, although one of its machines is heard.
     func deafTo(now: Instant) -> UInt64 {
         guard startedAt.duration(to: now) > PeerFact.settlingTime else { return 0 }
         return configuration.members.reduce(0) { all, member in
@@ -32,7 +32,7 @@ extension Runtime {
         }
     }
 
-    /// Once a second: an event when something begins to keep gossip from being sent.
+    /// Logs each new gossip send error. Called once a second.
     func tellSendProblems(now: Instant) {
         let found =
             network.hasOwnAddress
@@ -61,7 +61,7 @@ extension Runtime {
             + (isOwner ? "; it keeps the VIP until another node can serve them" : "")
     }
 
-    /// What keeps a node from being fit to lead, in the status' words.
+    /// The reasons why a node is unfit to lead, as the status names them.
     func unfit(_ member: MemberID, _ condition: Summary.Condition?, now: Instant) -> [String] {
         let words = condition?.unfit ?? []
         return linkFaults(of: member, now: now) == 0 ? words : ["link"] + words.filter { $0 != "clients" }

@@ -1,9 +1,9 @@
 // Runtime: one running node. The control thread's loop, and the shell around the cluster core.
 //
-// It owns everything the control thread touches: the core, the gossip socket, the fence's link, storage's results,
-// checks, the status port, and the data plane's front door. Nothing here waits: disk is the storage thread's,
-// requests are the workers', the address is the fence's. Each turn of the loop takes in what
-// happened, carries out the core's effects in order, and sleeps until the next deadline.
+// It owns everything that the control thread touches: the core, the gossip socket, the links to fence and scout, storage results,
+// the status port, and the handle of the data plane. Nothing here blocks: the storage thread writes to disk, the workers serve
+// requests, and the fence process adds and removes the VIP. Each turn of the loop handles events, carries out the core's effects in
+// order, and sleeps until the next deadline.
 //
 //   Runtime+Start.swift    from a configuration to a running node, or the reason why not
 //   Runtime+Gossip.swift   datagrams
@@ -16,8 +16,8 @@
 //   Runtime+Listeners.swift whether every frontend accepts clients
 //   Runtime+Links.swift    whether clients, the others and the gateway can be reached
 //   Runtime+Scaling.swift  how many servers backends should have
-//   Platforms/             has clouds lead the VIPs here
-//   Runtime+Overview.swift what the nodes tell each other of their work
+//   Platforms/             has cloud platforms route the VIPs to this node
+//   Runtime+Overview.swift the metrics and events that nodes exchange
 
 import CLinux
 import Glibc
@@ -49,12 +49,12 @@ enum ControlToken {
     static let changes: UInt8 = 17
 }
 
-/// A node that can't start or go on, in words with the remedy.
+/// Why a node can't start or continue, with the remedy.
 struct RuntimeProblem: Error, CustomStringConvertible {
     var description: String
 }
 
-/// What this node counts of its own doings, for status and metrics.
+/// This node's election and storage counters, for status and metrics.
 struct NodeTally {
     var elections = StatusReport.Elections()
     var storage = StatusReport.Storage()
@@ -66,16 +66,16 @@ struct NodeTally {
 final class Runtime {
     let version = Version.text
     var configuration: Configuration
-    /// Of this process; changes that need another one are refused on reload.
+    /// Fixed for the life of the process.
     let me: MemberID
     var boot: UInt64
-    /// The latest boot of this node that it knows of: its disk's before this start, or one that the others have told.
+    /// The latest earlier boot that this node knows of, from its disk or from its peers.
     var knownBoot: UInt64
     let reactor: Reactor
     let startedAt: Instant
 
     var core: Member
-    /// For this process's next life.
+    /// The lease promises that must survive a crash of this process.
     var promises = PromiseMemory()
     var gossip: GossipSocket
     let storage: Storage
@@ -88,7 +88,7 @@ final class Runtime {
     var network: NetworkView
     /// Checks servers, looks names up, and orders certificates.
     var scout: ScoutLink
-    /// nil: none is configured, or this process may not ask it.
+    /// nil: no gateway is configured, or this process may not send pings.
     var gateway: GatewayProbe?
     var names = Names()
     /// Why this node can't make the checks of type "icmp", if there are any.
@@ -99,33 +99,33 @@ final class Runtime {
     let reporter: Reporter
     var log: EventLog
     var page: PageState
-    /// Everybody's metrics and events.
+    /// The metrics and events of all nodes.
     var overview: Overview
 
     /// Servers in use, as of the core's table.
     var servers: ServerList
-    /// What workers and checks know of them.
+    /// The server state that workers and checks have.
     var published = PublishedServers()
-    /// By backend: what its load asks for.
+    /// The autoscaling state, by backend.
     var scaling: [String: ScalingDecision] = [:]
     var shortages = Shortages()
     var refusals = RefusalWatch()
     var listeners = ListenerNews()
-    /// The operator's, for events.
+    /// Runs the operator's `notify` command.
     let command = EventCommand()
-    /// Where they lead the VIPs.
+    /// The cloud platforms that route the VIPs to this node.
     var platforms = Platforms()
     var service: ServiceNotifier
-    /// As of the last look, once a second.
+    /// Whether the workers responded at the last check, once a second.
     var answersClients = true
     var tally = NodeTally()
     var turns = TurnMeter()
     var tickets: TicketSharing
     let certificateWatch: CertificateWatch
-    /// Those that the cluster has agreed on.
+    /// The certificates that the cluster has agreed on.
     let certificates: CertificateStore
     let operations = CertificateOperations<AdminTicket>()
-    /// Of the configuration that all nodes have.
+    /// Runs cluster-wide configuration changes.
     let changes: Changes
     let joinServer: JoinServer
     var changeControl = ChangeControl()
@@ -184,7 +184,7 @@ final class Runtime {
         followChanges(now: parts.now)
     }
 
-    /// Begins to ask the configured gateway, and no other any more.
+    /// Replaces the gateway probe with one for the configured gateway.
     func openGateway(now: Instant) {
         if let gateway {
             reactor.unregister(gateway.descriptor)
@@ -201,12 +201,12 @@ final class Runtime {
         } catch {
             log.log(
                 .warning,
-                "leadership.gateway: no echo can be sent (\(error)); the gateway is ignored until you \(EchoSocket.remedy)"
+                "leadership.gateway: can't send ICMP echoes (\(error)); the gateway is ignored until you \(EchoSocket.remedy)"
             )
         }
     }
 
-    /// Checks of type "icmp" need sockets that not every process may have: better said at once than found out.
+    /// Warns at once if checks of type "icmp" are configured and this process may not open their sockets.
     func tryEchoes() {
         let before = echoProblem
         echoProblem = configuration.echoProblem()
@@ -230,7 +230,7 @@ final class Runtime {
             let count = reactor.wait(timeoutMs: timeoutMs(from: end))
             for index in 0..<count {
                 let (token, readiness) = reactor.event(at: index)
-                // Never older than what it brings: a promise made too early would end too early.
+                // The time must not precede the event, or a lease promise based on it would expire too early.
                 let now = Self.now()
                 turns.begin(at: now)
                 dispatch(token, readiness, now: now)
@@ -246,8 +246,8 @@ final class Runtime {
         let (span, computed) = (turn.span / 1_000_000, turn.computed / 1_000_000)
         log.log(
             .warning,
-            "this node's heartbeats waited for \(span) ms; its control thread computed for \(computed) ms of it"
-                + (computed < span / 2 ? ", and had no processor for the rest" : ""))
+            "this node's heartbeats were delayed by \(span)ms; its control thread computed for \(computed)ms of that"
+                + (computed < span / 2 ? ", and waited for a CPU for the rest" : ""))
     }
 
     private func dispatch(_ token: Token, _ readiness: Readiness, now: Instant) {
@@ -274,7 +274,7 @@ final class Runtime {
         }
     }
 
-    /// Whatever time alone brings.
+    /// Runs the timers that are due.
     private func elapse(now: Instant) {
         if now >= nextWallClock {
             nextWallClock = now.advanced(by: .seconds(1))
@@ -311,7 +311,7 @@ final class Runtime {
         elapseCanaryPath(now: now)
     }
 
-    /// What the turn's events led to, done once for all of them.
+    /// Does the work that the turn's events caused, once for all of them.
     private func settle(now: Instant) {
         agreeOnVIPs(now: now)
         tellLinks(now: now)
@@ -322,7 +322,7 @@ final class Runtime {
         writeDocuments(now: now)
         settleChanges(now: now)
         tellServers(now: now)
-        // Before the views, of which a stream of events begins with the new ones: it gets each once.
+        // Publish before answering views: a new event stream starts with these events, and must get each only once.
         publishEvents(now: now)
         answerViews(now: now)
     }
@@ -349,7 +349,7 @@ final class Runtime {
     func feed(_ event: Event, now: Instant) {
         if let left = core.leaseRemaining(now: now) { overview.tenure.noteLease(left) }
         core.step(event, now: now)
-        // Before anything is sent: what others rely on must outlive a fault of this process.
+        // Save the promises before anything is sent: they must survive a crash of this process.
         promises.keep(core.promises)
         while let effect = core.nextEffect() { carryOut(effect, now: now) }
         noteRole()
@@ -453,7 +453,7 @@ final class Runtime {
             fenceNews.gateProblem = isUsable ? nil : reason
             log.log(
                 isUsable ? .info : .warning,
-                isUsable ? "the kernel's gate stands before the VIP" : "no gate before the VIP: \(reason)")
+                isUsable ? "the nftables gate protects the VIP" : "no nftables gate for the VIP: \(reason)")
             feed(.fence(.gate(isUsable: isUsable)), now: now)
         case .held: feed(.fence(.held), now: now)
         case .dropped(let order, _, let cause):
@@ -467,7 +467,7 @@ final class Runtime {
             feed(.fence(.recovered), now: now)
         case .warning(let text): log.log(.warning, text)
         case .contested(let text):
-            // Where a platform leads a VIP, it answers for all addresses of its network.
+            // A cloud platform's network answers ARP for every address, which is no conflict.
             if !configuration.hasPlatform, let text = fenceNews.note(contest: text, now: now) {
                 log.add(.vipContested, text, level: .error)
             }
@@ -475,7 +475,7 @@ final class Runtime {
         case .died(let text):
             log.add(.fenceDied, text, level: .error)
             handle(.lost(reason: "the fence was restarted"), now: now)
-            // Nobody renews the address any more; it says nothing about orders.
+            // The address is no longer renewed. Order 0 acknowledges no order.
             feed(.fence(.dropped(order: 0)), now: now)
         }
     }

@@ -1,8 +1,8 @@
-// ServiceNotifier: what systemd is told of this process (sd_notify(3)): that it is ready, reloads or stops, how it is in a
-// line, and that it is alive (`WatchdogSec=`). Without NOTIFY_SOCKET it does nothing.
+// ServiceNotifier: notifies systemd (sd_notify(3)) that the process is ready, reloading or stopping, and sends a status line and
+// watchdog pings (`WatchdogSec=`). Without NOTIFY_SOCKET it does nothing.
 //
-// The watchdog's word comes from the control thread's own loop, and only while the workers answer, too: a node that hangs
-// is killed and started again by systemd. Control thread only; a send never waits.
+// The control thread's loop sends the pings, and only while the workers respond, so systemd kills and restarts a node that hangs.
+// Control thread only; sending never blocks.
 
 import CLinux
 import Glibc
@@ -12,14 +12,14 @@ import NodeBase
 
 struct ServiceNotifier {
     enum Limit {
-        /// Messages that wait because the socket took none.
+        /// The number of messages that are queued while the socket is full.
         static let pending = 8
         static let retry = Duration.milliseconds(100)
     }
 
-    /// -1: there is nobody to tell.
+    /// -1: there is no notification socket.
     private let descriptor: Int32
-    /// Between two signs of life; nil: none are asked for.
+    /// The interval between watchdog pings; nil: the watchdog is off.
     let watchdogInterval: Duration?
     private var nextSign: Instant
     private var status = ""
@@ -38,7 +38,7 @@ struct ServiceNotifier {
         descriptor = clinux_connect_unix_datagram(path)
         let isMine = environment("WATCHDOG_PID").map { $0 == String(process) } ?? true
         let microseconds = environment("WATCHDOG_USEC").flatMap { Int64($0) }
-        // Three signs in the time that systemd waits for one.
+        // Three pings per watchdog timeout.
         watchdogInterval = microseconds.flatMap { isMine && $0 > 0 ? .microseconds($0 / 3) : nil }
     }
 
@@ -48,7 +48,7 @@ struct ServiceNotifier {
         return nextSign
     }
 
-    /// It serves, or has taken over a changed file or refused it.
+    /// Call it when the node starts serving, and when a reload has finished or failed.
     mutating func ready() { say("READY=1") }
 
     mutating func reloading() {
@@ -57,22 +57,22 @@ struct ServiceNotifier {
         say("RELOADING=1\nMONOTONIC_USEC=\(Int(now.tv_sec) * 1_000_000 + Int(now.tv_nsec) / 1000)")
     }
 
-    /// - Parameter within: how long the stop may take, however long systemd would wait.
+    /// - Parameter within: how long the stop may take; it extends systemd's timeout.
     mutating func stopping(within: Duration) {
-        // Who waits for the end would wait in vain for a process that starts itself again.
+        // Disable the restart after a crash: systemd is waiting for the process to exit.
         clinux_faults_finish()
         say("STOPPING=1\nEXTEND_TIMEOUT_USEC=\(Int(within.milliseconds) * 1000)")
     }
 
-    /// A line for `systemctl status`; told when it changed.
+    /// Sends the line for `systemctl status`, if it changed.
     mutating func tell(_ text: String) {
         guard text != status else { return }
         status = text
         say("STATUS=\(text)")
     }
 
-    /// Says what waits, and that the process lives, when it is time to.
-    /// - Parameter isHealthy: false keeps the sign of life back.
+    /// Sends queued messages and the watchdog ping when they are due.
+    /// - Parameter isHealthy: false suppresses the ping.
     mutating func elapse(now: Instant, isHealthy: Bool) {
         guard let deadline, now >= deadline else { return }
         nextSign = now.advanced(
@@ -100,10 +100,10 @@ struct ServiceNotifier {
 extension Runtime {
     /// A line for `systemctl status`.
     func serviceStatus(now: Instant) -> String {
-        if moves.current?.thenExit ?? false { return "stops" }
-        let owns = core.holdsAddress ? " and has the VIP" : ""
-        if core.role == .leader { return "leads term \(core.term)\(owns)" }
-        guard let leader = core.knownLeader(now: now) else { return "hears no leader" }
-        return "follows \(configuration.nodes[leader.index].id)"
+        if moves.current?.thenExit ?? false { return "stopping" }
+        let owns = core.holdsAddress ? ", owns the VIP" : ""
+        if core.role == .leader { return "leader in term \(core.term)\(owns)" }
+        guard let leader = core.knownLeader(now: now) else { return "no leader" }
+        return "follower of \(configuration.nodes[leader.index].id)"
     }
 }

@@ -1,8 +1,8 @@
-// TicketSharing: the keys of TLS tickets that all nodes have, so that clients resume their sessions at the next leader.
+// TicketSharing: shares TLS session ticket keys among the nodes, so that clients can resume their sessions after a failover.
 //
-// The leader makes them at random and tells them to each node, sealed for that node's process (`KeyExchange`). They are in memory
-// only. A new leader goes on with those it has. Three are known: nodes don't change them at the same moment, and a client comes
-// back with a ticket of the last one. A cluster that was started anew has new keys, and its clients make whole handshakes.
+// The leader generates the keys and sends them to each node, encrypted for that node's process (`KeyExchange`). They exist only in
+// memory, and a new leader keeps those it has. There are three keys, because nodes don't rotate at the same moment and clients return
+// with tickets of the previous key. After a restart of the whole cluster, clients need full handshakes.
 
 import Gossip
 import Proxy
@@ -10,7 +10,7 @@ import NodeConfiguration
 import NodeReport
 
 struct TicketSharing {
-    /// A ticket is good for as long (`TLSLimits.ticketSeconds`), so none of its keys goes before it.
+    /// Equal to a ticket's lifetime (`TLSLimits.ticketSeconds`), so that no key is dropped before its tickets expire.
     static let rotation = Duration.seconds(7_200)
 
     /// nil without OpenSSL.
@@ -18,7 +18,7 @@ struct TicketSharing {
     /// The previous key, the one that seals, and the next; at first only the second.
     private var keys: [TLSTicketKey]
     private var changedAt: Instant
-    /// The other nodes' processes, by index.
+    /// The public keys of the other nodes' processes, by member id.
     private var peers: [[UInt8]]
 
     /// - Parameter ring: what frontends take the keys from.
@@ -37,10 +37,10 @@ struct TicketSharing {
         return true
     }
 
-    /// From now on these count for clients.
+    /// Makes the frontends use the current keys.
     func install(in ring: TLSTicketRing) { ring.replace(previous: keys[0], current: keys[1], next: keys[2]) }
 
-    /// What another node is told: this one's public key, and as leader the ticket keys, once the other's is known.
+    /// The note for a peer: this node's public key and, on the leader, the ticket keys once the peer's public key is known.
     func note(for member: MemberID, leads: Bool, now: Instant) -> TicketNote? {
         guard let exchange else { return nil }
         var note = TicketNote(publicKey: exchange.publicKey)
@@ -52,11 +52,11 @@ struct TicketSharing {
         return note
     }
 
-    /// Whether it comes from a process that this node doesn't know yet.
+    /// Whether the note comes from a process that this node doesn't know yet.
     func isNew(_ note: TicketNote, from member: MemberID) -> Bool { peers[member.index] != note.publicKey }
 
-    /// Takes in what another node told; true when there are new keys.
-    /// - Parameter leads: it is the leader, whose keys count.
+    /// Applies a peer's note. Returns true when the ticket keys changed.
+    /// - Parameter leads: the sender is the leader; only its keys are adopted.
     mutating func take(_ note: TicketNote, from member: MemberID, leads: Bool, now: Instant) -> Bool {
         peers[member.index] = note.publicKey
         guard leads, !note.sealed.isEmpty, let bytes = exchange?.open(note.sealed, from: note.publicKey) else {
@@ -80,7 +80,7 @@ extension Runtime {
         let leads = core.role == .leader
         if leads, tickets.rotate(now: now) { tickets.install(in: Configuration.tickets) }
         for index in configuration.nodes.indices where index != me.index {
-            // One of an earlier version would count it as garbage.
+            // A node of an earlier version would count the note as undecodable.
             guard overview.metrics.whole(of: index)?.metrics[.sharesTickets] == 1,
                 let note = tickets.note(for: MemberID(index), leads: leads, now: now)
             else { continue }
@@ -92,7 +92,7 @@ extension Runtime {
         let leads = core.knownLeader(now: now) == member
         let isNew = tickets.isNew(note, from: member)
         if tickets.take(note, from: member, leads: leads, now: now) { tickets.install(in: Configuration.tickets) }
-        // It has just started, and may be the next leader.
+        // Answer at once: the sender has just started and may be the next leader.
         guard isNew, core.role == .leader, let answer = tickets.note(for: member, leads: true, now: now) else { return }
         gossip.send(Bulletin.tickets(answer).encode(), to: member)
     }

@@ -1,8 +1,8 @@
-// UnackedBytes: whether clients have got everything that was written for them, asked before a planned move takes the VIP away.
+// UnackedBytes: checks that clients have acknowledged all data before a planned move takes the VIP away.
 //
-// A connection isn't over when the proxy has closed it: for a client on a slow line the kernel may hold megabytes for a minute.
-// The kernel's list of connections (sock_diag) knows. Reading it takes milliseconds on a busy machine, so a thread does that, which
-// ends with each look. The control thread asks; it never waits.
+// After the proxy closes a connection, the kernel may hold megabytes for a slow client for a minute. The kernel's socket list
+// (sock_diag) shows that. Reading it takes milliseconds on a busy machine, so a short-lived thread does it, and the control thread
+// polls the result.
 
 import Glibc
 import Gossip
@@ -12,31 +12,31 @@ import NodeFence
 
 /// A client whose connection was closed here, and who hasn't acknowledged everything.
 struct Recipient: Equatable, Sendable {
-    /// Names the connection and no later one.
+    /// The kernel's unique id of the connection.
     var cookie: [UInt8]
-    /// Something wasn't sent even once: the client's line is slow, or it has no room.
+    /// Some data is still unsent: the client's link is slow, or its receive window is full.
     var lacksBytes = false
-    /// The kernel has sent something again, or asked a client without room, and had no answer yet.
+    /// A retransmission or a zero-window probe is unanswered.
     var isAskedAgain = false
-    /// Who doesn't answer for so long is gone.
+    /// A client that doesn't respond for this long counts as gone.
     var patience = Duration.seconds(3)
 }
 
-/// When what is found means that a move may go on. Pure.
+/// Decides from the unacknowledged connections whether a move may continue. Pure.
 ///
-/// A client that took everything, or that is gone, is waited for no longer. A node that goes on serving new clients always has
-/// some who took the last bytes a moment ago; so once it was calm for a second, only those are left out who answer slowly.
+/// The move doesn't wait for clients that are gone. A node that still accepts clients always has some with their last bytes in
+/// flight, so the wait also ends when no client has been slow for a second.
 struct DeliveryWait: Sendable {
     private struct Client {
         var foundAt: Instant
         var silentSince: Instant?
     }
 
-    /// What is on its way over an ordinary line arrives by then, also when it was lost once.
+    /// Data in flight on an ordinary link arrives within this time, even with one retransmission.
     static let arrival = Duration.seconds(1)
 
     private var known: [[UInt8]: Client] = [:]
-    /// Since when nobody had to be waited for longer than `arrival`.
+    /// Since when no client has needed longer than `arrival`.
     private var calmSince: Instant?
 
     mutating func isOver(_ found: [Recipient], now: Instant) -> Bool {
@@ -59,19 +59,19 @@ struct DeliveryWait: Sendable {
 final class UnackedBytes: Sendable {
     private struct Work: Sendable {
         var isLooking = false
-        /// The last look: when it began or, once it is over, ended, and what it means.
+        /// When the running scan began, or when the last one ended.
         var lookedAt = Instant(nanoseconds: 0)
         var isOver = false
         var wait = DeliveryWait()
     }
 
-    /// Between two looks; a finding counts for as long.
+    /// The interval between scans; a result is reused for that long.
     private static let pause = Duration.milliseconds(100)
     private static let connectionsMax = 16_384
 
     private let work = Mutex(Work())
 
-    /// Whether clients of these addresses have everything. To be asked again and again from when the proxy has no connection.
+    /// Whether the clients of these addresses have received everything. Poll it once the proxy has no connections.
     func areOver(from vips: [SocketAddress], now: Instant) -> Bool {
         work.withLock { work in
             if vips.isEmpty { return true }
@@ -89,16 +89,16 @@ final class UnackedBytes: Sendable {
         let found = Self.find(vips)
         work.withLock { work in
             work.isOver = work.wait.isOver(found, now: now)
-            // From its end: a look may take longer than the pause.
+            // Measure from the end, since a scan may take longer than the interval.
             (work.isLooking, work.lookedAt) = (false, Instant(nanoseconds: System.bootNanoseconds()))
         }
     }
 
-    /// Who still waits of the clients of these addresses; nobody when the kernel can't be asked.
+    /// The closed connections at these addresses with unacknowledged data; empty when the kernel can't be queried.
     static func find(_ vips: [SocketAddress]) -> [Recipient] {
         var found: [Recipient] = []
         for vip in vips {
-            // An IPv4 connection of a socket that is open for both is listed with IPv6.
+            // IPv4 connections of a dual-stack socket are listed under IPv6.
             for family in vip.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] {
                 guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { continue }
                 defer { System.close(socket) }
@@ -113,7 +113,7 @@ final class UnackedBytes: Sendable {
         return found
     }
 
-    /// inet_diag_msg (72 bytes): questions without an answer at 3, the connection's cookie at 44, bytes not acknowledged at 60. Then
+    /// inet_diag_msg (72 bytes): unanswered retransmissions at 3, the connection's cookie at 44, bytes not acknowledged at 60. Then
     /// INET_DIAG_INFO, a tcp_info: the round trip in microseconds at 68, the bytes not sent at 144 (Linux 4.6 and later).
     static func recipient(_ body: ArraySlice<UInt8>) -> Recipient? {
         guard Netlink.word(body.dropFirst(60)) > 0 else { return nil }
@@ -121,7 +121,7 @@ final class UnackedBytes: Sendable {
         var recipient = Recipient(cookie: Array(body.part(44, count: 8)))
         recipient.lacksBytes = Netlink.word(metrics.dropFirst(144)) > 0
         recipient.isAskedAgain = body.byte(3) != 0
-        // Where queues on the way are long, an answer takes seconds.
+        // On a path with long queues, a response takes seconds.
         recipient.patience = max(recipient.patience, .microseconds(Netlink.word(metrics.dropFirst(68)) *| 4))
         return recipient
     }
