@@ -86,16 +86,16 @@ def test_refusals_give_the_reason(cluster):
     cluster.client.spawn("middle", *program("eavesdropper"), n1.address).wait_for("ready")
     for wrong, reason in {
         code[:20] + ("B" if code[20] == "A" else "A") + code[21:]: "incomplete or mistyped",
-        "": "there is no code",
+        "": "no code was given",
         code: "have used this code",
         forge(key, -60): "`triad invite`",
         forge(os.urandom(32), 60): "doesn't know this code",
         forge(key, 60, f"{cluster.client.address}:8084"): "doesn't know the code",
-        forge(key, 60, f"{SERVERS}:8080"): "can't admit others",
+        forge(key, 60, f"{SERVERS}:8080"): "doesn't support joining",
     }.items():
         n4.triad("join", wrong).expect(reason, code=1)
-    n4.triad("init", "--vip", "10.99.0.1/24").expect("no network of this machine has 10.99.0.1", code=1)
-    n4.sh(f"echo // mine >>/etc/triad/triad.json5; triad init --vip {VIP}/24").expect("somebody wrote", code=1)
+    n4.triad("init", "--vip", "10.99.0.1/24").expect("no network of this machine contains 10.99.0.1", code=1)
+    n4.sh(f"echo // mine >>/etc/triad/triad.json5; triad init --vip {VIP}/24").expect("already has a configuration", code=1)
     n1.triad("init", "--vip", f"{VIP}/24").expect("is node n1 of a cluster already", code=1)
     n2.triad("join", code).expect("already")
 

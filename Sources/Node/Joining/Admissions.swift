@@ -1,5 +1,5 @@
-// Admissions: whom the cluster has admitted by which code, and under which name. One of its agreed documents, so that any node can admit the
-// next machine, and a code admits two wherever they ask.
+// Admissions: the machines that each join code has admitted, with their node names. It is an agreed document, so any node can admit
+// the next machine, and a code admits only two machines whichever nodes they contact.
 
 import Gossip
 import NodeBase
@@ -7,7 +7,7 @@ import Proxy
 
 struct Admissions: Sendable, Equatable {
     static let document = "admissions"
-    /// Machines, for each code.
+    /// The number of machines that one code admits.
     static let perCode = 2
     private static let countMax = 64
     private static let layout: UInt8 = 1
@@ -18,14 +18,14 @@ struct Admissions: Sendable, Equatable {
         var address: String
     }
 
-    /// The latest last.
+    /// Oldest first.
     private(set) var entries: [Entry] = []
 
     init() {}
 
-    /// A machine is known by its address: it may repeat its request, and one that was installed anew gets its former name.
-    /// - Parameter nodes: those of the cluster's file.
-    /// - Returns: its name; nil: others have used the code.
+    /// A machine is identified by its address, so it may repeat its request, and a reinstalled machine gets its former name.
+    /// - Parameter nodes: the nodes in the cluster's file.
+    /// - Returns: the machine's node name; nil: other machines have used up the code.
     mutating func admit(_ address: String, by code: UInt64, beside nodes: [NodeList.Machine]) -> String? {
         let same = entries.filter { $0.code == code }
         if let former = same.first(where: { $0.address == address }) { return former.node }
@@ -39,7 +39,7 @@ struct Admissions: Sendable, Equatable {
 
     func nodes(by code: UInt64) -> [String] { entries.filter { $0.code == code }.map(\.node) }
 
-    /// The next one in `n1`, `n2`, `n3`.
+    /// The next unused name in the sequence `n1`, `n2`, `n3`.
     private static func name(beside names: [String]) -> String {
         let numbers = names.filter { $0.first == "n" }.map { $0.dropFirst() }.compactMap { Int($0) }
         return "n\((numbers.max() ?? names.count) +| 1)"

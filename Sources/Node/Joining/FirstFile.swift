@@ -1,17 +1,17 @@
-// FirstFile: the configuration with which a cluster begins: short, commented, and to be changed by hand.
+// FirstFile: the initial configuration of a cluster: short, commented, and meant to be edited.
 
 import NodeBase
 
 struct FirstFile {
     var nodes: [Newcomer]
-    /// With its prefix.
+    /// The address with its prefix length.
     var vip: String
     var interface: String
     /// `ADDRESS:PORT`
     var servers: [String]
 
-    /// What the package has until somebody writes the real one. No machine has these addresses (RFC 5737), so it can't start by accident.
-    /// WHY it never changes: dpkg would ask everybody who has edited the file, and fail without a terminal.
+    /// The placeholder that the package installs. No machine has these addresses (RFC 5737), so it can't start by accident.
+    /// WHY it never changes: dpkg would prompt everyone who has edited the file, and fail without a terminal.
     static let packaged = """
         // The cluster's configuration: the same on every node. \
         /usr/share/doc/triad/cluster/CONFIGURATION.md explains every key.
@@ -43,7 +43,7 @@ struct FirstFile {
 
         """
 
-    /// What some packages had in its place.
+    /// The placeholder that some earlier packages installed. Its `text` must never change: `NodeFolder` recognizes it by its bytes.
     static let example = FirstFile(
         nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
         interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"])

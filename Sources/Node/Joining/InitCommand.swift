@@ -1,5 +1,5 @@
-// InitCommand: `triad init`: the first machine of a cluster. It makes keys and a short file, starts the node, and prints the line by which two
-// more machines join.
+// InitCommand: `triad init` sets up the first machine of a cluster. It creates keys and a short configuration, starts the node, and
+// prints the command with which two more machines join.
 
 import Glibc
 import Gossip
@@ -10,27 +10,29 @@ import NodeReport
 import Proxy
 
 package enum InitCommand {
-    /// What `triad check` says of a configuration on this machine, such as ports that its firewall closes.
+    /// Returns the warnings of `triad check` for a configuration on this machine, such as ports that the firewall blocks.
     package typealias Advice = @Sendable (Configuration) -> [ConfigurationProblem]
 
     static let runOption = Subcommand.Option.flag(
-        "run", "runs the node in the foreground afterwards, also when it is made already: for containers")
+        "run", "then run the node in the foreground, even if it already exists (for containers)")
 
     package static func command(_ advice: @escaping Advice) -> Subcommand {
         Subcommand(
-            name: "init", summary: "begins a cluster on this machine, and prints the line by which others join it",
+            name: "init", summary: "create a cluster on this machine and print the command that joins others to it",
             options: [
-                .value("vip", "ADDRESS[/N]", "the address for clients: a free one in this machine's network"),
-                .value("servers", "A:P,B:P", "where requests go; the file says where to write them later"),
-                .value("interface", "NAME", "the interface that gets the VIP, if the network doesn't tell it"),
-                .value("address", "OWN", "this machine's address for the other nodes, if it has several"),
+                .value(
+                    "vip", "ADDRESS[/N]",
+                    "the virtual IP that clients connect to: an unused address in this machine's network"),
+                .value("servers", "A:P,B:P", "the backend servers; you can also add them to the file later"),
+                .value("interface", "NAME", "the interface that gets the VIP (default: the one in the VIP's network)"),
+                .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
                 NodeFolder.option, runOption,
-                .flag("example", "makes nothing, and prints a configuration to begin with by hand"),
+                .flag("example", "only print an example configuration for a manual setup"),
             ],
             details: [
                 "  triad init --vip 10.0.0.100/24 --servers 10.0.0.21:8080,10.0.0.22:8080",
-                "It writes keys and a short configuration, and starts the service where the package has brought one. Nothing that somebody",
-                "wrote is replaced.",
+                "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
+                "configuration is never overwritten.",
             ],
             run: { (arguments) throws(UsageProblem) in
                 if arguments.has("example") {
@@ -44,7 +46,7 @@ package enum InitCommand {
                 }
                 guard let host = vip.split(separator: "/").first,
                     let address = SocketAddress(address: String(host), port: 0)
-                else { throw UsageProblem("--vip \(vip): an address is needed, as in 10.0.0.100/24") }
+                else { throw UsageProblem("--vip \(vip): expected an address, as in 10.0.0.100/24") }
                 do {
                     try folder.requireFree()
                     let place = try MachineAddresses.found().place(
@@ -56,7 +58,7 @@ package enum InitCommand {
                     let configuration = try make(folder, file, advice)
                     Console.error("this machine is node n1 (\(place.address)); \(place.interface) gets the VIP \(vip)")
                     if servers.isEmpty {
-                        Console.error("\(folder.file) says where your servers go; then: triad apply \(folder.file)")
+                        Console.error("add your servers to \(folder.file), then run: triad apply \(folder.file)")
                     }
                     return try begin(folder, configuration, isRun: arguments.has("run"))
                 } catch {
@@ -66,7 +68,7 @@ package enum InitCommand {
             })
     }
 
-    /// Writes keys and configuration, if the node can run by them.
+    /// Validates the configuration on this machine, then writes it and the keys.
     private static func make(_ folder: NodeFolder, _ file: FirstFile, _ advice: Advice) throws -> Configuration {
         let secrets = ["gossip.key": folder.secret("gossip.key"), "admin.token": folder.secret("admin.token")]
         let variables = ["TRIAD_GOSSIP_KEY": secrets["gossip.key"], "TRIAD_TOKEN": secrets["admin.token"]]
@@ -83,7 +85,7 @@ package enum InitCommand {
         let fatal = problems.filter(\.isFatal).map(\.text)
         if !fatal.isEmpty { throw ChangeProblem(description: fatal.joined(separator: "\n")) }
         var grown = configuration
-        // Others will be there, and speak to it.
+        // Get the advice for a cluster of several nodes, since others will join.
         grown.nodes += configuration.nodes
         for warning in advice(grown) { Console.error(warning.asWarning) }
         let files = secrets.sorted { $0.key < $1.key }.map {
@@ -96,9 +98,11 @@ package enum InitCommand {
 
     private static func begin(_ folder: NodeFolder, _ configuration: Configuration, isRun: Bool) throws -> Int32 {
         if !isRun, folder.hasService {
-            if let missing = try folder.startService(isAwaited: true) { Console.error("it runs; \(missing)") }
+            if let missing = try folder.startService(isAwaited: true) {
+                Console.error("the node is running; \(missing)")
+            }
         } else if !isRun {
-            Console.error("to run it: \(folder.command)")
+            Console.error("to start the node: \(folder.command)")
         }
         let own = configuration.nodes[0]
         if let problem = TLSLibrary.problem {
@@ -112,12 +116,14 @@ package enum InitCommand {
     }
 }
 
-/// `triad invite`: a new line for two more machines.
+/// `triad invite`: prints a new join command for two more machines.
 package enum InviteCommand {
     package static let command = Subcommand(
-        name: "invite", summary: "prints a new line by which two more machines join the cluster",
+        name: "invite", summary: "print a new `triad join` command that adds two more machines to the cluster",
         options: AdminCommands.options,
-        details: ["The line counts for an hour, and a machine may repeat it. Whoever has it gets the cluster's keys."],
+        details: [
+            "The code is valid for an hour, and a machine may reuse it. Keep it secret: it gives access to the cluster's keys."
+        ],
         run: { (arguments) throws(UsageProblem) in
             let request = AdminRequest.configuration(ChangeRequest(verb: .invite))
             let url = try StatusURL(arguments["url"] ?? LocalNode.url)
@@ -126,9 +132,10 @@ package enum InviteCommand {
             return 0
         })
 
-    /// The line alone goes to standard output, for scripts.
+    /// Only the command goes to standard output, for scripts.
     static func print(_ code: String) {
-        Console.error("a cluster survives the loss of a machine when it has three. On two others, within an hour:")
+        Console.error(
+            "a cluster needs three machines to survive the loss of one. Run this on two others within an hour:")
         Console.out("triad join \(Printable.text(code))")
     }
 }

@@ -1,5 +1,5 @@
-// JoinCall: the side of a machine that joins: it asks a node of the cluster to be admitted, and later whether the cluster's file names it. Each
-// call waits for its answer.
+// JoinCall: the joining machine's side of the protocol. It asks a node for admission, and later polls whether the cluster's file lists
+// it. Every call blocks until it is answered.
 
 import Glibc
 import Gossip
@@ -33,38 +33,38 @@ struct JoinCall {
         else {
             throw ChangeProblem(
                 description:
-                    "whoever answers at \(code.address) doesn't know the code, so it isn't the node that made it: is "
-                    + "there something in between, or another machine with this address?")
+                    "the machine at \(code.address) doesn't know the code, so it isn't the node that created it: check "
+                    + "for a proxy in between, or another machine with this address")
         }
         let request = JoinMessage.request(key: exchange.publicKey, sealed: sealed)
         guard let bytes = exchange.open(try call.answer(to: request, by: code), from: peer),
             let admission = Admission(bytes)
         else {
-            throw ChangeProblem(description: "\(code.address) gave an answer that can't be read; repeat the command")
+            throw ChangeProblem(description: "\(code.address) sent an invalid response; repeat the command")
         }
         if !admission.problem.isEmpty { throw ChangeProblem(description: admission.problem) }
         return admission
     }
 
-    /// Words of the other side count only once it has proved who it is, so these are this machine's own.
+    /// The peer isn't authenticated yet, so the error messages are made here and never taken from its response.
     private func answer(to message: JoinMessage, by code: JoinCode) throws -> [UInt8] {
         let answer: HTTPAnswer
         do { answer = try post(message, timeoutMs: Self.admissionMs) } catch {
             throw ChangeProblem(
                 description:
-                    "no answer from \(address), which the code names: \(error). Does the node run there, and does its "
-                    + "firewall let TCP \(address.port) in? `triad check /etc/triad/triad.json5` says so there")
+                    "no answer from \(address), the node in the code: \(error). Check that the node is running and that its "
+                    + "firewall allows TCP \(address.port): run `triad check /etc/triad/triad.json5` there")
         }
-        let renewal = "`triad invite` on a node prints another line"
+        let renewal = "Run `triad invite` on a node to get a new code"
         let problem =
             switch answer.status {
             case 200: ""
             case 403:
-                "the cluster at \(address) doesn't know this code: it is of another one, or of an earlier key. \(renewal)"
-            case 404: "the node at \(address) has a version of triad that can't admit others: upgrade it first"
-            case 410: "this code counted until \(JoinCode.end(of: code.id)). \(renewal)"
+                "the cluster at \(address) doesn't know this code: it belongs to another cluster or an earlier gossip key. \(renewal)"
+            case 404: "the node at \(address) runs a version of Triad that doesn't support joining: upgrade it first"
+            case 410: "this code expired at \(JoinCode.end(of: code.id)). \(renewal)"
             default:
-                "the node at \(address) can't admit anybody now (status \(answer.status)): repeat it, or see its journal"
+                "the node at \(address) can't admit machines now (status \(answer.status)): try again, or see its journal"
             }
         if !problem.isEmpty { throw ChangeProblem(description: problem) }
         return answer.body
@@ -72,8 +72,8 @@ struct JoinCall {
 
     // MARK: With the gossip key
 
-    /// Whether the cluster's file names this machine now.
-    /// - Parameter ticket: of the same node's last answer; 0: none.
+    /// Asks a node whether the cluster's file lists this machine yet.
+    /// `presence.ticket` comes from the same node's previous answer; 0: there was none.
     static func answer(
         to presence: Presence, of node: Configuration.NodeEntry, in configuration: Configuration
     ) throws -> PresenceAnswer {
@@ -97,14 +97,14 @@ struct JoinCall {
 }
 
 extension Vault {
-    /// What newcomers and nodes say to each other.
+    /// Seals the messages between waiting machines and nodes.
     static func joining(_ configuration: Configuration) -> Vault {
         Vault(gossipKeys: configuration.gossip.keys, purpose: "joining")
     }
 }
 
 extension HTTPCall {
-    /// Bytes for another node's status port. What is said tells who it is.
+    /// Posts to another node's status port. TLS isn't verified: the body's seal authenticates both sides.
     static func post(
         _ body: [UInt8], to path: String, at address: SocketAddress, usesTLS: Bool, timeoutMs: Int
     ) throws -> HTTPAnswer {

@@ -1,8 +1,8 @@
-// JoinCode: the word behind `triad join`. It says where a node is, until when it counts, and a secret that the nodes know, too.
+// JoinCode: the argument of `triad join`. It holds a node's address, an expiry time, and a secret that the nodes can derive.
 //
-//   kind 1 · the node's status port · until when 4 · at random 4 · secret 16 · checksum 4        in base64 for addresses
+//   kind 1 · the node's status address · expiry 4 · random 4 · secret 16 · checksum 4        in base64url
 //
-// The secret follows from the gossip key and the eight bytes before it. So each node knows it, and nobody has to keep a list of codes.
+// The secret is derived from the gossip key and the eight bytes before it. So every node can verify a code without a list of codes.
 
 import Gossip
 import NodeBase
@@ -10,9 +10,9 @@ import Proxy
 
 struct JoinCode: Sendable, Equatable {
     static let lifeSeconds: UInt64 = 3_600
-    /// Whoever has copied a code out of a message has at most that much around it.
+    /// The longest input that is parsed, including surrounding whitespace.
     private static let textBytesMax = 512
-    /// Its first letter is a `t`, never a dash, which would make an option of it.
+    /// The kinds are chosen so that the code starts with `t`. A leading dash would make it an option.
     private static let (clear, secured): (UInt8, UInt8) = (0xb4, 0xb5)
     private static let secretBytes = 16
     private static let checkBytes = 4
@@ -20,11 +20,11 @@ struct JoinCode: Sendable, Equatable {
     /// A node's status port.
     let address: SocketAddress
     let usesTLS: Bool
-    /// Until when it counts, in seconds since 1970, and 32 random bits.
+    /// The expiry time in seconds since 1970, followed by 32 random bits.
     let id: UInt64
     let secret: [UInt8]
 
-    /// A new one.
+    /// Creates a new code.
     /// - Parameter key: the first of the gossip keys.
     init(to address: SocketAddress, usesTLS: Bool, key: [UInt8]) {
         (self.address, self.usesTLS) = (address, usesTLS)
@@ -32,7 +32,7 @@ struct JoinCode: Sendable, Equatable {
         secret = Self.secret(of: id, key: key)
     }
 
-    /// - Returns: nil for what is incomplete or mistyped.
+    /// - Returns: nil for an incomplete or mistyped code.
     init?(_ text: String) {
         guard text.utf8.count <= Self.textBytesMax, let bytes = Base64.decodeURL(text.trimmed) else { return nil }
         let said = Array(bytes.dropLast(Self.checkBytes))
@@ -57,7 +57,7 @@ struct JoinCode: Sendable, Equatable {
 
     private static func checksum(_ bytes: [UInt8]) -> ArraySlice<UInt8> { SHA256.digest(bytes).prefix(checkBytes) }
 
-    // MARK: What nodes know of one by its id
+    // MARK: Values derived from a code's id
 
     private static var now: UInt64 { UInt64(clamping: System.wallMilliseconds() / 1_000) }
 
@@ -67,7 +67,7 @@ struct JoinCode: Sendable, Equatable {
         return Array(HMAC(key: HMAC(key: key).tag(Array("triad join 1".utf8))).tag(writer.bytes).prefix(secretBytes))
     }
 
-    /// By this machine's clock.
+    /// Whether the code has expired by this machine's clock.
     static func isOver(_ id: UInt64) -> Bool { id >> 32 < now }
 
     /// `14:05 UTC`

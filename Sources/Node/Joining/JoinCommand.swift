@@ -1,4 +1,4 @@
-// JoinCommand: `triad join CODE`: this machine becomes a node of the cluster that the code is of.
+// JoinCommand: `triad join CODE` makes this machine a node of the cluster that issued the code.
 
 import Glibc
 package import NodeBase
@@ -9,15 +9,15 @@ package enum JoinCommand {
     package static func command(_ advice: @escaping InitCommand.Advice) -> Subcommand {
         Subcommand(
             name: "join",
-            summary: "makes this machine a node of the cluster whose `triad init` or `triad invite` printed the code",
+            summary: "add this machine to a cluster, with a code from `triad init` or `triad invite`",
             positionals: [.init(name: "CODE", required: false)],
             options: [
-                .value("address", "OWN", "this machine's address for the other nodes, if it has several"),
+                .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
                 NodeFolder.option, InitCommand.runOption,
             ],
             details: [
-                "Without CODE, or with -, it is read from standard input: other users of this machine see arguments.",
-                "A cluster has 1, 3, 5 or 7 nodes. So the second machine waits for the third.",
+                "Without CODE, or with -, the code is read from standard input, which hides it from other users of this machine.",
+                "A cluster has 1, 3, 5 or 7 nodes, so the second machine waits for the third.",
             ],
             run: { (arguments) throws(UsageProblem) in
                 let folder = NodeFolder(arguments["directory"])
@@ -38,15 +38,16 @@ package enum JoinCommand {
             })
     }
 
-    /// The last word of what was given: people copy the whole line.
+    /// Parses the last word of the input, since people copy the whole command.
     private static func code(_ given: String?) throws(ChangeProblem) -> JoinCode {
         var text = given ?? ""
         if text.isEmpty || text == "-" {
-            if Console.canAsk { Console.error("the code, or the line with it:") }
+            if Console.canAsk { Console.error("paste the code, or the whole `triad join` line:") }
             text = readLine() ?? ""
         }
         guard let word = text.split(whereSeparator: \.isWhitespace).last else {
-            throw ChangeProblem(description: "there is no code: `triad invite` on a node of the cluster prints one")
+            throw ChangeProblem(
+                description: "no code was given: run `triad invite` on a node of the cluster to get one")
         }
         if let code = JoinCode(String(word)) { return code }
         throw ChangeProblem(
@@ -54,7 +55,7 @@ package enum JoinCommand {
                 "the code is incomplete or mistyped: copy the whole line that `triad init` or `triad invite` printed")
     }
 
-    /// It is of this machine's own cluster.
+    /// Whether the code belongs to this machine's own cluster.
     private static func knows(_ code: JoinCode, _ folder: NodeFolder) -> Bool {
         let keys = (try? Configuration.load(folder.file).get())?.gossip.keys ?? []
         return keys.contains { JoinCode.secret(of: code.id, key: $0) == code.secret }
@@ -75,7 +76,7 @@ package enum JoinCommand {
         case .failure(let problems):
             throw ChangeProblem(
                 description:
-                    "this machine can't run by the cluster's file yet; repeat the command when that is right:\n\(problems)"
+                    "this machine can't use the cluster's configuration yet; fix these problems and repeat the command:\n\(problems)"
             )
         }
         let isNamed = configuration.index(of: admission.node) != nil
@@ -85,7 +86,7 @@ package enum JoinCommand {
         Console.error("this machine is node \(admission.node) (\(address)) of cluster \(configuration.cluster)")
         if admission.waits {
             Console.error(
-                "it waits for another machine, since a cluster has 1, 3, 5 or 7 nodes: use the same line there")
+                "it waits for another machine, since a cluster has 1, 3, 5 or 7 nodes: run the same command there")
         }
         var grown = configuration
         if !isNamed, var place = grown.nodes.first {
@@ -98,10 +99,12 @@ package enum JoinCommand {
 
     private static func begin(_ folder: NodeFolder, isAwaited: Bool) throws -> Int32 {
         guard folder.hasService else {
-            Console.error("to run it: \(folder.command)")
+            Console.error("to start the node: \(folder.command)")
             return 0
         }
-        if let missing = try folder.startService(isAwaited: isAwaited) { Console.error("it runs; \(missing)") }
+        if let missing = try folder.startService(isAwaited: isAwaited) {
+            Console.error("the node is running; \(missing)")
+        }
         return 0
     }
 }

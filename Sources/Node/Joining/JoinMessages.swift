@@ -1,21 +1,21 @@
-// JoinMessages: what a machine that joins and a node of the cluster say to each other, as bytes of `POST /join` and its answers.
+// JoinMessages: the messages between a joining machine and a node, encoded as the bodies of `POST /join` and its responses.
 //
 //     machine                                             node
 //     hello: the code's id, a fresh key, a proof    ──▶   a fresh key of its own, a proof
 //     request, sealed                               ──▶   its name, keys and file, sealed
 //     presence, sealed with the gossip key          ──▶   the file that names it, or that it has to wait
 //
-// A proof is a tag by the code's secret over both sides' keys (X25519, `KeyExchange`), and what is sealed is for the holders of these keys
-// alone. So the secret never travels, and neither who listens nor who stands in the middle learns anything, not even with the code later on.
+// A proof is an HMAC of both sides' ephemeral keys (X25519, `KeyExchange`) under the code's secret, and later messages are encrypted for
+// those keys. The secret is never sent, and neither an eavesdropper nor a man in the middle learns anything, even with the code later on.
 
 import Gossip
 import NodeBase
 import Proxy
 
 enum JoinMessage: Sendable, Equatable {
-    /// Knows the code with this id.
+    /// Proves knowledge of the code with this id.
     case hello(code: UInt64, key: [UInt8], proof: [UInt8])
-    /// A `JoinRequest` of whoever said hello with this key.
+    /// A `JoinRequest` from the machine that said hello with this key.
     case request(key: [UInt8], sealed: [UInt8])
     /// A `Presence`.
     case presence(sealed: [UInt8])
@@ -43,7 +43,7 @@ enum JoinMessage: Sendable, Equatable {
         return writer.bytes
     }
 
-    /// nil: a later version says it.
+    /// nil: malformed, or from a later version.
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         guard reader.byte() == Self.layout else { return nil }
@@ -60,7 +60,7 @@ enum JoinMessage: Sendable, Equatable {
     }
 }
 
-/// Who proves that he knows a code's secret.
+/// The side that proves knowledge of a code's secret.
 enum JoinSide: String {
     case machine, node
 
@@ -74,9 +74,9 @@ enum JoinSide: String {
     }
 }
 
-/// What a machine says that knows the code.
+/// A machine's request for admission, sent after the handshake.
 struct JoinRequest: Sendable, Equatable {
-    /// Its own.
+    /// The machine's own address.
     var address: String
 
     var bytes: [UInt8] {
@@ -87,7 +87,7 @@ struct JoinRequest: Sendable, Equatable {
 
     init(address: String) { self.address = address }
 
-    /// A later version may say more.
+    /// Trailing bytes are allowed, for later versions.
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         address = reader.string(limit: 64)
@@ -95,13 +95,13 @@ struct JoinRequest: Sendable, Equatable {
     }
 }
 
-/// What it gets.
+/// The response to a `JoinRequest`.
 struct Admission: Sendable, Equatable {
-    /// Why it isn't admitted; empty: it is.
+    /// Why the machine isn't admitted; empty: it is.
     var problem = ""
-    /// Its name in the cluster.
+    /// The machine's node id.
     var node = ""
-    /// Other machines have to join, too, before it can take part.
+    /// Another machine has to join before this one can take part.
     var waits = false
     var file = SharedFile()
 
@@ -151,11 +151,11 @@ struct SharedFile: Sendable, Equatable {
     }
 }
 
-/// A machine that was admitted, as the nodes' list is to have it.
+/// An admitted machine, as an entry for `nodes`.
 struct Newcomer: Sendable, Equatable {
     var id: String
     var address: String
-    /// `nodes[].interface`, as the file says it; empty: the VIPs' interfaces are called there as everywhere.
+    /// `nodes[].interface` as JSON5; empty: the machine uses the VIPs' default interface names.
     var interface = ""
 
     var entry: String {
@@ -164,12 +164,12 @@ struct Newcomer: Sendable, Equatable {
     }
 }
 
-/// A newcomer that is there and waits.
+/// A waiting machine's poll, which shows that it is still running.
 struct Presence: Sendable, Equatable {
     var newcomer: Newcomer
-    /// What the node's last answer said; 0: there was none. So one that was recorded on the way says nothing later.
+    /// The ticket from the node's previous answer; 0: there was none. It makes a replayed poll useless.
     var ticket: UInt64
-    /// Its answer is for this question.
+    /// A nonce that binds the answer to this poll.
     var number = UInt64.random(in: 1...UInt64.max)
 
     var bytes: [UInt8] {
@@ -194,11 +194,11 @@ struct Presence: Sendable, Equatable {
     }
 }
 
-/// What it is told.
+/// The response to a `Presence`.
 enum PresenceAnswer: Sendable, Equatable {
-    /// The cluster's file names it.
+    /// The cluster's file lists the machine.
     case belongs(SharedFile)
-    /// - Parameter problem: why the cluster doesn't take it although there are enough; empty: there aren't.
+    /// - Parameter problem: why adding the waiting machines failed; empty: too few are waiting.
     case waits(ticket: UInt64, problem: String)
 
     var bytes: [UInt8] {

@@ -1,8 +1,8 @@
-// JoinServer: how a node of the cluster admits machines (`POST /join`, `triad invite`), and how they come into the file of all. Each
-// request has a thread of its own.
+// JoinServer: the node's side of joining (`POST /join`, `triad invite`). It admits machines and adds them to the cluster's file. Each
+// request runs on its own thread.
 //
-// A cluster has an odd number of nodes. So a machine that was admitted shows that it is there, and as soon as there are two, the cluster gets a
-// file that names both, the way of `triad apply`.
+// A cluster has an odd number of nodes. An admitted machine therefore polls, and as soon as two are waiting, a file that lists both is
+// applied as by `triad apply`.
 
 import Gossip
 import NodeBase
@@ -79,7 +79,7 @@ struct JoinServer: Sendable {
     // MARK: By a code
 
     private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> StatusResponse {
-        guard let own = try? KeyExchange() else { return StatusResponse(503, "it takes OpenSSL 3") }
+        guard let own = try? KeyExchange() else { return StatusResponse(503, "joining needs OpenSSL 3") }
         newcomers.begin(Newcomers.Exchange(own: own, peer: key, code: code))
         return StatusResponse(
             sealed: [own.publicKey, JoinSide.node.proof(secret, code: code, keys: [key, own.publicKey])].flatMap(\.self)
@@ -102,7 +102,7 @@ struct JoinServer: Sendable {
         admission.file = try sharedFile()
         let (node, admissions) = try name(address, by: code, beside: nodes)
         admission.node = node
-        // Who came by the same code a moment ago hasn't shown yet that it waits.
+        // A machine that used the same code a moment ago hasn't polled yet.
         let others = Set(newcomers.present.map(\.id)).union(admissions.nodes(by: code)).subtracting(nodes.map(\.id))
         admission.waits =
             !nodes.contains(NodeList.Machine(id: node, address: address))
@@ -110,32 +110,32 @@ struct JoinServer: Sendable {
         return admission
     }
 
-    /// It can be a node's.
+    /// Checks that `address` can be the address of a new node.
     private func require(_ address: String, beside nodes: [NodeList.Machine]) throws(ChangeProblem) {
         let first = nodes.first.flatMap { SocketAddress(address: $0.address, port: 0) }
         guard let own = SocketAddress(address: address, port: 0), own.unusableKind == nil,
             first.map({ $0.isIPv6 == own.isIPv6 && $0.isLoopback == own.isLoopback }) ?? true
         else {
             throw ChangeProblem(
-                description: "\(address) isn't an address by which the other nodes reach this machine, as "
-                    + "\(first?.host ?? "theirs") is: name another one with --address")
+                description: "the other nodes can't reach this machine at \(address): choose an address like "
+                    + "\(first?.host ?? "theirs") with --address")
         }
         let (node, living) = (snapshot.node, snapshot.living.map(\.id))
         if let twin = nodes.first(where: { $0.address == address }), twin.id == node || living.contains(twin.id) {
             throw ChangeProblem(
                 description:
-                    "node \(twin.id) runs with the address \(address) already: stop it first, or name another address of "
+                    "node \(twin.id) is already running with the address \(address): stop it first, or choose another address of "
                     + "this machine with --address")
         }
         if nodes.count >= Limits.membersMax, !nodes.contains(where: { $0.address == address }) {
             throw ChangeProblem(
                 description:
-                    "the cluster has \(nodes.count) nodes, and can't have more. Take some out of the file and `triad "
+                    "the cluster has \(nodes.count) nodes and can't have more. Remove some from the file and `triad "
                     + "apply` it first")
         }
     }
 
-    /// Under which name the cluster admits a machine: agreed on, so that no other node gives it away.
+    /// Assigns the machine's node id through the log, so that no other node assigns the same one.
     private func name(
         _ address: String, by code: UInt64, beside nodes: [NodeList.Machine]
     ) throws(ChangeProblem) -> (String, Admissions) {
@@ -144,7 +144,7 @@ struct JoinServer: Sendable {
             guard snapshot.hasQuorum else {
                 throw ChangeProblem(
                     description:
-                        "the node that was asked isn't in touch with a majority of its cluster: `triad status` there says why"
+                        "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
                 )
             }
             let vault = Vault(gossipKeys: snapshot.configuration.gossip.keys)
@@ -153,14 +153,14 @@ struct JoinServer: Sendable {
                 throw ChangeProblem(
                     description:
                         "the cluster's list of admissions is sealed with a key that this node doesn't know, or a later version "
-                        + "of triad wrote it: ask another node")
+                        + "of Triad wrote it: run `triad invite` on another node")
             }
             let former = admissions
             guard let name = admissions.admit(address, by: code, beside: nodes) else {
                 throw ChangeProblem(
                     description:
-                        "\(Admissions.perCode) other machines have used this code: `triad invite` on a node prints another "
-                        + "line")
+                        "\(Admissions.perCode) other machines have used this code: run `triad invite` on a node to get a "
+                        + "new one")
             }
             if admissions == former { return (name, admissions) }
             do throws(DocumentProblem) {
@@ -170,7 +170,7 @@ struct JoinServer: Sendable {
                 return (name, admissions)
             } catch {
                 if !error.isOvertaken {
-                    throw ChangeProblem(description: "the cluster can't agree on anything now: \(error)")
+                    throw ChangeProblem(description: "the cluster can't commit the admission now: \(error)")
                 }
                 // Another machine was admitted at the same time.
                 let seen = snapshot.admissions?.revision
@@ -180,13 +180,13 @@ struct JoinServer: Sendable {
         throw ChangeProblem(description: "the cluster is busy: repeat the command")
     }
 
-    /// What this node runs by, with the keys and files that belong to it.
+    /// This node's configuration, with the keys and files that belong to it.
     private func sharedFile() throws -> SharedFile {
         let configuration = snapshot.configuration
         var file = SharedFile()
         file.text = try snapshot.ownText()
         let json = JSONValue(JSON5.parse(Array(try SavedText.decode(file.text).utf8)).value)
-        // Whichever revision brought them, as they are now. `join` says which are missing.
+        // The current content of every file that a revision has distributed. `join` reports the missing ones.
         let travelled = (snapshot.log?.revisions ?? []).flatMap { (try? changes.carried(by: $0)) ?? [] }
         file.others = try CarriedFiles(travelled).present(in: snapshot.file.folder)
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
@@ -201,8 +201,8 @@ struct JoinServer: Sendable {
             guard let path, CarriedFiles.isPath(path) else {
                 throw ChangeProblem(
                     description:
-                        "this cluster's keys don't stand beside its file (\(name ?? "they are in variables")), so they "
-                        + "can't be sent: set the machine up by hand")
+                        "this cluster's keys aren't in the directory of its configuration (\(name ?? "they are in environment variables")), so they "
+                        + "can't be sent: set the machine up manually")
             }
             file.others.files.append(CarriedFile(path: path, mode: 0o600, bytes: bytes))
         }
@@ -227,7 +227,7 @@ struct JoinServer: Sendable {
         return StatusResponse(sealed: vault.seal(answer.bytes, as: "answer to \(presence.number)"))
     }
 
-    /// Has the cluster take in newcomers, as soon as there are two.
+    /// Adds the waiting machines to the cluster as soon as there are two.
     private func grow() {
         guard newcomers.present.count > 1, newcomers.beginGrowth() else { return }
         do {
@@ -240,7 +240,7 @@ struct JoinServer: Sendable {
     }
 
     private func takeIn(_ present: [Newcomer]) throws {
-        // As it is now: others may have been taken in a moment ago.
+        // Reread the file: other machines may have been added a moment ago.
         let text = try SavedText.decode(snapshot.ownText())
         let nodes = NodeList.nodes(in: text)
         let missing = present.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
@@ -248,11 +248,12 @@ struct JoinServer: Sendable {
         if chosen.isEmpty { return }
         let names = chosen.map(\.id).listed
         func problem(_ text: String) -> ChangeProblem {
-            ChangeProblem(description: "the cluster can't take in \(names): \(text)")
+            ChangeProblem(description: "the cluster can't add \(names): \(text)")
         }
         guard let fresh = NodeList.text(text, with: chosen) else {
             let entries = chosen.map(\.entry).joined(separator: ", ")
-            throw problem("no place was found in `nodes` of its file: write \(entries) there, and `triad apply` it")
+            throw problem(
+                "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it")
         }
         // The health of servers has nothing to do with new members.
         let order = ChangeOrder(

@@ -1,4 +1,4 @@
-// MachineAddresses: which of this machine's addresses and interfaces a node gets, where nobody says it. For commands.
+// MachineAddresses: chooses a node's address and the VIP's interface when the operator doesn't name them. Used by commands.
 
 import Glibc
 import NodeBase
@@ -12,18 +12,18 @@ struct MachineAddresses {
         var address: SocketAddress
         var prefix: Int
 
-        /// Clients ask it for such an address.
+        /// Whether `address` is in this subnet.
         func reaches(_ address: SocketAddress) -> Bool { Network(self.address, prefix: prefix).contains(address) }
 
         var text: String { "\(address.host)/\(prefix) on \(interface)" }
     }
 
-    /// Those by which others can reach it.
+    /// The machine's addresses, without loopback and link-local ones.
     let places: [Place]
 
     init(_ places: [Place]) { self.places = places }
 
-    /// As the kernel has them now.
+    /// Reads the current addresses from the kernel.
     static func found() throws(SystemError) -> MachineAddresses {
         var watch = try AddressWatch()
         return MachineAddresses(
@@ -36,10 +36,10 @@ struct MachineAddresses {
             })
     }
 
-    /// Where a VIP belongs, and the node's own address.
+    /// Chooses the VIP's interface and the node's own address.
     /// - Parameters:
-    ///   - interface: that somebody asked for.
-    ///   - own: the same of the address.
+    ///   - interface: the value of `--interface`.
+    ///   - own: the value of `--address`.
     func place(
         for vip: SocketAddress, interface: String?, own: String?
     ) throws(ChangeProblem) -> (interface: String, address: String) {
@@ -56,32 +56,32 @@ struct MachineAddresses {
         guard let first = fitting.first else {
             throw ChangeProblem(
                 description:
-                    "no network of this machine has \(vip.host): it has \(listed(places)). Choose a free address of "
+                    "no network of this machine contains \(vip.host): it has \(listed(places)). Choose an unused address in "
                     + "one of these networks, or name the interface that gets the VIP: --interface NAME")
         }
         if fitting.count == 1 { return (first.interface, first.address.host) }
         throw ChangeProblem(
             description:
-                "this machine has \(listed(fitting)) in the VIP's network: say which the other nodes are to reach "
+                "this machine has \(listed(fitting)) in the VIP's network: choose the address for the other nodes "
                 + "(--address \(first.address.host))"
-                + (interfaces.count == 1 ? "" : ", and which gets the VIP (--interface \(first.interface))"))
+                + (interfaces.count == 1 ? "" : ", and the interface for the VIP (--interface \(first.interface))"))
     }
 
-    /// The address by which this machine reaches another one, or which somebody has named.
+    /// The source address of the route to `peer`, or `own` if the operator named one.
     func address(towards peer: SocketAddress, own: String?) throws(ChangeProblem) -> String {
         if let own {
             try require(own)
             return own
         }
-        // A socket that is connected has it; nothing is sent.
+        // Connecting a UDP socket selects the source address without sending anything.
         guard let descriptor = try? System.socket(peer.family, SOCK_DGRAM.rawValue) else {
-            throw ChangeProblem(description: "no socket can be had")
+            throw ChangeProblem(description: "can't create a socket")
         }
         defer { System.close(descriptor) }
         let code = System.connect(descriptor, peer)
         guard code == 0, let address = System.localAddress(descriptor) else {
             throw ChangeProblem(
-                description: "this machine doesn't reach \(peer.host): \(System.explain(code).lowercased())")
+                description: "this machine can't reach \(peer.host): \(System.explain(code).lowercased())")
         }
         return address.host
     }
@@ -93,7 +93,7 @@ struct MachineAddresses {
 
     private func listed(_ places: [Place]) -> String { places.isEmpty ? "none" : places.map(\.text).listed }
 
-    /// What this machine calls the VIPs' interfaces, for its entry in the nodes' list; empty: as the file does.
+    /// This machine's names for the VIPs' interfaces, as JSON5 for its entry in `nodes`; empty: the file's names apply.
     func interfaces(for vips: [Configuration.VIP]) -> String {
         var names: [(usual: String, own: String)] = []
         for vip in vips where !names.contains(where: { $0.usual == vip.interface }) {

@@ -1,4 +1,4 @@
-// Newcomers: what a node remembers of machines that join: key exchanges under way, and who is there and waits. Any thread.
+// Newcomers: a node's record of joining machines: key exchanges in progress, and machines that wait to be added. Thread-safe.
 
 import Proxy
 import Synchronization
@@ -8,13 +8,13 @@ final class Newcomers: Sendable {
         static let exchanges = 16
         static let exchangeNs: UInt64 = 30_000_000_000
         static let waiting = 16
-        /// Whoever hasn't been heard for so long is gone.
+        /// A machine that hasn't polled for this long is gone.
         static let silenceNs: UInt64 = 10_000_000_000
-        /// After the cluster didn't take somebody in.
+        /// The backoff after adding machines failed.
         static let restNs: UInt64 = 30_000_000_000
     }
 
-    /// A machine that has proved to know a code.
+    /// The key exchange with a machine that has proved that it knows a code.
     struct Exchange: Sendable {
         let own: KeyExchange
         let peer: [UInt8]
@@ -25,7 +25,7 @@ final class Newcomers: Sendable {
     private struct Guest {
         var newcomer: Newcomer
         var ticket: UInt64
-        /// When it last had the right ticket; nil: never.
+        /// When the machine last sent the right ticket; nil: never.
         var seenNs: UInt64?
     }
 
@@ -46,7 +46,7 @@ final class Newcomers: Sendable {
         }
     }
 
-    /// Each counts once.
+    /// Removes and returns the exchange with this peer key, so each is used once.
     func take(_ peer: [UInt8]) -> Exchange? {
         state.withLock { state in
             let now = System.bootNanoseconds()
@@ -55,8 +55,8 @@ final class Newcomers: Sendable {
         }
     }
 
-    /// A machine says that it is there.
-    /// - Returns: what it is to say next time.
+    /// Records a waiting machine's poll.
+    /// - Returns: the ticket for its next poll.
     func note(_ presence: Presence) -> UInt64 {
         state.withLock { state in
             let (now, id) = (System.bootNanoseconds(), presence.newcomer.id)
@@ -73,10 +73,10 @@ final class Newcomers: Sendable {
         }
     }
 
-    /// The cluster's file names it.
+    /// Call it once the cluster's file lists the machine.
     func forget(_ id: String) { state.withLock { $0.waiting.removeAll { $0.newcomer.id == id } } }
 
-    /// Those that are there and wait, by name.
+    /// The machines that are waiting, sorted by name.
     var present: [Newcomer] {
         state.withLock { state in
             let now = System.bootNanoseconds()
@@ -84,9 +84,9 @@ final class Newcomers: Sendable {
         }.sorted { ($0.id.utf8.count, $0.id) < ($1.id.utf8.count, $1.id) }
     }
 
-    // MARK: The cluster takes some in
+    // MARK: Adding machines
 
-    /// False while that is tried, and for a while after it failed.
+    /// Starts an attempt to add machines. Returns false while one runs, and for a while after one failed.
     func beginGrowth() -> Bool {
         state.withLock { state in
             if state.isGrowing || System.bootNanoseconds() < state.restsUntilNs { return false }
@@ -95,8 +95,8 @@ final class Newcomers: Sendable {
         }
     }
 
-    /// - Parameter problem: why that failed; empty: it didn't.
-    /// - Returns: whether that is news.
+    /// - Parameter problem: why the attempt failed; empty: it succeeded.
+    /// - Returns: whether the problem differs from the previous attempt's.
     @discardableResult func endGrowth(_ problem: String) -> Bool {
         state.withLock { state in
             defer { (state.isGrowing, state.problem) = (false, problem) }
@@ -105,6 +105,6 @@ final class Newcomers: Sendable {
         }
     }
 
-    /// Why those that are there weren't taken in; empty: nothing hinders it.
+    /// Why the waiting machines weren't added; empty: there is no problem.
     var problem: String { present.count > 1 ? state.withLock { $0.problem } : "" }
 }

@@ -1,5 +1,5 @@
-// NodeFolder: the directory of a node that `triad init` or `triad join` makes, and the service that runs it. Its files are those that one
-// writes by hand, and two more: `node` has the node's id, and `joining` says that the cluster's file doesn't name it yet.
+// NodeFolder: the directory that `triad init` or `triad join` creates for a node, and the service that runs it. It has the files of a
+// manual setup and two more: `node` holds the node's id, and `joining` marks a node that the cluster's file doesn't list yet.
 
 import Glibc
 import NodeBase
@@ -8,10 +8,10 @@ import NodeReport
 import Proxy
 
 struct NodeFolder: Sendable {
-    /// Where the package's service looks.
+    /// The directory that the package's service uses.
     static let standard = "/etc/triad"
     static let option = Subcommand.Option.value(
-        "directory", "DIR", "where the node's files are (\(standard))", .file)
+        "directory", "DIR", "the directory for the node's files (default: \(standard))", .file)
     private static let settings = "/etc/default/triad"
 
     let path: String
@@ -23,7 +23,7 @@ struct NodeFolder: Sendable {
         self.path = path
     }
 
-    /// That of a configuration file.
+    /// The directory of a configuration file.
     init(of file: String) {
         let path = Disk.absolute(file)
         self.init(path.lastIndex(of: "/").map { String(path[...$0]) })
@@ -34,7 +34,7 @@ struct NodeFolder: Sendable {
     /// For the node's votes and the agreed state.
     var data: String { isStandard ? Configuration.dataDirectory : "\(path)/data" }
 
-    /// Which node this machine is; nil: nobody has made one here, or that was interrupted.
+    /// This machine's node id; nil: no node was created here, or its creation was interrupted.
     var node: String? {
         guard let text = try? disk.read("\(path)/node", limit: 256), let file = ownText, !Self.examples.contains(file)
         else { return nil }
@@ -42,12 +42,12 @@ struct NodeFolder: Sendable {
         return name.isEmpty ? nil : String(name)
     }
 
-    /// The package's file, which anybody may replace. The archive's copy names paths in /usr/local.
+    /// The packages' placeholder files, which may be overwritten. The archive's copy names paths in /usr/local.
     private static let examples = [FirstFile.packaged, FirstFile.example.text]
         .flatMap { [$0, $0.replacing("/usr/", with: "/usr/local/")] }.map { Array($0.utf8) }
     private var ownText: [UInt8]? { try? disk.read(file, limit: JSON5.Limit.bytes) }
 
-    /// What this machine says to the cluster until that names it; nil: it doesn't wait.
+    /// The entry that this machine sends while it waits to be added; nil: it isn't waiting.
     var newcomer: Newcomer? {
         let json = JSONValue((try? disk.read("\(path)/joining", limit: 4_096)).flatMap { JSON5.parse($0).value })
         guard let id = json["id"].text, let address = json["address"].text else { return nil }
@@ -64,30 +64,31 @@ struct NodeFolder: Sendable {
         try disk.replace("\(path)/joining", with: writer.bytes + [10])
     }
 
-    /// `triad run` in words that can be copied.
+    /// The command that runs this node.
     var command: String { "triad run --directory \(path)" }
 
     func forgetNewcomer() { try? disk.remove("\(path)/joining") }
 
-    // MARK: Making a node
+    // MARK: Creating a node
 
-    /// Nothing of somebody's would be lost.
+    /// Throws if creating a node here would overwrite an existing configuration or state.
     func requireFree() throws(ChangeProblem) {
         if let node {
             throw ChangeProblem(
                 description:
-                    "this machine is node \(node) of a cluster already (\(path)). `triad invite` admits others; to "
-                    + "begin anew, stop the node and move \(path)/* and \(data)/* away")
+                    "this machine is node \(node) of a cluster already (\(path)). Use `triad invite` to add machines; to "
+                    + "start over, stop the node and move \(path)/* and \(data)/* away")
         }
         if let text = ownText, !Self.examples.contains(text) {
             throw ChangeProblem(
                 description:
-                    "\(file) has a configuration that somebody wrote: run it as it is (`triad check \(file)`), or "
-                    + "move it away and repeat this")
+                    "\(file) already has a configuration: use it as it is (`triad check \(file)`), or "
+                    + "move it away and repeat the command")
         }
         if let names = Disk.names(in: data), names.contains(where: { $0 != "lost+found" }) {
             throw ChangeProblem(
-                description: "\(data) has the votes and the state of a former node: move \(data)/* away and repeat this"
+                description:
+                    "\(data) has the votes and the state of a former node: move \(data)/* away and repeat the command"
             )
         }
         let lines = (try? disk.read(Self.settings, limit: 64 << 10)).map { String(decoding: $0, as: UTF8.self) } ?? ""
@@ -95,18 +96,19 @@ struct NodeFolder: Sendable {
         {
             throw ChangeProblem(
                 description:
-                    "\(Self.settings) says which node this machine is: take TRIAD_NODE out of it and repeat this")
+                    "\(Self.settings) already assigns a node to this machine: remove TRIAD_NODE from it and repeat the command"
+            )
         }
     }
 
-    /// Keys and other files that the configuration names.
+    /// Writes the keys and other files that the configuration names.
     func keep(_ files: CarriedFiles) throws(DiskError) {
         _ = try disk.makeDirectory(path)
         try files.write(to: path)
     }
 
-    /// The rest of what a node starts with. The configuration comes last: as long as it isn't there, all may be done again.
-    /// - Parameter newcomer: the cluster's file doesn't name it yet; nil: it does, and once it is here, the wait is over.
+    /// Writes the node's id and configuration. The configuration comes last, so an interrupted command can be repeated.
+    /// - Parameter newcomer: the machine's entry while the cluster's file doesn't list it; nil ends the wait.
     func write(_ text: [UInt8], node: String, newcomer: Newcomer?) throws(DiskError) {
         if let newcomer { try write(newcomer) }
         try disk.replace("\(path)/node", with: Array("\(node)\n".utf8), mode: 0o644)
@@ -114,7 +116,7 @@ struct NodeFolder: Sendable {
         if newcomer == nil { forgetNewcomer() }
     }
 
-    /// A key that is there already stays.
+    /// Returns the existing key of that name, or a new one.
     func secret(_ name: String) -> String {
         let text = (try? disk.read("\(path)/\(name)", limit: 4_096)).map { String(decoding: $0, as: UTF8.self) }
         return text.flatMap { $0.trimmed.isEmpty ? nil : $0 } ?? Base64.encode(KeygenCommand.key()) + "\n"
@@ -122,14 +124,14 @@ struct NodeFolder: Sendable {
 
     // MARK: The service
 
-    /// The package's, where systemd runs.
+    /// Whether systemd runs and has the package's service.
     var hasService: Bool {
         isStandard && access("/run/systemd/system", F_OK) == 0
             && Subprocess.output(of: "systemctl", ["cat", "triad.service"], patienceMs: 10_000)?.end == .exited(0)
     }
 
-    /// Starts it, now and with the machine, and waits until its node serves.
-    /// - Returns: what is still missing; nil: nothing.
+    /// Enables and starts the service, and waits until the node is ready if `isAwaited`.
+    /// - Returns: what the node still lacks; nil: nothing.
     func startService(isAwaited: Bool) throws(ChangeProblem) -> String? {
         let said = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
         guard said?.end == .exited(0) else { throw failure("the service doesn't start") }
@@ -140,12 +142,12 @@ struct NodeFolder: Sendable {
             if let answer = try? HTTPClient(url: url, timeoutMs: 2_000).send("/ready") {
                 if answer.status == 200 { return nil }
                 problem = StatusCommand.firstLine(answer.text)
-                // It may stay so.
+                // Waiting doesn't help with this one.
                 if problem == "no server is configured" { return problem }
             }
             usleep(100_000)
         }
-        throw failure("the service runs, and doesn't serve yet (\(problem))")
+        throw failure("the service is running but isn't ready yet (\(problem))")
     }
 
     private func failure(_ text: String) -> ChangeProblem {

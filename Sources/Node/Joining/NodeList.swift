@@ -1,4 +1,4 @@
-// NodeList: the machines that a configuration's text names (`nodes`), and how others come in there, as one would write them by hand.
+// NodeList: reads `nodes` from a configuration's text, and appends entries to it while preserving the formatting.
 
 import NodeBase
 
@@ -14,7 +14,7 @@ enum NodeList {
     }
 
     /// The text with more nodes at the end of their list. Comments and all else stay as they are.
-    /// - Returns: nil where the list has no place that can be found.
+    /// - Returns: nil if the end of the list can't be found.
     static func text(_ text: String, with newcomers: [Newcomer]) -> String? {
         guard case .object(let members) = JSON5.parse(Array(text.utf8)).value?.content,
             let list = members.first(where: { $0.key == "nodes" })?.value, case .array = list.content
@@ -23,7 +23,7 @@ enum NodeList {
         let lines = text.split(
             maxSplits: list.position.line - 1, omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         var rest = lines.last?.startIndex ?? text.startIndex
-        // The list ends at one of these. Reading tells which: elsewhere other nodes, or nonsense, would come of it.
+        // Try each `]` as the list's end, and parse the result: only the right one yields the wanted nodes.
         for _ in 0..<endsMax {
             guard let end = text[rest...].firstIndex(of: "]") else { return nil }
             rest = text.index(after: end)
@@ -41,6 +41,6 @@ enum NodeList {
         return nil
     }
 
-    /// A list of nodes has few brackets in it: in comments.
+    /// The number of `]` to try. Within a list of nodes they occur only in comments.
     private static let endsMax = 32
 }

@@ -1,5 +1,5 @@
-// WaitingNode: a node that was admitted and that the cluster's file doesn't name yet, since a cluster has an odd number of nodes. It shows the
-// cluster that it is there, and starts as soon as the file names it. Before anything else of a node is there.
+// WaitingNode: an admitted machine that the cluster's file doesn't list yet, because a cluster has an odd number of nodes. It polls
+// the cluster, and starts as soon as the file lists it. This runs before any other part of the node exists.
 
 import Glibc
 import NodeBase
@@ -9,19 +9,19 @@ import Proxy
 enum WaitingNode {
     private static let pauseMs: UInt32 = 1_000
 
-    /// Returns when this machine's node may start. One that doesn't wait may at once.
+    /// Blocks until this machine's node may start; returns at once if it isn't waiting.
     static func wait(in folder: NodeFolder) {
         guard let newcomer = folder.newcomer, case .success(let configuration) = Configuration.load(folder.file) else {
-            // What is wrong with the file the start says.
+            // The node's start reports the file's errors.
             return
         }
-        // Somebody has written it into the file by hand.
+        // The operator has added the node to the file manually.
         if configuration.index(of: newcomer.id) != nil { return folder.forgetNewcomer() }
-        // A container's first process isn't ended by signals that it doesn't ask for.
+        // PID 1 in a container ignores signals that have no handler.
         for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
         var service = ServiceNotifier(now: Runtime.now())
         service.ready()
-        service.tell("waits for the cluster to take it in")
+        service.tell("waiting to be added to the cluster")
         var (ticket, told): (UInt64, String?) = (0, nil)
         while true {
             let outcome = ask(configuration, Presence(newcomer, ticket: ticket), &service)
@@ -46,7 +46,7 @@ enum WaitingNode {
         told = text
     }
 
-    /// The first node that answers: so all who wait are seen by the same one.
+    /// Polls the nodes in order, so that all waiting machines end up at the same one.
     private static func ask(
         _ configuration: Configuration, _ presence: Presence, _ service: inout ServiceNotifier
     ) -> (answer: PresenceAnswer?, problem: String) {

@@ -150,7 +150,7 @@ extension LinkFault {
 
     func text(_ interface: String) -> String {
         switch self {
-        case .missing: "interface \(interface) no longer exists"
+        case .missing: "there is no interface \(interface) any more"
         case .off: "\(interface) is down (ip link set \(interface) up)"
         case .noCarrier: "\(interface) has no carrier (check the cable and the switch port)"
         case .unproven: "\(interface) lost its link a moment ago and must stay up for a while first"

@@ -1,10 +1,10 @@
-// FrameStream: messages over a stream socket between two processes of a node, each with its length in front. Both ends use it.
+// FrameStream: length-prefixed messages over a stream socket between two processes of a node. Both ends use it.
 
 import Proxy
 
 struct FrameStream {
     private static let frameBytesMax = 64 << 20
-    /// At once, so that a long message doesn't hold up the reader's other work.
+    /// The limit for one read, so that a long message doesn't delay the reader's other work.
     private static let readBytesMax = 64 << 10
 
     private let descriptor: Int32
@@ -14,10 +14,10 @@ struct FrameStream {
 
     init(_ descriptor: Int32) { self.descriptor = descriptor }
 
-    /// The other side has taken everything.
+    /// Everything has been written to the socket.
     var isIdle: Bool { outgoing.isEmpty }
 
-    /// Sends a message, or keeps what the other side doesn't take now: then call `flush` soon.
+    /// Sends a message, and buffers what doesn't fit into the socket. Call `flush` until `isIdle`.
     mutating func put(_ frame: [UInt8]) {
         outgoing.append(contentsOf: [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: frame.count >> $0) })
         outgoing.append(contentsOf: frame)
@@ -31,8 +31,8 @@ struct FrameStream {
         if sent == outgoing.count { (outgoing, sent) = ([], 0) }
     }
 
-    /// Reads some of what is there.
-    /// - Returns: the messages that are complete now; nil when the other side has ended, or says what can't be.
+    /// Reads once from the socket.
+    /// - Returns: the messages that are complete now; nil when the peer has closed or sent an oversized frame.
     mutating func receive() -> [[UInt8]]? {
         var bytes: [UInt8] = []
         switch System.read(descriptor, onto: &bytes, atMost: Self.readBytesMax) {

@@ -1,29 +1,29 @@
-// Quarantine: checks, names and orders that ended their process so often that this node leaves them out. Pure but for `keep`.
+// Quarantine: health checks, DNS lookups and certificate orders that this node skips because they crashed the scout. Pure except `keep`.
 //
-// It outlives a fault of the main process (CrashMemory). A new start of the service begins without: what was left out is tried again.
+// The list survives a crash of the main process (CrashMemory). A restart of the service clears it, so everything is tried again.
 
 import Gossip
 import Proxy
 
 struct Quarantine: Sendable, Equatable {
-    /// Once may have been chance: memory that something else had damaged.
+    /// One crash may be a coincidence, such as memory that something else corrupted.
     static let endsMax = 2
 
     private var ends: [String: Int] = [:]
-    /// `check api/api_1`, `name web.internal:8080`, `order www.example.com`, in this order.
+    /// The quarantined work, sorted: `check api/api_1`, `name web.internal:8080`, `order www.example.com`.
     private(set) var works: [String] = []
 
     func contains(_ work: Work, _ name: String) -> Bool {
         !works.isEmpty && works.contains("\(work.rawValue) \(name)")
     }
 
-    /// Of all works of a kind.
+    /// The names of the quarantined work of one kind.
     func names(_ work: Work) -> [String] {
         works.filter { $0.hasPrefix("\(work.rawValue) ") }.map { String($0.dropFirst(work.rawValue.count + 1)) }
     }
 
-    /// A process ended while it was at that.
-    /// - Returns: whether it is left out from now on.
+    /// Records a crash during `work`.
+    /// - Returns: whether this crash put it into quarantine.
     mutating func note(_ work: String) -> Bool {
         ends[work, default: 0] += 1
         guard ends[work, default: 0] >= Self.endsMax, !works.contains(work) else { return false }
@@ -31,9 +31,9 @@ struct Quarantine: Sendable, Equatable {
         return true
     }
 
-    /// Takes it in again.
+    /// Lifts the quarantine.
     /// - Parameter name: as `works` has it, or without its first word.
-    /// - Returns: what that was.
+    /// - Returns: the entries that were removed.
     mutating func retry(_ name: String) -> [String] {
         let found = works.filter { $0 == name || $0.split(separator: " ", maxSplits: 1).last.map(String.init) == name }
         works.removeAll { found.contains($0) }
@@ -41,13 +41,13 @@ struct Quarantine: Sendable, Equatable {
         return found
     }
 
-    // MARK: for the next life
+    // MARK: Surviving a crash
 
     func keep() {
         var writer = ByteWriter()
         writer.varint(works.count)
         for work in works { writer.string(work) }
-        // Too many, and the next life has to find out by itself.
+        // If the list doesn't fit, the next process starts with none.
         _ = CrashMemory.write(writer.bytes, at: .leftOut)
     }
 

@@ -1,4 +1,4 @@
-// ScoutCoder+Names: names with where they lead, certificates to order, and agreed documents, as bytes and back.
+// ScoutCoder+Names: encodes and decodes DNS answers, certificate orders and agreed documents.
 
 import Gossip
 import Proxy
@@ -26,7 +26,7 @@ extension ScoutCoder {
         }
     }
 
-    /// - Parameter first: any entry, to be read into.
+    /// - Parameter first: a placeholder entry to decode into.
     private mutating func entries<Key: Hashable, Value>(
         _ entries: inout [Key: Value], _ first: (Key, Value),
         _ code: (inout Self, inout Key, inout Value) -> Void
@@ -77,7 +77,7 @@ extension ScoutCoder {
         change = DocumentChange(number: number, name: name, bytes: bytes, replaced: replaced)
     }
 
-    /// What became of a change.
+    /// The result of a document change.
     mutating func result(_ result: inout Result<WrittenDocument, DocumentProblem>) {
         var written = try? result.get()
         var problem = DocumentProblem(description: "")

@@ -1,37 +1,37 @@
-// ScoutCoder: values as bytes for the node's other process, and back. One description serves both directions: each function writes its
-// value, or puts the one that it reads in its place. So what is written is what is read.
+// ScoutCoder: encodes and decodes the messages between the main process and the scout. Each function serves both directions: it
+// writes its argument, or replaces it with the value that it reads. So encoder and decoder can't diverge.
 //
-// Reading never traps; what can't be read makes the whole message none (`isWhole`).
+// Decoding never traps; any error invalidates the whole message (`isWhole`).
 
 import Gossip
 import Proxy
 
 struct ScoutCoder {
-    /// Of the message.
+    /// The message type.
     let kind: UInt8
-    /// nil: it writes.
+    /// nil: the coder is encoding.
     private var reader: ByteReader?
     private var writer = ByteWriter()
-    // What many settings share is written once.
+    // Values that many settings share are encoded once.
     private var authorities: [CABundle] = []
     private var certificates: [TLSCertificate] = []
 
-    /// To write a message.
+    /// Starts encoding a message.
     init(kind: UInt8) {
         self.kind = kind
         writer.byte(kind)
     }
 
-    /// To read one.
+    /// Starts decoding a message.
     init(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         kind = reader.byte()
         self.reader = reader
     }
 
-    /// What was written.
+    /// The encoded message.
     var bytes: [UInt8] { writer.bytes }
-    /// All of it was read, and all was good.
+    /// The whole message was decoded without an error.
     var isWhole: Bool { reader?.finished ?? true }
 
     // MARK: plain values
@@ -40,7 +40,7 @@ struct ScoutCoder {
         if let read = reader?.varint() { value = read } else { writer.varint(value) }
     }
 
-    /// 0 for a negative one.
+    /// A negative number is encoded as 0.
     mutating func number(_ value: inout Int) {
         if let read = reader?.count(limit: 1 << 53) { value = read } else { writer.varint(value) }
     }
@@ -81,7 +81,7 @@ struct ScoutCoder {
 
     mutating func addresses(_ values: inout [SocketAddress]) { list(&values, Self.nowhere) { $0.address(&$1) } }
 
-    /// To be read into.
+    /// A placeholder to decode into.
     static let nowhere = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
 
     mutating func address(_ value: inout SocketAddress) {
@@ -93,7 +93,7 @@ struct ScoutCoder {
         value = SocketAddress(high: high, low: low, port: UInt16(clamping: port), isIPv6: isIPv6)
     }
 
-    /// - Parameter first: any value, to be read into.
+    /// - Parameter first: a placeholder to decode into.
     mutating func optional<Value>(_ value: inout Value?, _ first: Value, _ code: (inout Self, inout Value) -> Void) {
         var isThere = value != nil
         flag(&isThere)
@@ -103,9 +103,9 @@ struct ScoutCoder {
         value = present
     }
 
-    /// - Parameter first: any value, to be read into.
+    /// - Parameter first: a placeholder to decode into.
     mutating func list<Value>(_ values: inout [Value], _ first: Value, _ code: (inout Self, inout Value) -> Void) {
-        // Each has a byte at least.
+        // Every element takes at least one byte, which bounds the count.
         let rest = reader?.remaining ?? 0
         guard let count = reader?.count(limit: rest) else {
             writer.varint(values.count)
@@ -123,7 +123,7 @@ struct ScoutCoder {
     // MARK: checks
 
     mutating func targets(_ targets: inout [ProbeTarget]) {
-        // A backend's servers share them.
+        // A backend's servers share their settings, so a repetition is encoded as a flag.
         var last = ProbeSettings()
         list(&targets, ProbeTarget(id: "", address: Self.nowhere, settings: last)) { coder, target in
             var (id, address, settings, names) = (target.id, target.address, target.settings, target.names)
@@ -238,7 +238,7 @@ struct ScoutCoder {
         shared(&trusted, \.authorities, pem: \.pem) { try? CABundle("authorities", pem: $0) }
     }
 
-    /// A value that stands in the list of those before it, or is new there. 0: none.
+    /// Codes a value as its index, from 1, among the values coded before; a new value's PEM follows. 0: nil.
     private mutating func shared<Value: Equatable>(
         _ value: inout Value?, _ known: WritableKeyPath<Self, [Value]>, pem: (Value) -> String,
         read: ([UInt8]) -> Value?

@@ -1,8 +1,8 @@
-// ScoutLink: the main process's end of its scout: starts it, tells it what to ask, keeps what it found out, and starts another one when it
-// ends. What was known stays meanwhile, and the next scout goes on with it.
+// ScoutLink: the main process's handle on the scout, the process that runs health checks, DNS lookups and certificate orders. It
+// starts the scout, sends it work, keeps its results, and restarts it when it ends. The next scout continues from those results.
 //
-// Control thread only; nothing here waits, except the fraction of a millisecond that starting a process takes, and a millisecond at most
-// for how one ended.
+// Control thread only. Nothing blocks, except for starting a process (a fraction of a millisecond) and collecting an exit status
+// (at most a millisecond).
 
 import CLinux
 import Gossip
@@ -11,25 +11,25 @@ import NodeBase
 import NodeCertificates
 
 struct ScoutLink: ~Copyable {
-    /// For people.
+    /// The scout's name in messages.
     private static let name = "the process that checks servers and looks names up"
 
     private enum Limit {
-        /// Between the starts of scouts that keep ending without a reason that could be left out. It doubles.
+        /// The exponential backoff between restarts of scouts that keep crashing with no work to quarantine.
         static let pauseNs: ClosedRange<UInt64> = 100_000_000...5_000_000_000
-        /// A scout that lived for so long has worked.
+        /// A scout that ran for this long resets the backoff.
         static let lifeNs: UInt64 = 10_000_000_000
-        /// It says something each second. After this time it is doubted, and after another second taken for dead: this process may
-        /// have stood still itself.
+        /// The scout reports every second. After this silence it gets `doubtNs` more before it is killed, because the main
+        /// process may have been frozen itself.
         static let silenceNs: UInt64 = 4_000_000_000
         static let doubtNs: UInt64 = 1_000_000_000
-        /// For its first word a slow machine may need longer: each scout that never spoke gives the next one twice the time, up to this.
+        /// A slow machine may need longer to start a scout. Each one that never reported doubles the startup timeout, up to this.
         static let firstWordNsMax: UInt64 = 64_000_000_000
-        /// Between two tries to tell a scout what it has no room for.
+        /// The retry interval while the scout's socket is full.
         static let retryNs: UInt64 = 5_000_000
     }
 
-    /// What the scout is told as a whole.
+    /// The parts of the scout's work. Each is always sent in full.
     private struct Parts: OptionSet {
         let rawValue: UInt8
         static let targets = Parts(rawValue: 1)
@@ -55,12 +55,12 @@ struct ScoutLink: ~Copyable {
     private var hasSpoken = false
     /// The scout keeps CAP_NET_RAW, for ICMP checks.
     private var mayPing = false
-    /// What it hasn't been told yet.
+    /// The parts that still have to be sent.
     private var stale: Parts = []
-    /// Nor what an earlier one found out.
+    /// The scout is new, and hasn't received its predecessor's results yet.
     private var isNew = false
 
-    // What it is to ask.
+    // The scout's work.
     private var targets: [ProbeTarget] = []
     private var addresses: [String: SocketAddress] = [:]
     private var names: Set<HostName> = []
@@ -68,10 +68,10 @@ struct ScoutLink: ~Copyable {
     private var duty = CertificateOrders.Duty()
     private var documents: [Document] = []
     private var gossipKeys: [[UInt8]] = []
-    /// The documents that it has, by their revisions.
+    /// The revisions of the documents that the scout has, by name.
     private var toldRevisions: [String: UInt64] = [:]
 
-    // What it said.
+    // The scout's results.
     private var changes: [ProbeChange] = []
     private var answers: [HostName: NameAnswer] = [:]
     private var hasNewAnswers = false
@@ -84,8 +84,8 @@ struct ScoutLink: ~Copyable {
     private(set) var leftOut = Quarantine.kept()
 
     /// - Parameters:
-    ///   - node: this node's place among `nodeCount`.
-    ///   - token: what the reactor reports the scout's words with.
+    ///   - node: this node's index among `nodeCount`.
+    ///   - token: the reactor token for the scout's socket.
     ///   - program: this program itself, unless a test says otherwise.
     init(node: Int, of nodeCount: Int, token: Token, program: String = "/proc/self/exe") {
         self.node = node
@@ -103,14 +103,14 @@ struct ScoutLink: ~Copyable {
     /// The process id of the scout that runs.
     var process: Int32? { child?.process.process }
 
-    /// How scouts ended since the last call, for people.
+    /// Descriptions of the scout crashes since the last call.
     mutating func takeEnds() -> [String] {
         defer { ends = [] }
         return ends
     }
 
-    /// Takes in again what was left out.
-    /// - Returns: what that was; nothing for an unknown name.
+    /// Re-enables quarantined work.
+    /// - Returns: the re-enabled entries; empty for an unknown name.
     mutating func retry(_ name: String) -> [String] {
         let found = leftOut.retry(name)
         if !found.isEmpty {
@@ -141,7 +141,7 @@ struct ScoutLink: ~Copyable {
 
     /// Check this server at once, because something suggests that it isn't well.
     mutating func probeNow(_ id: String) {
-        // What the scout has no room for now would come too late.
+        // Don't queue the request: it would arrive too late.
         if stale.isEmpty, child?.stream.isIdle == true { put(.suspect(id)) }
     }
 
@@ -155,7 +155,7 @@ struct ScoutLink: ~Copyable {
     }
 
     private mutating func take(_ view: ProbeView) {
-        // It may not know yet that the server has gone, or moved.
+        // Ignore results for a server that was removed or moved meanwhile.
         guard addresses[view.id] == view.address else { return }
         let before = views.updateValue(view, forKey: view.id)?.verdict ?? .unknown
         if view.verdict == before || view.verdict == .unknown { return }
@@ -164,7 +164,7 @@ struct ScoutLink: ~Copyable {
 
     // MARK: names
 
-    /// Look exactly these up from now on.
+    /// Resolve exactly these names from now on.
     /// - Parameter resolvers: as in `NameLookup`.
     mutating func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
         if wanted == names, resolvers == self.resolvers { return }
@@ -174,7 +174,7 @@ struct ScoutLink: ~Copyable {
         tell()
     }
 
-    /// Where all of them lead, if that is new for one.
+    /// All DNS answers, if any changed since the last call.
     mutating func takeAnswers() -> [HostName: NameAnswer]? {
         defer { hasNewAnswers = false }
         return hasNewAnswers ? answers : nil
@@ -191,7 +191,7 @@ struct ScoutLink: ~Copyable {
         tell()
     }
 
-    /// The oldest change of a document that the scout wants and nobody has begun with.
+    /// The scout's oldest document change that hasn't been started.
     mutating func nextChange() -> DocumentChange? { documentChanges.isEmpty ? nil : documentChanges.removeFirst() }
 
     mutating func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
@@ -205,7 +205,7 @@ struct ScoutLink: ~Copyable {
 
     // MARK: the process
 
-    /// When `tick` is next due; nil with nothing to ask.
+    /// When `tick` is next due; nil: no scout runs and there is no work.
     var deadline: UInt64? {
         guard let child else { return hasWork ? startAt : nil }
         return child.stream.isIdle && stale.isEmpty ? silentAt : min(retryAt, silentAt)
@@ -228,7 +228,7 @@ struct ScoutLink: ~Copyable {
         guard now >= silentAt else { return }
         if isDoubted {
             if !hasSpoken { firstWordNs = min(firstWordNs * 2, Limit.firstWordNsMax) }
-            return end("\(Self.name) hung, and is started again", now: now)
+            return end("\(Self.name) hung and is restarted", now: now)
         }
         (isDoubted, silentAt) = (true, now + Limit.doubtNs)
     }
@@ -272,7 +272,7 @@ struct ScoutLink: ~Copyable {
         tell()
     }
 
-    /// Tells the scout what is new, when it has taken what was said before.
+    /// Sends the stale parts, once everything sent before has been written.
     private mutating func tell() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
         if stale.contains(.targets) {
@@ -304,21 +304,21 @@ struct ScoutLink: ~Copyable {
         guard let fault = Fault(notedIn: child.faultFile) else {
             let how = Subprocess.endSoon(of: child.process.process)
             let text = how.map { " (\($0))" } ?? ""
-            return end("\(Self.name) ended\(text), and is started again", isGone: how != nil, now: now)
+            return end("\(Self.name) ended\(text) and is restarted", isGone: how != nil, now: now)
         }
         let isKnown = !fault.work.isEmpty
         let isOut = isKnown && leftOut.note(fault.work)
         if isOut { leftOut.keep() }
         end(
-            "\(Self.name) met a fault, and is started again: \(fault.cause)"
+            "\(Self.name) crashed and is restarted: \(fault.cause)"
                 + (isKnown ? "; it worked on \(fault.work)" : "")
-                + (isOut ? ", not for the first time, so this node leaves that out from now on" : "")
+                + (isOut ? ", not for the first time, so this node has quarantined that work" : "")
                 + "; please report it with this line and the backtrace that follows it", isKnown: isKnown, now: now)
     }
 
     /// - Parameters:
-    ///   - isKnown: what it was at is known, and left out if it happens again: so the next one needn't wait.
-    ///   - isGone: its status was taken, so that its number may be another process's.
+    ///   - isKnown: the work that crashed it is known, and is quarantined if that recurs, so no backoff is needed.
+    ///   - isGone: the process was reaped, so its pid may have been reused.
     private mutating func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
         ends.append(text)
         if let child {

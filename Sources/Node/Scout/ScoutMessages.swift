@@ -1,5 +1,5 @@
-// ScoutMessages: what the main process and its scout say to each other. Both are the same program, so there is no version; what can't be
-// read is refused all the same. Passwords and keys travel here, and never in arguments or the environment.
+// ScoutMessages: the messages between the main process and the scout. Both run the same binary, so there is no version, but malformed
+// messages are still rejected. Passwords and keys travel here, never in arguments or the environment.
 
 import Gossip
 import Proxy
@@ -8,10 +8,10 @@ import NodeCertificates
 
 /// Main process to scout.
 enum ScoutCommand: Sendable, Equatable {
-    /// First, once: which of how many nodes this is.
+    /// The first message: this node's index and the number of nodes.
     case begin(node: Int, of: Int)
     /// Check exactly these servers from now on.
-    /// - Parameter known: what an earlier scout found out about them.
+    /// - Parameter known: the previous scout's results for them.
     case check([ProbeTarget], known: [ProbeView])
     /// Something suggests that this server isn't well: check it at once.
     case suspect(String)
@@ -20,9 +20,9 @@ enum ScoutCommand: Sendable, Equatable {
     case lookUp([HostName], asking: [SocketAddress], known: [HostName: NameAnswer])
     /// The agreed documents that are new or changed, and those that have gone.
     case documents([Document], gone: [String], gossipKeys: [[UInt8]])
-    /// The certificates that this node has to order by those documents, if it leads.
+    /// The certificates that this node has to order if it leads.
     case order(CertificateOrders.Duty)
-    /// What became of a `change`.
+    /// The result of a `change`.
     case written(UInt64, Result<WrittenDocument, DocumentProblem>)
 
     func encoded() -> [UInt8] {
@@ -60,7 +60,7 @@ enum ScoutCommand: Sendable, Equatable {
         return coder.bytes
     }
 
-    /// nil for what is no command.
+    /// nil for a malformed message.
     static func decoded(_ bytes: [UInt8]) -> ScoutCommand? {
         var coder = ScoutCoder(bytes)
         let command = read(&coder)
@@ -112,13 +112,13 @@ enum ScoutCommand: Sendable, Equatable {
 
 /// Scout to main process.
 enum ScoutAnswer: Sendable, Equatable {
-    /// What is new about servers: at once where a verdict changed, and otherwise once a second; then it may be nothing, but the scout lives.
+    /// Check results: sent at once when a server's health changed, and otherwise once a second, even if empty, as a heartbeat.
     case checked([ProbeView])
-    /// Where all names lead, when that is new for one of them.
+    /// All DNS answers, sent when one of them changed.
     case found([HostName: NameAnswer])
-    /// An agreed document is to be changed.
+    /// A request to change an agreed document.
     case change(DocumentChange)
-    /// What became of an order.
+    /// The result of a certificate order.
     case ordered(CertificateOrders.News)
 
     func encoded() -> [UInt8] {
@@ -141,7 +141,7 @@ enum ScoutAnswer: Sendable, Equatable {
         return coder.bytes
     }
 
-    /// nil for what is no answer.
+    /// nil for a malformed message.
     static func decoded(_ bytes: [UInt8]) -> ScoutAnswer? {
         var coder = ScoutCoder(bytes)
         let answer = read(&coder)

@@ -1,5 +1,5 @@
-// ScoutOrders: certificates are ordered in the scout, by the same threads and values as the main process has for agreed documents. What
-// these threads want to change there goes to the main process, which asks the cluster.
+// ScoutOrders: orders certificates in the scout, using the same `CertificateStore` type as the main process. Changes to agreed
+// documents go to the main process, which proposes them to the cluster.
 
 import Gossip
 import Proxy
@@ -7,13 +7,13 @@ import NodeCertificates
 import NodeConfiguration
 
 struct ScoutOrders {
-    /// Readable when there are changes to pass on, and when what documents say is new.
+    /// Readable when there are changes to forward, or the store has decoded new documents.
     let descriptors: [Int32]
 
     private let store: CertificateStore
     private let orders: CertificateOrders
     private var documents: [String: Document] = [:]
-    /// It waits until the store has read the documents: else all certificates would seem to be missing.
+    /// Held back until the store has decoded the documents; otherwise all certificates would seem to be missing.
     private var duty: CertificateOrders.Duty?
 
     init() throws(SystemError) {
@@ -23,7 +23,7 @@ struct ScoutOrders {
     }
 
     mutating func take(_ fresh: [Document], gone: [String], gossipKeys: [[UInt8]]) throws(SystemError) {
-        // They hold private keys.
+        // The documents hold private keys.
         System.forbidCoreDumps()
         for name in gone { documents[name] = nil }
         for document in fresh { documents[document.name] = document }

@@ -1,9 +1,9 @@
-// ScoutProcess: the process `triad scout`, which asks what is outside of the node and reads the answers, so that the main process needn't:
-// servers, name servers, and authorities for certificates. The shell around Prober, NameWatch and ScoutOrders: a reactor, a clock, and the
-// stream to the main process.
+// ScoutProcess: the process `triad scout`. It talks to servers, name servers and certificate authorities, so that their responses can't
+// crash the main process. It is the shell around Prober, NameWatch and ScoutOrders: a reactor, a clock, and the stream to the main
+// process.
 //
-// ScoutLink starts it, with the stream as standard input and the file for a note about its end as descriptor 3. It ends with the main
-// process, or by a fault. Signals to a whole group of processes are for the main process.
+// ScoutLink starts it with the stream as standard input and the file for its crash report as descriptor 3. It ends with the main
+// process or by a crash. It ignores signals sent to the process group, which are meant for the main process.
 
 import CLinux
 import Glibc
@@ -13,11 +13,11 @@ package import NodeBase
 package struct ScoutProcess: ~Copyable {
     private enum Source: UInt8 { case main = 1, probe, names, orders }
 
-    /// Between two words to the main process, which takes silence for an end.
+    /// The interval between reports. The main process treats silence as a hang.
     private static let reportNs: UInt64 = 1_000_000_000
-    /// Processor time for one turn of the loop, in seconds: who takes more doesn't come back.
+    /// The CPU time limit for one turn of the loop, in seconds. A longer turn counts as an endless loop.
     private static let turnSecondsMax: Int32 = 3
-    /// Views in one message, so that it takes the main process no time to read.
+    /// The number of check results per message, so that decoding one doesn't delay the control thread.
     private static let viewsMax = 256
     private static let faultFile: Int32 = 3
     /// CAP_NET_RAW.
@@ -32,11 +32,11 @@ package struct ScoutProcess: ~Copyable {
     private var reportedAt: UInt64 = 0
 
     package static let command = Subcommand(
-        name: "scout", summary: "asks servers, name servers and authorities for `triad run`, which starts it",
-        options: [.flag("icmp", "keeps CAP_NET_RAW for ICMP checks")], hidden: true,
+        name: "scout", summary: "run health checks, DNS lookups and certificate orders (started by `triad run`)",
+        options: [.flag("icmp", "keep CAP_NET_RAW for ICMP checks")], hidden: true,
         run: { run(mayPing: $0.has("icmp")) })
 
-    /// The whole life of the process: its exit status.
+    /// Runs the process and returns its exit status.
     private static func run(mayPing: Bool) -> Int32 {
         guard System.pendingError(STDIN_FILENO) == 0 else {
             Console.error("triad scout: for `triad run` only, which starts it and talks to it on standard input")
@@ -44,11 +44,11 @@ package struct ScoutProcess: ~Copyable {
         }
         clinux_name_thread("triad-scout")
         clinux_faults_leave(faultFile)
-        // Before the workers, since a check that has to wait for a processor looks like a slow server; behind the control thread.
+        // A priority between the workers' and the control thread's: a check that waits for a CPU looks like a slow server.
         clinux_precede_workers()
         // Before any thread starts, since each has capabilities of its own.
         _ = clinux_keep_capabilities(mayPing ? Self.rawSockets : 0)
-        // A binary with file capabilities starts without the signal that the main process has asked for.
+        // Executing a binary with file capabilities clears the parent-death signal, so set it again.
         _ = clinux_die_with_parent(SIGKILL)
         do throws(SystemError) {
             // Blocked and not ignored, since programs that it starts would ignore them, too.
