@@ -1,4 +1,4 @@
-// InstalledBinary: the file that this process's program came from. After an upgrade another one stands there.
+// InstalledBinary: the path of this process's binary. After an upgrade the file at that path is the new version.
 
 import CLinux
 import Glibc
@@ -9,21 +9,21 @@ package enum InstalledBinary {
     private static let patienceMs: UInt64 = 10_000
     private static let goneMark = " (deleted)"
 
-    /// As it was when this was asked first, at the start: the kernel follows a file that is renamed.
+    /// Read once at startup, because /proc/self/exe follows a file that is renamed.
     package static let path: String = {
         let text = Disk.link(at: "/proc/self/exe") ?? ""
         return text.hasSuffix(goneMark) ? String(text.dropLast(goneMark.count)) : text
     }()
 
-    /// What the program says of itself that stands there now.
-    /// - Throws: why it can't be run.
+    /// The version that the installed binary reports.
+    /// - Throws: why the binary can't be run.
     static func version() throws(NodeProblem) -> String {
         let said = Subprocess.output(of: "sh", ["-c", "exec \"$0\" version", path], patienceMs: patienceMs)
         guard let said, said.end == .exited(0), let words = said.text.split(separator: "\n").first,
             words.hasPrefix("triad ")
         else {
             let why = said.map { "\($0.end): \($0.text.prefix(200).printable)" } ?? "no answer"
-            throw NodeProblem(description: "\(path) can't be run (\(why)): install the program again")
+            throw NodeProblem(description: "\(path) can't be run (\(why)): reinstall Triad")
         }
         return String(words.dropFirst("triad ".count))
     }

@@ -1,5 +1,5 @@
-// RestartCommand: `triad restart`: nodes begin anew one after the other, the leader last. Only the command knows the whole course, since
-// the node that it asks has its turn, too.
+// RestartCommand: `triad restart` restarts the nodes one at a time, the leader last. The command drives the sequence, because the node
+// that it talks to restarts, too.
 
 import Glibc
 import NodeBase
@@ -8,10 +8,10 @@ import Proxy
 
 enum RestartCommand {
     static let command = Subcommand(
-        name: "restart", summary: "restarts nodes one at a time, for a new binary or settings that need it",
+        name: "restart", summary: "restart nodes one at a time, for a new binary or settings that need it",
         positionals: [.init(name: "NODE", required: false, values: .node, isList: true)],
         options: AdminCommands.options + [
-            .flag("at-once", "skips the canary")
+            .flag("at-once", "skip the canary")
         ],
         details: [
             "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
@@ -22,15 +22,15 @@ enum RestartCommand {
     private static func run(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         guard let before = report(url, arguments) else {
-            Console.error("triad restart: \(url.text) doesn't say how the cluster is: `triad status` says why")
+            Console.error("triad restart: can't get the cluster's status from \(url.text); see `triad status`")
             return 1
         }
         let known = before.nodes.map(\.id)
         let wanted = arguments["NODE"].map { $0.split(separator: " ").map(String.init) } ?? known
         if let stranger = wanted.first(where: { !known.contains($0) }) {
-            throw UsageProblem("there is no node \(stranger); there are \(known.listed)")
+            throw UsageProblem("there is no node \(stranger); the nodes are \(known.listed)")
         }
-        // The one that is asked knows how the others fare.
+        // The node that receives the request waits for the others to return.
         func turn(_ node: String) -> Int { node == before.leader ? 2 : node == before.node ? 1 : 0 }
         let order = known.filter(wanted.contains).sorted { (turn($0), $0) < (turn($1), $1) }
         for (place, node) in order.enumerated() {
@@ -49,7 +49,8 @@ enum RestartCommand {
             Console.out(Printable.lines(text))
             if node == before.node, !isBack(url, arguments, since: begunNs) {
                 Console.error(
-                    "triad restart: \(node) isn't back after \(Limit.returnMs / 1000) s; its journal says why")
+                    "triad restart: \(node) isn't back after \(Quantity.text(.milliseconds(Limit.returnMs))); see its journal"
+                )
                 return 1
             }
         }
@@ -67,7 +68,7 @@ enum RestartCommand {
         return try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 5_000, token: token)).0
     }
 
-    /// Waits for the node that is asked: it began after that time, and has all that the others have.
+    /// Waits until the node that received the request has restarted and caught up with the others.
     private static func isBack(_ url: StatusURL, _ arguments: Arguments, since begunNs: UInt64) -> Bool {
         let endNs = begunNs +| Limit.returnMs *| 1_000_000
         while System.bootNanoseconds() < endNs {

@@ -8,22 +8,23 @@ import Proxy
 
 enum ApplyCommands {
     private static let file = [Subcommand.Positional(name: "FILE", values: .file)]
-    private static let json = Subcommand.Option.flag("json", "prints the result as JSON")
+    private static let json = Subcommand.Option.flag("json", "print the result as JSON")
     private static let withFiles = Subcommand.Option.flag(
         "with-files",
-        "also sends the files that FILE names in its directory, except for the admin token and gossip keys")
+        "also send the files that FILE names in its directory, except for the admin token and gossip keys")
     private static let overwrite = Subcommand.Option.flag(
-        "overwrite", "discards manual edits of the nodes' configuration files")
+        "overwrite", "discard manual edits of the nodes' configuration files")
     private static let options =
         AdminCommands.options + [
-            .value("note", "TEXT", "records the reason in `triad history`"),
-            .value("confirm", "TIME", "undoes the change after this time (5m) unless `triad confirm` is run"),
-            .value("if-revision", "N", "refuses the change unless N is the last revision (0: there is none)"),
+            .value("note", "TEXT", "record the reason in `triad history`"),
+            .value(
+                "confirm", "TIME", "roll the change back after this time (such as 5m) unless `triad confirm` is run"),
+            .value("if-revision", "N", "refuse the change unless N is the last revision (0: there is none)"),
             overwrite, json,
         ]
 
     static let plan = Subcommand(
-        name: "plan", summary: "shows what a configuration file would change for recent traffic", positionals: file,
+        name: "plan", summary: "show what a configuration file would change for recent traffic", positionals: file,
         options: AdminCommands.options + [withFiles, overwrite, json],
         details: [
             "Runs the nodes' samples of recent requests and connections through both configurations. Changes nothing, and sends",
@@ -35,11 +36,11 @@ enum ApplyCommands {
         })
 
     static let apply = Subcommand(
-        name: "apply", summary: "checks a configuration file and applies it on all nodes", positionals: file,
+        name: "apply", summary: "check a configuration file and apply it on all nodes", positionals: file,
         options: options + [
-            withFiles, .flag("yes", "accepts that traffic which is served today will be refused or redirected"),
-            .flag("no-canary", "skips the canary"),
-            .flag("at-once", "skips the plan, the checks of new servers and VIPs, and the canary"),
+            withFiles, .flag("yes", "accept that traffic which is served today will be refused or redirected"),
+            .flag("no-canary", "skip the canary"),
+            .flag("at-once", "skip the plan, the checks of new servers and VIPs, and the canary"),
         ],
         details: [
             "Shows the plan, and prompts if current traffic would be refused, redirected or unreachable; a script needs --yes for that.",
@@ -53,9 +54,9 @@ enum ApplyCommands {
         })
 
     static let rollback = Subcommand(
-        name: "rollback", summary: "returns all nodes to an earlier revision of the configuration",
+        name: "rollback", summary: "return all nodes to an earlier revision of the configuration",
         positionals: [.init(name: "N", required: false)],
-        options: options + [.flag("at-once", "has no effect: a rollback is always immediate")],
+        options: options + [.flag("at-once", "ignored: a rollback is always immediate")],
         details: [
             "N is a number from `triad history`; by default the revision before the current one. It becomes a new revision at once,",
             "without a plan or a canary. Files are restored only if a later revision replaced them and nothing changed them since.",

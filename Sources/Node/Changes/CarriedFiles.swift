@@ -24,20 +24,20 @@ extension CarriedFile {
 }
 
 struct CarriedFiles: Sendable, Equatable {
-    /// Those that come with a text.
+    /// The limit for the files of one revision.
     static let countMax = 256
-    /// Those of several revisions together.
+    /// The limit for the files of several revisions together.
     private static let sumMax = 4_096
     private static let pathBytesMax = 1_024
 
     var files: [CarriedFile]
 
-    /// Of several with one path the first counts.
+    /// If several files have the same path, the first one is kept.
     init(_ files: [CarriedFile]) {
         self.files = Dictionary(files.map { ($0.path, $0) }) { first, _ in first }.values.sorted { $0.path < $1.path }
     }
 
-    /// It can't lead out of a folder.
+    /// Whether the path is relative and can't leave its directory.
     static func isPath(_ path: String) -> Bool {
         path.utf8.count <= pathBytesMax && !path.utf8.contains(0)
             && path.split(separator: "/", omittingEmptySubsequences: false).allSatisfy {

@@ -1,4 +1,4 @@
-// ChangeCommands: the commands for the configuration that all nodes share. Any node will do.
+// ChangeCommands: the commands for the cluster-wide configuration. They can be sent to any node.
 
 import Glibc
 package import NodeBase
@@ -14,19 +14,19 @@ package enum ChangeCommands {
     ]
 
     static let confirm = Subcommand(
-        name: "confirm", summary: "keeps a configuration that was applied with --confirm",
+        name: "confirm", summary: "keep a configuration that was applied with --confirm",
         options: AdminCommands.options,
         run: { (arguments) throws(UsageProblem) in try send(.confirm, arguments) })
 
     static let cancel = Subcommand(
-        name: "cancel", summary: "stops the pending change of the configuration", options: AdminCommands.options,
+        name: "cancel", summary: "stop the pending change of the configuration", options: AdminCommands.options,
         details: [
             "Stops a `triad apply` that is running on any node, or undoes a revision that is waiting for confirmation."
         ],
         run: { (arguments) throws(UsageProblem) in try send(.cancel, arguments) })
 
     static let show = Subcommand(
-        name: "show", summary: "prints the configuration that a node uses, or an earlier revision",
+        name: "show", summary: "print the configuration that a node uses, or an earlier revision",
         positionals: [.init(name: "N", required: false)], options: AdminCommands.options,
         run: { (arguments) throws(UsageProblem) in
             guard let text = try text(of: try arguments.integer("N", in: numbers), "show", arguments) else { return 1 }
@@ -35,9 +35,11 @@ package enum ChangeCommands {
         })
 
     static let diff = Subcommand(
-        name: "diff", summary: "shows what a configuration file would change",
+        name: "diff", summary: "show what a configuration file would change",
         positionals: [.init(name: "FILE", values: .file)], options: AdminCommands.options,
-        details: ["As `diff -u` prints it; nothing where nothing would change. Exit code 0 in both cases."],
+        details: [
+            "Prints a unified diff (`diff -u`), or nothing if there is no difference. The exit code is 0 in both cases."
+        ],
         run: { (arguments) throws(UsageProblem) in
             let file = arguments.required("FILE")
             do {

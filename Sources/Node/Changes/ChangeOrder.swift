@@ -93,7 +93,7 @@ extension ChangeOrder {
     }
 }
 
-/// In which sections two texts of a configuration differ: by what they say, so that it can be told on any machine.
+/// Compares two configuration texts by section. It only parses them, so it works without the files that they name.
 enum TextDifference {
     private static let comments = "comments"
 
@@ -107,7 +107,7 @@ enum TextDifference {
         return differing.isEmpty ? [comments] : differing
     }
 
-    /// Sections of an edited text that would be lost with another one.
+    /// The sections of a manual edit that applying another text would discard.
     static func lost(from former: [UInt8], edited: [UInt8], to new: [UInt8]) -> [String] {
         let edits = sections(from: former, to: edited)
         let changes = sections(from: edited, to: new)

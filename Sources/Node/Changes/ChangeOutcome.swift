@@ -15,7 +15,7 @@ struct ChangeOutcome: Sendable {
         case refused, cancelled
         /// The quorum was lost before the cluster acknowledged the change.
         case unknown
-        /// Of requests other than apply and rollback.
+        /// The result of a request other than apply and rollback.
         case done
     }
 

@@ -1,5 +1,5 @@
-// Changes+Checking: whether the servers work that a text brings, moves or checks in another way. Each node asks them before clients do: the
-// verdicts that the cluster has agreed on are those of the present addresses and checks.
+// Changes+Checking: checks the servers that a proposed configuration adds, moves or checks differently, before clients use them. Each
+// node does so, because the agreed health applies only to the current addresses and checks.
 
 import Gossip
 import NodeBase
@@ -7,7 +7,7 @@ import NodeConfiguration
 import Proxy
 
 extension Changes {
-    /// - Parameter fresh: what this node would run by.
+    /// - Parameter fresh: the configuration that this node would use.
     /// - Returns: what would stop working, and which servers don't work yet; empty: none.
     func check(_ fresh: Configuration) -> (objection: String, note: String) {
         let known = checking { [self] () -> ServerPreview? in
@@ -32,7 +32,7 @@ extension Changes {
     }
 }
 
-/// What becomes of servers with another configuration. Pure.
+/// Predicts the servers' health under a proposed configuration. Pure.
 struct ServerPreview {
     private static let candidatesMax = 300
 
@@ -42,7 +42,7 @@ struct ServerPreview {
     private var open: Set<String>
     /// By backend: new host names that don't resolve, each with the reason.
     private var unresolved: [String: [String]] = [:]
-    /// Backends that clients are served by now, under their own names or as others.
+    /// The new configuration's backends that serve clients today, possibly under another name.
     private let served: Set<String>
     private let targets: [String: ProbeTarget]
     private let label: String
@@ -68,8 +68,8 @@ struct ServerPreview {
             }.map(\.element.name))
     }
 
-    /// What to check: under names that no server in use has, and of large sites the first servers of each backend, since those in use
-    /// are to be checked in time, too.
+    /// The servers to check, under ids that no server in use has. On a large site only the first servers of each backend are
+    /// included, so that the regular checks aren't delayed.
     var candidates: [ProbeTarget] {
         after.backends.flatMap { $0.enumerated().filter { targets[$0.element.name] != nil } }
             .sorted { ($0.offset, $0.element.id) < ($1.offset, $1.element.id) }.prefix(Self.candidatesMax)
@@ -90,7 +90,7 @@ struct ServerPreview {
         }
     }
 
-    /// nil for a server of which nothing is new.
+    /// nil for an unchanged server.
     private func view(of server: ActiveServer) -> ProbeView? {
         targets[server.name] == nil ? nil : views[name(of: server.name)] ?? ProbeView(id: "", address: server.address)
     }
@@ -114,7 +114,7 @@ struct ServerPreview {
         return table
     }
 
-    /// Servers that work now and wouldn't any more, and backends that would be without any.
+    /// The servers that work today and would fail, and the backends that would have no working server.
     var losses: [String] {
         var losses: [String] = []
         for (name, servers) in zip(after.names, after.backends) {
@@ -132,7 +132,7 @@ struct ServerPreview {
         return losses
     }
 
-    /// Servers that don't work yet, and that nobody misses.
+    /// The servers that fail their check but that no client depends on yet.
     var waiting: [String] {
         after.backends.joined().filter { view(of: $0)?.verdict == .down && !isUp($0.id) }
             .map { "\($0.name) (\($0.address): \(reason($0)))" }

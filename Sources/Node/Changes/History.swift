@@ -1,5 +1,5 @@
-// History: what a node keeps in `data/history`: the texts of revisions and the files that came with them, by their hashes, and what it did
-// with them. Any thread but the control thread.
+// History: the directory `data/history`. It stores the revisions' configurations and files by their hashes, and the node's record of
+// what it has applied. Any thread but the control thread.
 
 import Glibc
 import Gossip
@@ -7,26 +7,26 @@ import NodeBase
 import Proxy
 
 struct History: Sendable {
-    /// What there is of a revision. Its text can be read by people, too.
+    /// The kinds of content that a revision has. The configuration is stored as readable text.
     enum Kind: String, Sendable, CaseIterable {
         case text = "json5"
         case files
     }
 
-    /// Of a text, and of all files that come with one.
+    /// The size limit for a configuration, and for all files of one revision.
     static let bytesMax = 4 << 20
     static let hashLength = 64
-    /// What no revision names may be one of a change under way.
+    /// Content that no revision names is kept for this long, since a pending change may need it.
     private static let keptSeconds = 3_600
 
     let folder: String
     private let disk = Disk()
     private var recordPath: String { "\(folder)/node.json" }
 
-    /// - Parameter data: the node's directory.
+    /// - Parameter data: the node's data directory.
     init(data: String) { folder = "\(data)/history" }
 
-    /// As `sha256sum` prints it.
+    /// SHA-256 in hex, as `sha256sum` prints it.
     static func hash(_ bytes: [UInt8]) -> String { SHA256.digest(bytes).hexadecimal() }
 
     static func isHash(_ text: String) -> Bool {
@@ -35,22 +35,22 @@ struct History: Sendable {
 
     private func path(_ hash: String, _ kind: Kind) -> String { "\(folder)/\(hash).\(kind.rawValue)" }
 
-    /// - Returns: its hash.
+    /// - Returns: the content's hash.
     @discardableResult func keep(_ bytes: [UInt8], as kind: Kind) throws(DiskError) -> String {
         let hash = Self.hash(bytes)
         if self.bytes(hash, kind) != nil {
-            // It is in use again.
+            // Refresh the file's time, so that it isn't pruned.
             _ = utimes(path(hash, kind), nil)
             return hash
         }
-        // Nobody could read it again.
+        // A larger file couldn't be read back.
         if bytes.count > Self.bytesMax { throw DiskError(call: "write", path: path(hash, kind), code: EFBIG) }
         _ = try disk.makeDirectory(folder)
         try disk.replace(path(hash, kind), with: bytes)
         return hash
     }
 
-    /// nil: it isn't there, or isn't what it was.
+    /// nil: the content is missing or doesn't match its hash.
     func bytes(_ hash: String, _ kind: Kind) -> [UInt8]? {
         guard let bytes = try? disk.read(path(hash, kind), limit: Self.bytesMax), Self.hash(bytes) == hash else {
             return nil
@@ -70,7 +70,7 @@ struct History: Sendable {
         return sides.count == 2 ? FileChanges(before: sides[0], after: sides[1]) : nil
     }
 
-    /// Removes what none of these hashes names.
+    /// Removes old content whose hash isn't among these.
     func forget(allBut kept: Set<String>) {
         for name in Disk.names(in: folder) ?? [] where name.utf8.count > Self.hashLength {
             var facts = stat()
@@ -92,7 +92,7 @@ struct History: Sendable {
     }
 }
 
-/// What a node did with the cluster's revisions, and by what it runs.
+/// A node's record of the revisions that it has applied, and of the configuration that it uses.
 struct NodeRecord: Sendable, Equatable {
     struct Write: Sendable, Equatable {
         /// The configuration's hash.
@@ -100,26 +100,26 @@ struct NodeRecord: Sendable, Equatable {
         var files: FileChanges.Stored
     }
 
-    /// Whose it is: another node or file on this machine has nothing to do with it.
+    /// The node and file that the record belongs to. Another node or file on this machine ignores it.
     var node: String
     var file: String
     /// The last revision that it took; nil: it has taken part in no change yet.
     var taken: Int?
-    /// A revision that it gave up by itself, since nobody confirmed it.
+    /// A revision that the node rolled back by itself because it wasn't confirmed.
     var left: Int?
-    /// The text that it ran by last without a problem, and the one before `taken`.
+    /// The hashes of the last configuration that loaded without a problem, and of the one before `taken`.
     var running: String?
     var former: String?
-    /// What people had written into the file, when a revision replaced it.
+    /// The hash of a manual edit that a revision replaced.
     var edited: String?
-    /// `NodeFile.standIn` counts as long as the usual file has this hash; nil: it doesn't.
+    /// `NodeFile.standIn` is used while the usual file has this hash; nil: it isn't used.
     var standsFor: String?
     /// By revision: the files that it changed on this node. Revisions that an older version took have no entry.
     var fileChanges: [Int: FileChanges.Stored] = [:]
     /// The configuration and the files that this node has begun to write. It completes them after a crash.
     var unfinished: Write?
 
-    /// All that it refers to in the history.
+    /// All hashes that the record refers to.
     var hashes: [String] {
         [running, former, edited, unfinished?.text].compactMap(\.self) + fileChanges.values.joined()
             + (unfinished?.files ?? [])

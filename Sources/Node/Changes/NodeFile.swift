@@ -1,10 +1,10 @@
-// NodeFile: where a node's configuration stands, and by which text it starts.
+// NodeFile: finds the file that holds a node's configuration, and the configuration that the node starts with.
 //
-//     the usual file, which the command line names       people edit it, changes of the cluster replace it
-//     data/triad.json5                                    in its place where that can't be written (a container's mount), until it is edited
-//     the text that the node ran by last (`History`)      only for a start, when neither can be used
+//     the usual file, which the command line names       edited by operators, replaced by revisions
+//     data/triad.json5                                    a stand-in if the usual file is read-only, until that is edited
+//     the last good configuration (`History`)             only at startup, when neither can be used
 //
-// What the text names is found from the usual file, whichever of them counts. Reads and writes files: never on the control thread.
+// Relative paths always resolve against the usual file's directory. This code reads and writes files: never on the control thread.
 
 import Glibc
 import Gossip
@@ -13,13 +13,13 @@ package import NodeConfiguration
 import Proxy
 
 struct NodeFile: Sendable {
-    /// As the command line has it.
+    /// The path from the command line.
     let usual: String
     let history: History
     private let standIn: String
     private let disk = Disk()
 
-    /// - Parameter data: the node's directory.
+    /// - Parameter data: the node's data directory.
     init(_ usual: String, data: String) {
         self.usual = usual
         history = History(data: data)
@@ -28,7 +28,7 @@ struct NodeFile: Sendable {
 
     init(_ configuration: Configuration) { self.init(configuration.file, data: configuration.data) }
 
-    /// The folder that names in it begin with.
+    /// The directory that relative paths in the configuration resolve against.
     var folder: String { Disk.parent(of: usual) }
 
     /// The node's record; an empty one if the stored record belongs to another node or file.
@@ -37,26 +37,26 @@ struct NodeFile: Sendable {
         return history.record.flatMap { ($0.node, $0.file) == (empty.node, empty.file) ? $0 : nil } ?? empty
     }
 
-    /// The text that counts, and where it stands.
+    /// The text of the effective file, and its path.
     func read() throws(DiskError) -> (text: [UInt8], place: String) {
         if let text = standInText(history.record) { return (text, standIn) }
         return (try disk.read(usual, limit: JSON5.Limit.bytes), usual)
     }
 
-    /// The same as a configuration.
+    /// Parses and validates the effective file.
     func load() -> Result<Configuration, ConfigurationProblems> {
         guard let text = standInText(history.record) else { return Configuration.loadExplaining(usual) }
         return Configuration.read(text, of: usual, place: standIn)
     }
 
-    /// nil: the usual file counts. Whoever edits that has the last word.
+    /// nil: the usual file applies. Editing the usual file always overrides the stand-in.
     private func standInText(_ record: NodeRecord?) -> [UInt8]? {
         guard let record, let former = record.standsFor, record.file == Disk.absolute(usual) else { return nil }
         if let now = try? disk.read(usual, limit: JSON5.Limit.bytes), History.hash(now) != former { return nil }
         return try? disk.read(standIn, limit: JSON5.Limit.bytes)
     }
 
-    /// Has the node run by another text from its next reading on.
+    /// Replaces the configuration text; the next reload uses it.
     /// - Returns: for `NodeRecord.standsFor`: the hash of the usual file if that can't be written.
     func write(_ text: [UInt8]) throws(DiskError) -> String? {
         do throws(DiskError) {
@@ -94,14 +94,14 @@ struct NodeFile: Sendable {
 // MARK: - A node's start
 
 extension NodeFile {
-    /// What a node starts with.
+    /// The configuration that a node starts with.
     struct Start {
         var configuration: Result<Configuration, ConfigurationProblems>
-        /// Why that isn't the file as it is, if it can't be used.
+        /// Why the file can't be used, if the last good configuration is used instead.
         var problem: String?
     }
 
-    /// - Parameter node: its id.
+    /// - Parameter node: the node's id.
     static func start(_ usual: String, node: String) -> Start {
         var found = Configuration.loadExplaining(usual)
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
@@ -119,7 +119,7 @@ extension NodeFile {
         return Start(configuration: .success(former), problem: problems.description)
     }
 
-    /// As far as a file that can't be used tells it.
+    /// Guesses the data directory from a file that may be invalid.
     private static func dataDirectory(of usual: String) -> String {
         if let path = Environment.variable("TRIAD_DATA"), !path.isEmpty { return Disk.absolute(path) }
         let text = (try? Disk().read(usual, limit: JSON5.Limit.bytes)).flatMap { try? SavedText.decode($0) } ?? ""
@@ -127,7 +127,7 @@ extension NodeFile {
         return named(in: text).map { Disk.absolute(reader.resolve($0)) } ?? Configuration.dataDirectory
     }
 
-    /// The value of `data`, also where the rest makes no sense.
+    /// Extracts the value of `data`, even from text that doesn't parse.
     private static func named(in text: String) -> String? {
         var rest = text[...]
         while let found = rest.firstRange(of: "data") {
@@ -149,8 +149,8 @@ extension Configuration {
         }
     }
 
-    /// Reads what is to stand in a file.
-    /// - Parameter place: where it does, if that isn't the file.
+    /// Parses `text` as if it were the content of the configuration file.
+    /// - Parameter place: the path where the text really is, if that differs.
     static func read(
         _ text: [UInt8], of file: String, place: String? = nil
     ) -> Result<Configuration, ConfigurationProblems> {

@@ -16,7 +16,7 @@ struct Revision: Sendable, Equatable {
 
     /// Grows by one with each change.
     var number: Int
-    /// The text's hash.
+    /// The hash of the configuration.
     var text: String
     /// The hash of the files that came with it; nil if there are none. When the next revision has files, this becomes the hash of the
     /// files that it replaced on the node that was asked. Nodes that don't know `sentFiles` roll back with those.
@@ -27,19 +27,19 @@ struct Revision: Sendable, Equatable {
     var fileNames: [String] = []
     /// Milliseconds since 1970.
     var atMs: Int64 = 0
-    /// The node that was asked for it, and who asked.
+    /// The coordinator, and the author.
     var node = ""
     var from = ""
     var note = ""
-    /// What it changed, as the file calls it.
+    /// The top-level sections that it changed.
     var sections: [String] = []
-    /// It is taken back unless somebody confirms it within that time; 0: it stays.
+    /// The revision is rolled back unless it is confirmed within this time; 0: no confirmation is needed.
     var confirmSeconds = 0
     var isConfirmed = false
-    /// The revision whose text it has again; 0: the text is new.
+    /// The earlier revision whose configuration this one restores; 0: the configuration is new.
     var origin = 0
 
-    /// The revision that brought its text.
+    /// The revision that first had this configuration.
     var textNumber: Int { origin > 0 ? origin : number }
 
     var awaitsConfirmation: Bool { confirmSeconds > 0 && !isConfirmed }

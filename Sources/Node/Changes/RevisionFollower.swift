@@ -15,7 +15,7 @@ import Proxy
 struct RevisionFollower {
     private enum Limit {
         static let pauseMs = 500
-        /// Between two readings of a file that this node can't run by yet. It doubles.
+        /// The exponential backoff between reloads of a file that this node can't use yet.
         static let retryNs: ClosedRange<UInt64> = 5_000_000_000...3_600_000_000_000
     }
 
@@ -24,7 +24,7 @@ struct RevisionFollower {
     /// The last revision and the configuration in use when they were last compared.
     private var compared: (revision: Int, running: String)?
     private var driftedFrom = 0
-    /// When the file is read again, and the pause before that; nil: nothing hinders it.
+    /// When the file is next reloaded, and the current backoff; nil: no retry is needed.
     private var retry: (atNs: UInt64, pauseNs: UInt64)?
 
     init(_ changes: Changes) {
@@ -61,7 +61,7 @@ struct RevisionFollower {
     private mutating func follow(_ snapshot: NodeSnapshot) -> Bool {
         noteRunning(snapshot)
         guard let log = snapshot.log else {
-            report("a later version of triad wrote the cluster's revisions: upgrade this node")
+            report("a later version of Triad wrote the cluster's revisions: upgrade this node")
             return false
         }
         guard let last = log.last else { return false }
@@ -101,7 +101,7 @@ struct RevisionFollower {
         driftedFrom = hasDrifted ? last.number : 0
     }
 
-    /// Why the file isn't in use although it says what the revision does, such as a port that another program has. It is tried again.
+    /// Retries a file that matches the revision but isn't in use, as when another program holds a port. Returns the reason.
     private mutating func hindrance(_ last: Revision, _ snapshot: NodeSnapshot) throws -> String? {
         guard record.taken == last.number, record.left != last.number,
             snapshot.running != last.text,
@@ -117,7 +117,7 @@ struct RevisionFollower {
         return retry == nil ? refusal : changes.reload()
     }
 
-    /// What a start goes on with when it can't read its file.
+    /// Stores the last good configuration, for a start at which the file can't be used.
     private mutating func noteRunning(_ snapshot: NodeSnapshot) {
         guard record.running != snapshot.running else { return }
         var fresh = record
@@ -130,7 +130,7 @@ struct RevisionFollower {
     private mutating func mustTake(_ last: Revision, _ snapshot: NodeSnapshot) throws -> Bool {
         if let taken = record.taken { return last.number > taken || record.left == last.number && last.isConfirmed }
         if let known = changes.askedAt, last.number > known { return true }
-        // A node that is new, or has lost its directory. Perhaps people have gone back to files of their own since that revision.
+        // This node is new or has lost its data directory. Operators may have returned to manual files since that revision.
         if snapshot.running != last.text {
             var answers: [Progress] = []
             for peer in snapshot.living {
@@ -213,7 +213,7 @@ struct RevisionFollower {
 }
 
 extension Revision {
-    /// For everybody: `revision 12 at n1: frontends`.
+    /// A description for unauthenticated readers: `revision 12 at n1: frontends`.
     var news: String {
         "revision \(number) at \(node)\(sections.isEmpty ? "" : ": ")\(sections.joined(separator: ", "))"
     }

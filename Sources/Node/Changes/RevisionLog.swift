@@ -1,5 +1,5 @@
-// RevisionLog: the last changes of the cluster's configuration, as all nodes agree on them. It is one of the agreed documents; the texts are
-// too long for those, so each node keeps them itself (`History`), and the log knows them by their hashes.
+// RevisionLog: the latest agreed changes of the cluster's configuration, stored as one of the agreed documents. Configurations are too
+// large for a document, so each node stores them itself (`History`), and the log refers to them by hash.
 
 import Gossip
 import NodeBase
@@ -10,7 +10,7 @@ struct RevisionLog: Sendable, Equatable {
     static let document = "configuration"
     static let countMax = 50
     private static let layout: UInt8 = 1
-    /// Sealing takes a few.
+    /// Leaves room for the overhead of sealing.
     private static let bytesMax = Limits.documentBytesMax - 64
 
     /// The newest last.
@@ -31,16 +31,16 @@ struct RevisionLog: Sendable, Equatable {
         throw ChangeProblem(status: 404, description: "there is no revision \(number); the history \(known)")
     }
 
-    /// What was in use before the last one.
+    /// The revision before the last one.
     var previous: Revision? { revisions.dropLast().last }
 
-    /// What people had before the text that is in use: whoever goes back twice goes back further.
+    /// The target of a rollback without a number. Repeated rollbacks go further back instead of alternating.
     var former: Revision? {
         guard let last else { return nil }
         return revisions.last { $0.number < last.textNumber }
     }
 
-    /// - Parameter files: the hash of what its own files replace; the revision before has those from now on.
+    /// - Parameter files: the hash of the files that the new revision replaces; it is stored in the previous revision.
     mutating func add(_ revision: Revision, replacing files: String? = nil) {
         if let files, !revisions.isEmpty { revisions[revisions.count - 1].files = files }
         revisions.append(revision)
@@ -54,20 +54,20 @@ struct RevisionLog: Sendable, Equatable {
         return log
     }
 
-    /// Somebody says that the last one was right.
+    /// Marks the last revision as confirmed.
     mutating func confirm() {
         guard !revisions.isEmpty else { return }
         revisions[revisions.count - 1].isConfirmed = true
     }
 
-    /// The number of the latest one with this text; nil: none has it.
+    /// The number of the latest revision with this configuration hash; nil: there is none.
     func number(ofText hash: String) -> Int? { revisions.last { $0.text == hash }?.number }
 
     var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 4_096)
         writer.byte(Self.layout)
         writer.varint(revisions.count)
-        // Each with its length: a later version may add to it.
+        // Each revision is length-prefixed, so that a later version can add fields.
         for revision in revisions { writer.block(revision.bytes) }
         // Earlier versions ignore this. When they write the log they drop it, which stops the change.
         if let pending { writer.block(pending.bytes) }

@@ -1,4 +1,4 @@
-// TextComparison: prints how two texts differ, as the system's `diff -u` says it. For a command.
+// TextComparison: prints the difference between two texts with the system's `diff -u`. Used by `triad diff`.
 
 import Glibc
 import NodeBase
@@ -16,7 +16,7 @@ enum TextComparison {
         for (name, text) in [("old", old), ("new", new)] { try disk.replace("\(path).\(name)", with: Array(text.utf8)) }
         let words = ["-u", "--label", oldName, "--label", newName, "\(path).old", "\(path).new"]
         guard let said = Subprocess.output(of: "diff", words, patienceMs: 10_000), said.end == .exited(1) else {
-            Console.error("triad diff: `diff` gives no answer: install diffutils")
+            Console.error("triad diff: can't run `diff`: install diffutils")
             return 1
         }
         Console.raw(Terminal.size == nil ? said.text : Printable.lines(said.text))

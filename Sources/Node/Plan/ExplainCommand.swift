@@ -6,13 +6,13 @@ import NodeReport
 
 package enum ExplainCommand {
     package static let command = Subcommand(
-        name: "explain", summary: "shows the frontend, the matching rules and the backend or response for a request",
+        name: "explain", summary: "show the frontend, the matching rules and the backend or response for a request",
         positionals: [.init(name: "URL")],
         options: [
             .value("method", "METHOD", "the request's method; by default GET"),
             .repeatable("header", "'NAME: VALUE'", "a header of the request; may be repeated"),
             .value("from", "ADDRESS", "the client's IP address; by default \(Explanation.defaultClient)"),
-            .value("config", "FILE", "uses this configuration file, and needs no node", .file),
+            .value("config", "FILE", "use this configuration file instead of querying a node", .file),
         ] + AdminCommands.options,
         details: [
             "URL begins with http://, https:// or, for a frontend of mode tcp, tcp://. The request is not sent to any server.",

@@ -3,6 +3,7 @@
 // An event when it begins and one when it has been over for a while: a node at its limit would otherwise fill the
 // list with one event per pause.
 
+import NodeBase
 import Proxy
 
 /// The data plane's shortages as last logged.
@@ -30,7 +31,11 @@ struct Shortages {
             calm += 1
             if calm >= Self.calmSeconds {
                 isPausing = false
-                news.append(("connections have been accepted without a pause for \(Self.calmSeconds) s", true))
+                news.append(
+                    (
+                        "connections have been accepted without a pause for \(Quantity.text(.seconds(Self.calmSeconds)))",
+                        true
+                    ))
             }
         }
         pauses = all
