@@ -30,7 +30,7 @@ import Testing
         #expect(list.isNamed(by: own.sectionDigests) && VIPList(own.vips) == list)
         #expect(!list.isNamed(by: try Self.file(Self.routed).sectionDigests) && !list.isNamed(by: []))
         var vips = AgreedVIPs(file: own.vips)
-        _ = vips.take(VIPList(try Self.file(Self.routed).vips).bytes, at: 1)
+        _ = vips.apply(VIPList(try Self.file(Self.routed).vips).bytes, at: 1)
         #expect(vips.inUse(interfaces: [:]).map(\.platform) == ["/bin/true", "/bin/true"])
         vips.file = []
         #expect(vips.inUse(interfaces: [:]).map(\.platform) == ["/bin/true", "/bin/true"], "it still has to own them")
@@ -40,12 +40,12 @@ import Testing
         let (own, agreed) = (try Self.file("").vips, try Self.file(Self.routed).vips)
         var vips = AgreedVIPs(file: own)
         #expect(vips.isProposing && !vips.differs && vips.inUse(interfaces: [:]) == own)
-        let taken = [VIPList(agreed).bytes, VIPList(agreed).bytes, Array("[{".utf8), nil].map { vips.take($0, at: 7) }
+        let taken = [VIPList(agreed).bytes, VIPList(agreed).bytes, Array("[{".utf8), nil].map { vips.apply($0, at: 7) }
         #expect(taken == [true, false, false, false])
         #expect(vips.differs && vips.index == 7 && vips.inUse(interfaces: [:]) == agreed)
         vips.file = agreed
         #expect(!vips.differs && vips.isProposing, "an earlier version has removed them from the log")
-        _ = vips.take(VIPList(agreed).bytes, at: 9)
+        _ = vips.apply(VIPList(agreed).bytes, at: 9)
         #expect(!vips.isProposing)
     }
 
@@ -54,7 +54,7 @@ import Testing
         var vips = AgreedVIPs(file: try on("own"))
         func interface(file: String?, agreed: String, names: [String: String] = [:]) throws -> String? {
             vips.file = try file.map(on) ?? []
-            _ = vips.take(VIPList(try on(agreed)).bytes, at: 1)
+            _ = vips.apply(VIPList(try on(agreed)).bytes, at: 1)
             return vips.inUse(interfaces: names).first.map { names[$0.interface] ?? $0.interface }
         }
         #expect(try interface(file: "own", agreed: "a") == "own", "files of earlier versions could differ so")
@@ -72,7 +72,7 @@ import Testing
         }
         #expect(!isDue(nil, atMs: 0) && !isDue(1, atMs: 1000) && isDue(1, atMs: 1300))
         #expect(!isDue(1, atMs: 4000) && isDue(1, atMs: 4300), "it was refused")
-        _ = vips.take(Array("[{".utf8), at: 1)
+        _ = vips.apply(Array("[{".utf8), at: 1)
         #expect(!isDue(0, atMs: 4350), "its first piece is there")
         #expect(!isDue(nil, atMs: 4400) && isDue(0, atMs: 4500))
     }

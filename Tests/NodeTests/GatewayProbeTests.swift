@@ -18,7 +18,7 @@ import Testing
     }
 
     /// The answer that a gateway gives to an echo on a kernel's echo socket.
-    private mutating func answer(_ echo: Echo) { echoes.take([0] + echo.bytes.dropFirst()) }
+    private mutating func answer(_ echo: Echo) { echoes.receive([0] + echo.bytes.dropFirst()) }
 
     @Test mutating func anAnswerMakesItReachable() {
         #expect(echoes.isReachable == nil)

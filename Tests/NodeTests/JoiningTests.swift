@@ -174,7 +174,7 @@ import Testing
     // MARK: Addresses
 
     @Test func theNetworkTellsInterfaceAndAddress() throws {
-        func place(_ interface: String, _ address: String, _ prefix: Int) throws -> MachineAddresses.Place {
+        func place(_ interface: String, _ address: String, _ prefix: Int) throws -> MachineAddresses.Entry {
             .init(interface: interface, address: try #require(SocketAddress(address: address, port: 0)), prefix: prefix)
         }
         let vip = try #require(SocketAddress(address: "10.0.0.100", port: 0))

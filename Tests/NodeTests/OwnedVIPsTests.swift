@@ -7,7 +7,7 @@ import Testing
 
 @Suite("VIPs that the cluster has had") struct OwnedVIPsTests {
     @Test func oneThatComesIsAskedFor() {
-        var vips = OwnedVIPs(directory: Scratch().path, vips: ["10.0.0.100"], isFirstLife: true)
+        var vips = OwnedVIPs(directory: Scratch().path, vips: ["10.0.0.100"], isFirstStart: true)
         func learn(_ hasAll: Bool, atSecond seconds: Int) -> Bool {
             vips.learn(hasAll, now: Instant(nanoseconds: 0).advanced(by: .seconds(seconds)))
         }

@@ -19,15 +19,15 @@ import Testing
     @Test func eachCauseIsToldOnceAMinuteAtEachPlace() throws {
         var watch = RefusalWatch()
         let (one, other) = (try notice("no host"), try notice("no host", frontend: "admin"))
-        #expect(watch.take([one, other, try notice("no length")], now: at(0), atMs: 1).count == 3)
-        #expect(watch.take([one, try notice("no host", request: "GET /b")], now: at(59), atMs: 2).isEmpty)
-        #expect(watch.take([one], now: at(60), atMs: 3) == [one])
+        #expect(watch.record([one, other, try notice("no length")], now: at(0), atMs: 1).count == 3)
+        #expect(watch.record([one, try notice("no host", request: "GET /b")], now: at(59), atMs: 2).isEmpty)
+        #expect(watch.record([one], now: at(60), atMs: 3) == [one])
     }
 
     @Test func theLatestOfEachCauseStaysWithItsTime() throws {
         var watch = RefusalWatch()
-        for number in 0..<40 { _ = watch.take([try notice("\(number)")], now: at(number), atMs: Int64(number)) }
-        _ = watch.take([try notice("30", request: "GET /new")], now: at(41), atMs: 41)
+        for number in 0..<40 { _ = watch.record([try notice("\(number)")], now: at(number), atMs: Int64(number)) }
+        _ = watch.record([try notice("30", request: "GET /new")], now: at(41), atMs: 41)
         #expect(watch.latest.count == RefusalWatch.latestMax)
         #expect(watch.latest[0].notice.request == "GET /new" && watch.latest[0].atMs == 41)
         #expect(watch.latest.count { $0.notice.reason == "30" } == 1)

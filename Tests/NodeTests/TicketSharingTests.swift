@@ -22,7 +22,7 @@ import Testing
     private func tell(_ from: Int, leads: Bool, now: Instant = start) throws -> Bool {
         let note = try #require(nodes[from].note(for: MemberID(1 - from), leads: leads, now: now))
         guard case .tickets(let received)? = Bulletin.decode(Bulletin.tickets(note).encode()) else { return false }
-        let isNew = nodes[1 - from].take(received, from: MemberID(from), leads: leads, now: now)
+        let isNew = nodes[1 - from].apply(received, from: MemberID(from), leads: leads, now: now)
         if isNew { nodes[1 - from].install(in: rings[1 - from]) }
         return isNew
     }

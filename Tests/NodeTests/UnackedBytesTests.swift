@@ -41,7 +41,7 @@ import Testing
     }
 
     private let slow = Recipient(cookie: [1], lacksBytes: true)
-    private let far = Recipient(cookie: [2], patience: .seconds(7))
+    private let far = Recipient(cookie: [2], timeout: .seconds(7))
 
     /// - Parameter looks: who still waits, by milliseconds.
     private func areOver(_ looks: [(Int64, [Recipient])]) -> [Bool] {

@@ -7,7 +7,7 @@ import NodeFence
 import Proxy
 
 struct MachineAddresses {
-    struct Place: Sendable, Equatable {
+    struct Entry: Sendable, Equatable {
         var interface: String
         var address: SocketAddress
         var prefix: Int
@@ -19,9 +19,9 @@ struct MachineAddresses {
     }
 
     /// The machine's addresses, without loopback and link-local ones.
-    let places: [Place]
+    let entries: [Entry]
 
-    init(_ places: [Place]) { self.places = places }
+    init(_ entries: [Entry]) { self.entries = entries }
 
     /// Reads the current addresses from the kernel.
     static func found() throws(SystemError) -> MachineAddresses {
@@ -32,7 +32,7 @@ struct MachineAddresses {
                 guard !entry.address.isLoopback, !isLinkLocal,
                     let interface = Subprocess.interfaceName(entry.interfaceIndex)
                 else { return nil }
-                return Place(interface: interface, address: entry.address, prefix: entry.prefix)
+                return Entry(interface: interface, address: entry.address, prefix: entry.prefix)
             })
     }
 
@@ -44,7 +44,7 @@ struct MachineAddresses {
         for vip: SocketAddress, interface: String?, own: String?
     ) throws(ChangeProblem) -> (interface: String, address: String) {
         if let own { try require(own) }
-        let asked = places.filter {
+        let asked = entries.filter {
             !$0.address.hasSameHost(as: vip) && (interface == nil || $0.interface == interface)
         }
         let near = asked.filter { $0.reaches(vip) }
@@ -56,7 +56,7 @@ struct MachineAddresses {
         guard let first = fitting.first else {
             throw ChangeProblem(
                 description:
-                    "no network of this machine contains \(vip.host): it has \(listed(places)). Choose an unused address in "
+                    "no network of this machine contains \(vip.host): it has \(listed(entries)). Choose an unused address in "
                     + "one of these networks, or name the interface that gets the VIP: --interface NAME")
         }
         if fitting.count == 1 { return (first.interface, first.address.host) }
@@ -87,17 +87,17 @@ struct MachineAddresses {
     }
 
     private func require(_ own: String) throws(ChangeProblem) {
-        if places.contains(where: { $0.address.host == own }) { return }
-        throw ChangeProblem(description: "this machine doesn't have the address \(own): it has \(listed(places))")
+        if entries.contains(where: { $0.address.host == own }) { return }
+        throw ChangeProblem(description: "this machine doesn't have the address \(own): it has \(listed(entries))")
     }
 
-    private func listed(_ places: [Place]) -> String { places.isEmpty ? "none" : places.map(\.text).listed }
+    private func listed(_ entries: [Entry]) -> String { entries.isEmpty ? "none" : entries.map(\.text).listed }
 
     /// This machine's names for the VIPs' interfaces, as JSON5 for its entry in `nodes`; empty: the file's names apply.
     func interfaces(for vips: [Configuration.VIP]) -> String {
         var names: [(usual: String, own: String)] = []
         for vip in vips where !names.contains(where: { $0.usual == vip.interface }) {
-            let near = places.filter { place in
+            let near = entries.filter { place in
                 SocketAddress(address: vip.host, port: 0).map { place.reaches($0) } ?? false
             }
             let isUsual = near.isEmpty || near.contains { $0.interface == vip.interface }

@@ -22,7 +22,7 @@ final class Newcomers: Sendable {
         fileprivate let begunNs = System.bootNanoseconds()
     }
 
-    private struct Guest {
+    private struct WaitingMachine {
         var newcomer: Newcomer
         var ticket: UInt64
         /// When the machine last sent the right ticket; nil: never.
@@ -31,7 +31,7 @@ final class Newcomers: Sendable {
 
     private struct State {
         var exchanges: [Exchange] = []
-        var waiting: [Guest] = []
+        var waiting: [WaitingMachine] = []
         var isGrowing = false
         var problem = ""
         var restsUntilNs: UInt64 = 0
@@ -68,7 +68,7 @@ final class Newcomers: Sendable {
             if state.waiting.count >= Limit.waiting { state.waiting.removeFirst() }
             let ticket = UInt64.random(in: 1...UInt64.max)
             state.waiting.append(
-                Guest(newcomer: presence.newcomer, ticket: ticket, seenNs: isKnown ? now : nil))
+                WaitingMachine(newcomer: presence.newcomer, ticket: ticket, seenNs: isKnown ? now : nil))
             return ticket
         }
     }

@@ -13,7 +13,7 @@ struct AgreedVIPs {
     static let pause = Duration.seconds(3)
 
     /// How a VIP is set up on this machine.
-    private struct Place {
+    private struct Setup {
         /// The interface name in the agreed list; nil: there is no agreed list.
         let agreed: String?
         let interface: String
@@ -33,7 +33,7 @@ struct AgreedVIPs {
     /// When this node proposes its file's VIPs; nil: no majority wants them.
     private var dueAt: Instant?
     /// Keyed by the VIP's address.
-    private var places: [String: Place] = [:]
+    private var setups: [String: Setup] = [:]
 
     init(file: [Configuration.VIP]) { (self.file, wanted) = (file, VIPList(file)) }
 
@@ -44,7 +44,7 @@ struct AgreedVIPs {
     var isProposing: Bool { differs || !isInLog }
 
     /// - Returns: whether the agreed VIPs changed.
-    mutating func take(_ bytes: [UInt8]?, at index: UInt64) -> Bool {
+    mutating func apply(_ bytes: [UInt8]?, at index: UInt64) -> Bool {
         // The log may have lost entries that weren't committed.
         self.index = min(self.index, index)
         guard bytes != self.bytes else { return false }
@@ -70,8 +70,8 @@ struct AgreedVIPs {
     /// on its interface until the cluster moves it. At startup the file's interface wins, since a reboot may rename interfaces.
     /// - Parameter interfaces: this machine's interface names, keyed by the names in the file.
     mutating func inUse(interfaces: [String: String]) -> [Configuration.VIP] {
-        let former = places
-        places = [:]
+        let former = setups
+        setups = [:]
         return (agreed?.all ?? file).map { named in
             var vip = named
             let (own, before) = (file.first { $0.host == vip.host }, former[vip.host])
@@ -80,7 +80,7 @@ struct AgreedVIPs {
             if own?.interface != named.interface, !hasMoved {
                 vip.interface = before?.interface ?? own?.interface ?? named.interface
             }
-            places[vip.host] = Place(
+            setups[vip.host] = Setup(
                 agreed: agreed == nil ? nil : named.interface, interface: interfaces[vip.interface] ?? vip.interface,
                 platform: vip.platform)
             return vip

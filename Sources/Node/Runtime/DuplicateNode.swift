@@ -14,7 +14,7 @@ struct DuplicateNode: Equatable, Sendable {
         /// The second boot, and its last sequence number.
         var boot: UInt64 = 0
         var sequence: UInt64 = 0
-        var spell = Episode()
+        var episode = Episode()
     }
 
     private struct Later: Equatable {
@@ -51,13 +51,13 @@ struct DuplicateNode: Equatable, Sendable {
         // Replayed datagrams have no new sequence numbers.
         guard claim.boot != known.boot || claim.sequence > known.sequence else { return }
         (others[claim.sender].boot, others[claim.sender].sequence) = (claim.boot, claim.sequence)
-        others[claim.sender].spell.note(now)
+        others[claim.sender].episode.note(now)
     }
 
     /// The boot of a second machine that runs as that member; nil: there is none.
     func second(of member: MemberID, now: UInt64) -> UInt64? {
         let other = others[member.index]
-        return other.spell.isOn(now) && now < other.heardAt + Episode.pause ? other.boot : nil
+        return other.episode.isOn(now) && now < other.heardAt + Episode.pause ? other.boot : nil
     }
 
     // MARK: This node

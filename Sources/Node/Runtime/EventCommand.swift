@@ -16,7 +16,7 @@ final class EventCommand: Sendable {
     /// How long an event is retried when nothing supersedes it.
     private static let retriesMs: Int64 = 3_600_000
 
-    private struct Order {
+    private struct Run {
         var job: EventJob
         var event: StatusEvent?
         /// The delay before a retry; nil: no retries.
@@ -26,9 +26,9 @@ final class EventCommand: Sendable {
     }
 
     private struct State {
-        var queue: [Order] = []
+        var queue: [Run] = []
         /// Runs that wait for a retry.
-        var failed: [Order] = []
+        var failed: [Run] = []
         var isRunning = false
         var metrics = EventCommandMetrics()
         /// The latest failure, until it is taken.
@@ -47,10 +47,10 @@ final class EventCommand: Sendable {
 
     /// Queues a run; never waits. With a full queue the event is dropped and counted.
     func submit(_ job: EventJob, for event: StatusEvent? = nil, retryMs: Int? = nil) {
-        submit(Order(job: job, event: event, retryMs: retryMs))
+        submit(Run(job: job, event: event, retryMs: retryMs))
     }
 
-    private func submit(_ order: Order) {
+    private func submit(_ order: Run) {
         let mustStart = state.withLock { state in
             guard state.queue.count < Self.queueMax else {
                 state.metrics.dropped += 1
@@ -86,7 +86,7 @@ final class EventCommand: Sendable {
         }
     }
 
-    private func takeDue() -> Order? {
+    private func takeDue() -> Run? {
         let now = System.bootNanoseconds()
         return state.withLock { state in
             guard !state.isRunning, let index = state.failed.firstIndex(where: { $0.again <= now }) else { return nil }
@@ -94,7 +94,7 @@ final class EventCommand: Sendable {
         }
     }
 
-    private func next() -> Order? {
+    private func next() -> Run? {
         state.withLock { state in
             if state.queue.isEmpty {
                 state.isRunning = false
@@ -104,7 +104,7 @@ final class EventCommand: Sendable {
         }
     }
 
-    private func run(_ order: Order) {
+    private func run(_ order: Run) {
         switch order.job.run() {
         case .done: return state.withLock { $0.metrics.done += 1 }
         case .failed(let problem): note(problem) { $0.failed += 1 }

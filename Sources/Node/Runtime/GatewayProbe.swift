@@ -38,7 +38,7 @@ struct GatewayEchoes: Equatable, Sendable {
     }
 
     /// Handles a datagram from the gateway.
-    mutating func take(_ datagram: [UInt8]) {
+    mutating func receive(_ datagram: [UInt8]) {
         guard let echo = recent.first(where: { $0.isAnswered(by: datagram) }) else { return }
         isReachable = true
         losses = 0
@@ -94,7 +94,7 @@ struct GatewayProbe {
         var datagram: [UInt8] = []
         for _ in 0..<Self.datagramsPerTurn {
             switch socket.receive(into: &datagram) {
-            case .moved: echoes.take(datagram)
+            case .moved: echoes.receive(datagram)
             // An ICMP error for an earlier echo, which will count as unanswered.
             case .failed: continue
             case .wouldBlock, .ended: return

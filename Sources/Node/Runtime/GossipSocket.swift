@@ -33,7 +33,7 @@ struct GossipSocket {
     /// The last datagram that was rejected because of a misconfiguration at either end, and when (boot clock).
     private(set) var refusal: (reason: DropReason, atNanoseconds: UInt64)?
     private(set) var faults: GossipFaults
-    private(set) var twins: DuplicateNode
+    private(set) var duplicates: DuplicateNode
     /// Authenticated datagrams that don't decode, as from another version.
     private(set) var undecodable: UInt64 = 0
     /// Received bulletins, for `takeBulletins`; bounded by the datagrams of one turn.
@@ -50,7 +50,7 @@ struct GossipSocket {
         self.envelope = envelope
         hellos = Array(repeating: (0, 0), count: named.count)
         faults = GossipFaults(memberCount: named.count)
-        twins = DuplicateNode(memberCount: named.count)
+        duplicates = DuplicateNode(memberCount: named.count)
         sent = Array(repeating: 0, count: named.count)
         received = sent
     }
@@ -68,12 +68,12 @@ struct GossipSocket {
     var knownBoots: [UInt64] { envelope.knownBoots }
 
     /// The latest finished boot of this node that the members know; 0: none.
-    func formerBoot(now: UInt64) -> UInt64 { max(envelope.namedBoot, twins.former(now: now) ?? 0) }
+    func formerBoot(now: UInt64) -> UInt64 { max(envelope.namedBoot, duplicates.former(now: now) ?? 0) }
 
     /// Continues under a later boot, which must already be on disk.
     mutating func raiseBoot(to boot: UInt64) {
         envelope.raiseBoot(to: boot)
-        twins.endLater()
+        duplicates.endLater()
     }
 
     /// Applies a change of members or their addresses. Call `listen` afterwards. This node keeps its member id.
@@ -82,7 +82,7 @@ struct GossipSocket {
         for index in newcomers {
             (hellos[index], sent[index], received[index]) = ((0, 0), 0, 0)
             faults.forget(MemberID(index))
-            twins.forget(MemberID(index))
+            duplicates.forget(MemberID(index))
         }
         envelope.name(naming)
         addresses.name(named, newcomers: newcomers)
@@ -143,9 +143,9 @@ struct GossipSocket {
                 if addresses.hear(sender, from: isFromFence ? nil : source, at: target) { hasMoved = true }
                 last = (datagram, sender)
                 faults.understood(sender)
-                twins.heard(sender, now: System.bootNanoseconds())
+                duplicates.heard(sender, now: System.bootNanoseconds())
                 received[sender.index] += 1
-                guard let message = Message.decode(payload), !isFromFence || message.isFenceWord else {
+                guard let message = Message.decode(payload), !isFromFence || message.isAllowedFromFence else {
                     keepBulletin(isFromFence ? [] : payload, sender, boot)
                     continue
                 }
@@ -154,7 +154,7 @@ struct GossipSocket {
             case .hello(let sender, let boot):
                 if addresses.hear(sender, from: nil, at: target) { hasMoved = true }
                 faults.greeted(by: sender, now: System.bootNanoseconds())
-                twins.note(datagram, now: System.bootNanoseconds())
+                duplicates.note(datagram, now: System.bootNanoseconds())
                 received[sender.index] += 1
                 if isWorthAnAnswer(sender, boot) { transmit(envelope.hello(to: sender, boot: boot), to: sender) }
             case .dropped(let reason):
@@ -162,7 +162,7 @@ struct GossipSocket {
                     hasMoved = true
                 }
                 faults.refused(datagram, reason, now: System.bootNanoseconds())
-                if reason == .oldBoot { twins.note(datagram, now: System.bootNanoseconds()) }
+                if reason == .oldBoot { duplicates.note(datagram, now: System.bootNanoseconds()) }
                 if reason.remedy != nil { refusal = (reason, System.bootNanoseconds()) }
             case .elsewhere(let boot, let payload): noteLater(boot, payload)
             case .introduced: continue
@@ -174,7 +174,7 @@ struct GossipSocket {
     /// The boot of a second machine that runs as that member; nil: there is none. A member that has just restarted isn't a
     /// duplicate, although its boot was unknown until a moment ago.
     func second(of member: MemberID, now: UInt64) -> UInt64? {
-        let second = twins.second(of: member, now: now)
+        let second = duplicates.second(of: member, now: now)
         return second == envelope.knownBoots[member.index] ? nil : second
     }
 
@@ -185,7 +185,7 @@ struct GossipSocket {
         {
             age = summary.known[envelope.me.index].age
         }
-        twins.note(later: boot, age: age, now: System.bootNanoseconds())
+        duplicates.note(later: boot, age: age, now: System.bootNanoseconds())
     }
 
     private mutating func keepBulletin(_ payload: [UInt8], _ sender: MemberID, _ boot: UInt64) {
@@ -213,7 +213,7 @@ struct GossipSocket {
 
 extension Message {
     /// Whether a fence may send this message on behalf of its dead main process.
-    fileprivate var isFenceWord: Bool {
+    fileprivate var isAllowedFromFence: Bool {
         if case .released = self { return true }
         return false
     }

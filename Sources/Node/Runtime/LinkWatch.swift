@@ -15,7 +15,7 @@ struct LinkWatch: ~Copyable {
     /// The distinct interfaces, by their kernel names.
     private var links: [(name: String, health: LinkHealth)] = []
     /// For each VIP, its index in `links`.
-    private var places: [Int] = []
+    private var linkIndices: [Int] = []
 
     private static let readsPerTurn = 64
 
@@ -29,7 +29,7 @@ struct LinkWatch: ~Copyable {
     mutating func follow(_ interfaces: [String]) {
         let names = Set(interfaces).sorted()
         links = names.map { name in links.first { $0.name == name } ?? (name, LinkHealth()) }
-        places = interfaces.map { names.firstIndex(of: $0) ?? 0 }
+        linkIndices = interfaces.map { names.firstIndex(of: $0) ?? 0 }
     }
 
     /// The kernel's indices of the watched interfaces that exist.
@@ -61,8 +61,8 @@ struct LinkWatch: ~Copyable {
 
     /// The `LinkFault` of each VIP, packed into `LinkFault.bits` bits each; 0 when all links are good.
     func faults(leads: Bool, now: Instant) -> UInt64 {
-        places.indices.reduce(0) { faults, vip in
-            let fault = links[places[vip]].health.fault(leads: leads, now: now)
+        linkIndices.indices.reduce(0) { faults, vip in
+            let fault = links[linkIndices[vip]].health.fault(leads: leads, now: now)
             return faults | (fault?.rawValue ?? 0) << (UInt64(vip) * LinkFault.bits)
         }
     }

@@ -20,14 +20,14 @@ struct OwnedVIPs {
     private var ownedSince: Instant?
     /// How long the owner must hold all VIPs before they count as owned. It probes a newly added VIP for half a second, and
     /// reports no failure meanwhile.
-    private var patience = Duration.zero
-    private var known: Set<String> { didSet { new = places } }
+    private var holdTime = Duration.zero
+    private var known: Set<String> { didSet { new = unknownIndices } }
     /// The indices of the VIPs that the cluster has never owned.
     private(set) var new: [Int] = []
 
     /// Reads a file: only before the control thread's first turn.
-    /// - Parameter isFirstLife: the data directory was empty.
-    init(directory: String, vips: [String], isFirstLife: Bool) {
+    /// - Parameter isFirstStart: the data directory was empty.
+    init(directory: String, vips: [String], isFirstStart: Bool) {
         path = "\(directory)/vips"
         self.vips = vips
         if let bytes = try? Disk().read(path, limit: Self.fileBytesMax) {
@@ -35,20 +35,20 @@ struct OwnedVIPs {
             let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
             known = Set(lines.map { String($0) }).intersection(vips)
         } else {
-            known = isFirstLife ? [] : Set(vips)
+            known = isFirstStart ? [] : Set(vips)
             save()
         }
-        new = places
+        new = unknownIndices
     }
 
-    private var places: [Int] { vips.indices.filter { !known.contains(vips[$0]) } }
+    private var unknownIndices: [Int] { vips.indices.filter { !known.contains(vips[$0]) } }
 
     /// Applies a new list of VIPs. A removed VIP no longer counts as owned.
     mutating func follow(_ vips: [String]) {
         if vips == self.vips { return }
         self.vips = vips
         known.formIntersection(vips)
-        (ownedSince, patience) = (nil, .seconds(2))
+        (ownedSince, holdTime) = (nil, .seconds(2))
         save()
     }
 
@@ -56,7 +56,7 @@ struct OwnedVIPs {
     /// - Returns: whether all VIPs now count as owned.
     mutating func learn(_ hasAll: Bool, now: Instant) -> Bool {
         ownedSince = hasAll ? ownedSince ?? now : nil
-        guard let ownedSince, ownedSince.duration(to: now) >= patience else { return false }
+        guard let ownedSince, ownedSince.duration(to: now) >= holdTime else { return false }
         known = Set(vips)
         save()
         return true
@@ -73,10 +73,10 @@ extension Runtime {
     /// Before the first turn.
     func recallVIPs(now: Instant) {
         let former = storage.recovered
-        let isFirstLife = former.term == 0 && former.snapshot == nil && former.entries.isEmpty
+        let isFirstStart = former.term == 0 && former.snapshot == nil && former.entries.isEmpty
         network.ownedVIPs = OwnedVIPs(
-            directory: configuration.data, vips: vips.file.map(\.host), isFirstLife: isFirstLife)
-        _ = vips.take(core.agreedVIPs, at: core.lastIndex)
+            directory: configuration.data, vips: vips.file.map(\.host), isFirstStart: isFirstStart)
+        _ = vips.apply(core.agreedVIPs, at: core.lastIndex)
         followVIPs(now: now)
     }
 

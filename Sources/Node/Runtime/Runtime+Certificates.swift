@@ -55,7 +55,7 @@ extension Runtime {
     }
 
     func refuseCertificates(_ reason: String) {
-        reloading.looksAgainAt = Self.now().advanced(by: Reloading.patience)
+        reloading.looksAgainAt = Self.now().advanced(by: Reloading.certificateRetry)
         let text = String(reason.cut(toBytes: EventLog.textBytesMax))
         if reloading.certificateProblem == text { return }
         reloading.certificateProblem = text
@@ -84,7 +84,7 @@ extension Runtime {
         if reloading.certificateProblem != nil,
             now >= reloading.looksAgainAt || reloading.ownersDigest != ownersDigest(now: now)
         {
-            reloading.looksAgainAt = now.advanced(by: Reloading.patience)
+            reloading.looksAgainAt = now.advanced(by: Reloading.certificateRetry)
             load(.certificates, now: now)
         }
         let duty = duty(now: now)

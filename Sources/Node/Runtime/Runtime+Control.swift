@@ -77,11 +77,11 @@ struct Proposals {
 
 extension Runtime {
     /// The polling interval during a drain.
-    private static var drainLook: Duration { .milliseconds(2) }
-    private static var dropLook: Duration { .milliseconds(1) }
-    private static var dropPatience: Duration { .milliseconds(60) }
+    private static var drainPoll: Duration { .milliseconds(2) }
+    private static var dropPoll: Duration { .milliseconds(1) }
+    private static var dropTimeout: Duration { .milliseconds(60) }
     /// How long a move may wait for the gate. The drain then restarts, and a stop must end within the time given to systemd.
-    private static var gatePatience: Duration { .seconds(5) }
+    private static var gateTimeout: Duration { .seconds(5) }
 
     // MARK: Operators
 
@@ -157,7 +157,7 @@ extension Runtime {
 
     func answer(_ request: RequestID, _ outcome: Outcome, now: Instant) {
         if let writing = proposals.document, writing.request == request {
-            return goOn(with: writing, outcome, now: now)
+            return resume(with: writing, outcome, now: now)
         }
         guard let ticket = proposals.waiting.removeValue(forKey: request) else { return }
         let (code, text) =
@@ -189,10 +189,10 @@ extension Runtime {
         if core.role == .leader, let problem = core.handoverProblem(to: target, now: now) {
             return refuse(409, problem)
         }
-        let patience = configuration.timeouts.drain + .seconds(3)
+        let timeout = configuration.timeouts.drain + .seconds(3)
         moves.requests.append(
             MoveRequest(
-                ticket: ticket, target: target, from: leader, deadline: now.advanced(by: patience),
+                ticket: ticket, target: target, from: leader, deadline: now.advanced(by: timeout),
                 askAgainAt: now.advanced(by: .milliseconds(250))))
         feed(.requestHandover(to: target), now: now)
     }
@@ -213,7 +213,7 @@ extension Runtime {
             // After STOPPING=1 systemd would wait for the process to exit.
             service.reloading()
         } else if thenExit {
-            service.stopping(within: configuration.timeouts.drain + electionPatience + .seconds(10))
+            service.stopping(within: configuration.timeouts.drain + handoverTimeout + .seconds(10))
         }
         guard moves.current == nil else {
             if thenExit {
@@ -230,8 +230,8 @@ extension Runtime {
             deadline: now.advanced(by: core.condition.serves ? configuration.timeouts.drain : .zero))
         moves.current = Move(
             target: target, thenExit: thenExit, keepsFlows: keepsFlows,
-            awaitsGateUntil: keepsFlows ? nil : now.advanced(by: Self.gatePatience), startedAt: now,
-            phase: keepsFlows ? .moving(until: now.advanced(by: electionPatience)) : .draining(drain))
+            awaitsGateUntil: keepsFlows ? nil : now.advanced(by: Self.gateTimeout), startedAt: now,
+            phase: keepsFlows ? .moving(until: now.advanced(by: handoverTimeout)) : .draining(drain))
         log.add(
             .drain,
             (isRestarting ? "restarting" : thenExit ? "stopping" : "handing over")
@@ -244,7 +244,7 @@ extension Runtime {
         core.role == .leader && core.movesKeepFlows(to: target, now: now)
     }
 
-    private var electionPatience: Duration { configuration.gossip.electionTimeoutMax * 2 }
+    private var handoverTimeout: Duration { configuration.gossip.electionTimeoutMax * 2 }
 
     /// The core gave the VIP away. This node keeps serving its open connections until they end.
     func yield(order: UInt64, now: Instant) {
@@ -276,7 +276,7 @@ extension Runtime {
             fence?.drop(order: order)
             return
         }
-        moves.pendingDrop = (order, now.advanced(by: Self.dropPatience))
+        moves.pendingDrop = (order, now.advanced(by: Self.dropTimeout))
         elapseDrop(now: now)
     }
 
@@ -287,9 +287,9 @@ extension Runtime {
     }
 
     func moveDeadline(now: Instant) -> Instant? {
-        if moves.pendingDrop != nil { return now.advanced(by: Self.dropLook) }
+        if moves.pendingDrop != nil { return now.advanced(by: Self.dropPoll) }
         if moves.mustHandOver || moves.mustResign { return now }
-        if moves.current != nil { return now.advanced(by: Self.drainLook) }
+        if moves.current != nil { return now.advanced(by: Self.drainPoll) }
         return moves.requests.map { min($0.askAgainAt, $0.deadline) }.min()
     }
 
@@ -333,7 +333,7 @@ extension Runtime {
     }
 
     private func handOver(to target: MemberID?, now: Instant) {
-        moves.current?.phase = .moving(until: now.advanced(by: electionPatience))
+        moves.current?.phase = .moving(until: now.advanced(by: handoverTimeout))
         feed(.handover(to: target), now: now)
     }
 

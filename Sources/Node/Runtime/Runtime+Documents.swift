@@ -11,7 +11,7 @@ import NodeCertificates
 /// A document write in progress.
 struct DocumentWriting {
     /// How long a live node that lags may delay the write.
-    static let patience = Duration.seconds(5)
+    static let timeout = Duration.seconds(5)
 
     let change: DocumentChange
     /// The commands that remain to be proposed, in order.
@@ -64,14 +64,14 @@ extension Runtime {
     }
 
     /// Handles the outcome of the write's last proposal.
-    func goOn(with writing: DocumentWriting, _ outcome: Outcome, now: Instant) {
+    func resume(with writing: DocumentWriting, _ outcome: Outcome, now: Instant) {
         var writing = writing
         writing.request = nil
         switch outcome {
         case .done:
             // Pieces are sent without waiting. Wait for all nodes only before and after publishing.
             if writing.commands.count < 2 {
-                writing.awaited = (core.appliedIndex, now.advanced(by: DocumentWriting.patience))
+                writing.awaited = (core.appliedIndex, now.advanced(by: DocumentWriting.timeout))
             }
             proposals.document = writing
         case .refused(let reason), .unacknowledged(let reason):

@@ -25,7 +25,7 @@ extension Runtime {
         facts += fitness(peers, now: now) as [any Fact]
         facts += memberFacts(now: now)
         if let fact = membersFact(now: now) { facts.append(fact) }
-        if let fact = vipWishFact(now: now) { facts.append(fact) }
+        if let fact = vipProposalFact(now: now) { facts.append(fact) }
         if let fact = addressFact(now: now) { facts.append(fact) }
         return facts
     }
@@ -35,7 +35,7 @@ extension Runtime {
         var situation = Situation(facts: facts(now: now))
         situation.held = published.held.byBackend.mapValues { $0.map(\.id) }
         situation.heard = configuration.nodes.indices.compactMap { heard(from: MemberID($0), now: now) }
-        situation.isCutOff = !core.hasQuorum(now: now) && !isAsked
+        situation.isCutOff = !core.hasQuorum(now: now) && !servesClients
         // Without a quorum, scaling problems would only be noise.
         if core.hasQuorum(now: now) {
             for (index, backend) in configuration.backends.enumerated() where backend.autoscale != nil {
@@ -52,7 +52,7 @@ extension Runtime {
     /// Logs the problems that began or ended. Called once a second.
     func take(_ findings: Findings, now: Instant) {
         (overview.unserved, overview.shutOut) = (findings.unserved, findings.shutOut)
-        overview.outages = isAsked ? findings.outages : []
+        overview.outages = servesClients ? findings.outages : []
         // A node that has just started has yet to hear the others and to check servers.
         guard startedAt.duration(to: now) > PeerFact.settlingTime else { return }
         for news in overview.problems.news(findings.problems, now: now) {
@@ -69,7 +69,7 @@ extension Runtime {
     private func name(_ member: MemberID) -> String { configuration.nodes[member.index].id }
 
     /// Whether clients connect to this node.
-    private var isAsked: Bool { configuration.vips.isEmpty || core.holdsAddress }
+    private var servesClients: Bool { configuration.vips.isEmpty || core.holdsAddress }
 
     // MARK: The VIP
 
@@ -111,7 +111,7 @@ extension Runtime {
         fact.accessLogProblem = dataPlane.logProblem
         fact.echoProblem = echoProblem
         fact.nameProblems = nameProblems
-        fact.isOwner = isAsked
+        fact.isOwner = servesClients
         return fact
     }
 

@@ -24,13 +24,13 @@ extension Runtime {
         }
         if gossip.hasMoved { followAddresses() }
         takeBulletins(now: Self.now())
-        recallLives(now: Self.now())
+        recoverFromUnknownBoot(now: Self.now())
     }
 
     /// Handles members that know a boot of this node that its disk doesn't: the disk was replaced or restored, or a clone ran.
     /// The promises of that boot are unknown, so the node must catch up before it votes. If that boot is later than the current
     /// one, peers reject this node's datagrams, so it switches to a still later boot once that is on disk.
-    private func recallLives(now: Instant) {
+    private func recoverFromUnknownBoot(now: Instant) {
         let former = gossip.formerBoot(now: now.nanoseconds)
         guard former > knownBoot else { return }
         let isLater = former > boot

@@ -31,20 +31,20 @@ extension Runtime {
         disks.lacksRoom = storage.lacksRoom && core.storageProblem == nil
         disks.others = core.failingDisks.filter { $0 != me && core.isAlive($0, now: now) }.map(name)
         disks.standstill = core.disksProblem(now: now)
-        var twins = configuration.nodes.indices.map { MemberID($0) }.filter { $0 != me }.compactMap { member in
+        var duplicates = configuration.nodes.indices.map { MemberID($0) }.filter { $0 != me }.compactMap { member in
             gossip.second(of: member, now: now.nanoseconds).map {
                 DuplicateNodeFact(node: name(member), boots: [$0, gossip.knownBoots[member.index]].sorted())
             }
         }
-        if let later = gossip.twins.later(now: now.nanoseconds) {
-            twins.append(DuplicateNodeFact(node: name(me), boots: [boot, later], own: boot))
+        if let later = gossip.duplicates.later(now: now.nanoseconds) {
+            duplicates.append(DuplicateNodeFact(node: name(me), boots: [boot, later], own: boot))
         } else if isDoubled(now: now) {
-            twins.append(DuplicateNodeFact(node: name(me), boots: [storage.formerBoot, boot], own: boot))
+            duplicates.append(DuplicateNodeFact(node: name(me), boots: [storage.formerBoot, boot], own: boot))
         }
         let absent = core.heldBack(now: now).map {
             AbsenceFact(node: name($0.member), losses: $0.losses, waitSeconds: $0.wait.wholeSeconds)
         }
-        return [disks] + twins + absent
+        return [disks] + duplicates + absent
     }
 
     /// The other nodes hear this one, and an earlier start of it as well.

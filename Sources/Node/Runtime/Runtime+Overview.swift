@@ -122,7 +122,7 @@ extension Runtime {
                 overview.news.take(items, from: sender.index, id: id, boot: boot)
             }
         }
-        for (sender, note) in notes { take(note, from: sender, now: now) }
+        for (sender, note) in notes { apply(note, from: sender, now: now) }
     }
 
     /// Whether to refresh the live page: once a second, and soon after an event.

@@ -32,7 +32,7 @@ struct RefusalWatch {
 
     /// Records notices, and returns those to log.
     /// - Parameter atMs: the time of day, for people.
-    mutating func take(_ notices: [ProxyNotice], now: Instant, atMs: Int64) -> [ProxyNotice] {
+    mutating func record(_ notices: [ProxyNotice], now: Instant, atMs: Int64) -> [ProxyNotice] {
         told = told.filter { $0.value.advanced(by: Self.silence) > now }
         return notices.filter { notice in
             let cause = Self.cause(notice)
@@ -77,7 +77,7 @@ extension Runtime {
     func tellRefusals(now: Instant) {
         let notices = dataPlane.takeNotices()
         guard !notices.isEmpty else { return }
-        for notice in refusals.take(notices, now: now, atMs: System.wallMilliseconds()) {
+        for notice in refusals.record(notices, now: now, atMs: System.wallMilliseconds()) {
             log.add(notice.event, notice.text, level: .warning)
         }
     }

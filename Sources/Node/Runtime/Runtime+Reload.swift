@@ -30,7 +30,7 @@ struct Reloading {
     /// The configuration digest of the VIP's owner when the certificates were last read.
     var ownersDigest: UInt64?
     /// The interval at which rejected certificates are reread.
-    static let patience = Duration.seconds(300)
+    static let certificateRetry = Duration.seconds(300)
     /// When rejected certificates are next reread, even if unchanged.
     var looksAgainAt = Instant(nanoseconds: 0)
     /// The operators' requests that wait for the reload's result.

@@ -11,7 +11,7 @@ extension Runtime {
 
     /// In every turn.
     func agreeOnVIPs(now: Instant) {
-        if vips.take(core.agreedVIPs, at: core.lastIndex) {
+        if vips.apply(core.agreedVIPs, at: core.lastIndex) {
             let before = configuration.vips
             followVIPs(now: now)
             let changes = Configuration.changes(from: before, to: configuration.vips)
@@ -77,7 +77,7 @@ extension Runtime {
     }
 
     /// nil: this node's file names the cluster's VIPs.
-    func vipWishFact(now: Instant) -> VIPProposalFact? {
+    func vipProposalFact(now: Instant) -> VIPProposalFact? {
         guard vips.differs, let agreed = vips.agreed else { return nil }
         let (roster, wanting) = (core.configuration.roster, nodesWantingOwnVIPs(now: now))
         return VIPProposalFact(

@@ -431,10 +431,10 @@ final class Runtime {
 
     private func takeFenceAnswers(now: Instant) {
         fence?.ready(on: reactor, now: now)
-        takeFenceWords(now: now)
+        readFenceAnswers(now: now)
     }
 
-    private func takeFenceWords(now: Instant) {
+    private func readFenceAnswers(now: Instant) {
         while let answer = fence?.nextAnswer() { take(answer, now: now) }
     }
 
@@ -442,7 +442,7 @@ final class Runtime {
     private func elapseFence(now: Instant) {
         guard let deadline = fence?.deadline, now >= deadline else { return }
         fence?.tick(on: reactor, now: now)
-        takeFenceWords(now: now)
+        readFenceAnswers(now: now)
     }
 
     private func take(_ answer: FenceAnswer, now: Instant) {

@@ -57,7 +57,7 @@ struct TicketSharing {
 
     /// Applies a peer's note. Returns true when the ticket keys changed.
     /// - Parameter leads: the sender is the leader; only its keys are adopted.
-    mutating func take(_ note: TicketNote, from member: MemberID, leads: Bool, now: Instant) -> Bool {
+    mutating func apply(_ note: TicketNote, from member: MemberID, leads: Bool, now: Instant) -> Bool {
         peers[member.index] = note.publicKey
         guard leads, !note.sealed.isEmpty, let bytes = exchange?.open(note.sealed, from: note.publicKey) else {
             return false
@@ -88,10 +88,10 @@ extension Runtime {
         }
     }
 
-    func take(_ note: TicketNote, from member: MemberID, now: Instant) {
+    func apply(_ note: TicketNote, from member: MemberID, now: Instant) {
         let leads = core.knownLeader(now: now) == member
         let isNew = tickets.isNew(note, from: member)
-        if tickets.take(note, from: member, leads: leads, now: now) { tickets.install(in: Configuration.tickets) }
+        if tickets.apply(note, from: member, leads: leads, now: now) { tickets.install(in: Configuration.tickets) }
         // Answer at once: the sender has just started and may be the next leader.
         guard isNew, core.role == .leader, let answer = tickets.note(for: member, leads: true, now: now) else { return }
         gossip.send(Bulletin.tickets(answer).encode(), to: member)

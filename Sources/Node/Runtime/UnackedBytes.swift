@@ -19,7 +19,7 @@ struct Recipient: Equatable, Sendable {
     /// A retransmission or a zero-window probe is unanswered.
     var isAskedAgain = false
     /// A client that doesn't respond for this long counts as gone.
-    var patience = Duration.seconds(3)
+    var timeout = Duration.seconds(3)
 }
 
 /// Decides from the unacknowledged connections whether a move may continue. Pure.
@@ -47,7 +47,7 @@ struct DeliveryWait: Sendable {
             var client = before[recipient.cookie] ?? Client(foundAt: now)
             client.silentSince = recipient.isAskedAgain ? client.silentSince ?? now : nil
             known[recipient.cookie] = client
-            if let since = client.silentSince, since.duration(to: now) >= recipient.patience { continue }
+            if let since = client.silentSince, since.duration(to: now) >= recipient.timeout { continue }
             isAwaited = true
             if recipient.lacksBytes || client.foundAt.duration(to: now) >= Self.arrival { isCalm = false }
         }
@@ -122,7 +122,7 @@ final class UnackedBytes: Sendable {
         recipient.lacksBytes = Netlink.word(metrics.dropFirst(144)) > 0
         recipient.isAskedAgain = body.byte(3) != 0
         // On a path with long queues, a response takes seconds.
-        recipient.patience = max(recipient.patience, .microseconds(Netlink.word(metrics.dropFirst(68)) *| 4))
+        recipient.timeout = max(recipient.timeout, .microseconds(Netlink.word(metrics.dropFirst(68)) *| 4))
         return recipient
     }
 }

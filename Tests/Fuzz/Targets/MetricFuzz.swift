@@ -97,7 +97,7 @@ enum MetricFuzz {
                 let whole = rows.filter(\.name.isEmpty)
                 metrics.take(whole, from: node, boot: 1, now: now)
                 for row in whole { losses[node].note(sent: NodeRow(row)[.datagramsSent], received: 5) }
-            case .tickets(let note): _ = tickets.take(note, from: MemberID(node), leads: true, now: now)
+            case .tickets(let note): _ = tickets.apply(note, from: MemberID(node), leads: true, now: now)
             case .news(let items): news.take(items, from: node, id: configuration.nodes[node].id, boot: 1)
             case .outages(let texts): heard = texts
             }
