@@ -42,16 +42,13 @@ package final class CertificateOrders: Sendable {
     }
 
     let store: CertificateStore
-    private let wake: Int32
-    private let duty = Mutex((current: Duty(), hasThread: false))
+    private let duty: SignaledState<(current: Duty, hasThread: Bool)>
     private let news = Mutex<[News]>([])
 
     package init(_ store: CertificateStore) throws(SystemError) {
         self.store = store
-        wake = try System.eventDescriptor()
+        duty = try SignaledState((Duty(), false))
     }
-
-    deinit { System.close(wake) }
 
     /// Sets the duty. The thread starts the first time that this node is the leader and has work.
     package func take(_ fresh: Duty, hasDocuments: Bool) throws(SystemError) {
@@ -62,7 +59,7 @@ package final class CertificateOrders: Sendable {
             duty.hasThread = duty.hasThread || needsThread
             return (isNew, needsThread)
         }
-        if isNew { System.signal(wake) }
+        if isNew { duty.signal() }
         if needsThread { _ = try BackgroundThread(name: "orders") { [self] in run() } }
     }
 
@@ -78,11 +75,9 @@ package final class CertificateOrders: Sendable {
     private func run() {
         var advice = RenewalAdvice()
         while true {
-            System.drain(wake)
-            let duty = duty.withLock { $0.current }
+            let duty = duty.take { $0.current }
             if duty.leads { work(duty, &advice) } else { advice = RenewalAdvice() }
-            var entry = pollfd(fd: wake, events: Int16(POLLIN), revents: 0)
-            _ = poll(&entry, 1, Limit.pauseMs)
+            self.duty.wait(timeoutMs: Limit.pauseMs)
         }
     }
 

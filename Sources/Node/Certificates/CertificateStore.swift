@@ -8,7 +8,6 @@
 import Glibc
 package import Gossip
 package import Proxy
-import Synchronization
 
 package final class CertificateStore: Sendable {
     private struct Shared {
@@ -21,24 +20,19 @@ package final class CertificateStore: Sendable {
     }
 
     /// Readable when `take` has something.
-    package let descriptor: Int32
+    package var descriptor: Int32 { shared.descriptor }
     package let desk: DocumentWriteQueue
-    private let wake: Int32
-    private let shared = Mutex(Shared())
+    private let wake: SignaledState<Void>
+    private let shared: SignaledState<Shared>
 
     private let challenges: TLSChallenges
 
     /// - Parameter challenges: receives the tls-alpn-01 certificates that the frontends present to the CA.
     package init(challenges: TLSChallenges) throws(SystemError) {
         self.challenges = challenges
-        descriptor = try System.eventDescriptor()
-        wake = try System.eventDescriptor()
+        shared = try SignaledState(Shared())
+        wake = try SignaledState(())
         desk = try DocumentWriteQueue()
-    }
-
-    deinit {
-        System.close(descriptor)
-        System.close(wake)
     }
 
     package var state: AgreedState { shared.withLock { $0.state } }
@@ -51,14 +45,13 @@ package final class CertificateStore: Sendable {
             defer { shared.hasThread = shared.hasThread || !documents.isEmpty }
             return !shared.hasThread && !documents.isEmpty
         }
-        System.signal(wake)
+        wake.signal()
         if needsThread { _ = try BackgroundThread(name: "documents") { [self] in run() } }
     }
 
     /// Returns the state if it changed since the last call.
     package func take() -> AgreedState? {
-        System.drain(descriptor)
-        return shared.withLock { shared in
+        shared.take { shared in
             defer { shared.isNew = false }
             return shared.isNew ? shared.state : nil
         }
@@ -99,7 +92,7 @@ package final class CertificateStore: Sendable {
 
     private func run() {
         while true {
-            System.drain(wake)
+            wake.drain()
             let (documents, vault, former, isStale) = shared.withLock { shared in
                 defer { shared.isStale = false }
                 return (shared.documents, shared.vault, shared.state, shared.isStale)
@@ -107,11 +100,9 @@ package final class CertificateStore: Sendable {
             if isStale {
                 let state = AgreedState(documents, vault, former: former)
                 if state.proofs != former.proofs { challenges.replace(Self.shown(state.proofs)) }
-                shared.withLock { ($0.state, $0.isNew) = (state, true) }
-                System.signal(descriptor)
+                shared.post { ($0.state, $0.isNew) = (state, true) }
             }
-            var entry = pollfd(fd: wake, events: Int16(POLLIN), revents: 0)
-            _ = poll(&entry, 1, -1)
+            wake.wait()
         }
     }
 }

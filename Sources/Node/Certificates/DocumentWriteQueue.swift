@@ -5,7 +5,6 @@
 import Glibc
 import Gossip
 import Proxy
-import Synchronization
 
 /// Why a write failed.
 package struct DocumentProblem: Error, Equatable, CustomStringConvertible {
@@ -55,24 +54,21 @@ package final class DocumentWriteQueue: Sendable {
     }
 
     /// Readable when there are changes to be made.
-    package let descriptor: Int32
-    private let state = Mutex(State())
+    package var descriptor: Int32 { state.descriptor }
+    private let state: SignaledState<State>
 
-    init() throws(SystemError) { descriptor = try System.eventDescriptor() }
-
-    deinit { System.close(descriptor) }
+    init() throws(SystemError) { state = try SignaledState(State()) }
 
     /// Writes a document, and waits up to a few seconds until all live nodes have it. Never call it on the control
     /// thread.
     package func change(
         _ name: String, to bytes: [UInt8]?, replacing replaced: UInt64
     ) throws(DocumentProblem) -> WrittenDocument {
-        let number = state.withLock { state in
+        let number = state.post { state in
             state.count += 1
             state.waiting.append(DocumentChange(number: state.count, name: name, bytes: bytes, replaced: replaced))
             return state.count
         }
-        System.signal(descriptor)
         for _ in 0..<(Self.timeoutMs / 2) {
             if let result = state.withLock({ $0.results.removeValue(forKey: number) }) { return try result.get() }
             usleep(2_000)
@@ -81,7 +77,7 @@ package final class DocumentWriteQueue: Sendable {
     }
 
     /// Resets `descriptor`. Fetch the queued changes with `next`.
-    package func clear() { System.drain(descriptor) }
+    package func clear() { state.drain() }
 
     /// Removes and returns the oldest queued change.
     package func next() -> DocumentChange? { state.withLock { $0.waiting.isEmpty ? nil : $0.waiting.removeFirst() } }

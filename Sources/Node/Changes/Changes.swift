@@ -12,7 +12,6 @@ import NodeCertificates
 import NodeConfiguration
 import NodeReport
 import Proxy
-import Synchronization
 
 final class Changes: Sendable {
     enum Limit {
@@ -87,19 +86,16 @@ final class Changes: Sendable {
     }
 
     /// Readable when there are messages.
-    let descriptor: Int32
+    var descriptor: Int32 { state.descriptor }
     let desk: DocumentWriteQueue
     let dataPlane: DataPlane
-    private let state: Mutex<State>
+    private let state: SignaledState<State>
 
     /// - Parameter configuration: the one that the node starts with.
     init(_ desk: DocumentWriteQueue, _ dataPlane: DataPlane, _ configuration: Configuration) throws(SystemError) {
         (self.desk, self.dataPlane) = (desk, dataPlane)
-        state = Mutex(State(snapshot: NodeSnapshot(configuration: configuration)))
-        descriptor = try System.eventDescriptor()
+        state = try SignaledState(State(snapshot: NodeSnapshot(configuration: configuration)))
     }
-
-    deinit { System.close(descriptor) }
 
     /// Changes the state, and wakes the threads that wait for it.
     private func change(_ body: (inout State) -> Void) {
@@ -118,8 +114,7 @@ final class Changes: Sendable {
     func noteReading(after count: Int) { change { $0.readBefore = count } }
 
     func takeMessages() -> [Message] {
-        System.drain(descriptor)
-        return state.withLock { state in
+        state.take { state in
             defer { state.messages = [] }
             return state.messages
         }
@@ -187,10 +182,7 @@ final class Changes: Sendable {
 
     func tell(_ text: String, isError: Bool = false) { post(.log(text, isError: isError)) }
 
-    func post(_ message: Message) {
-        state.withLock { $0.messages.append(message) }
-        System.signal(descriptor)
-    }
+    func post(_ message: Message) { state.post { $0.messages.append(message) } }
 
     // MARK: - Waiting. Any thread but the control thread.
 

@@ -6,7 +6,6 @@
 
 import Glibc
 import Proxy
-import Synchronization
 import NodeBase
 
 /// The addresses that a name resolves to.
@@ -58,18 +57,13 @@ final class NameWatch: Sendable {
     }
 
     /// Readable when `take` has something.
-    let descriptor: Int32
-    private let wake: Int32
-    private let shared = Mutex(Shared())
+    var descriptor: Int32 { shared.descriptor }
+    private let wake: SignaledState<Void>
+    private let shared: SignaledState<Shared>
 
     init() throws(SystemError) {
-        descriptor = try System.eventDescriptor()
-        wake = try System.eventDescriptor()
-    }
-
-    deinit {
-        System.close(descriptor)
-        System.close(wake)
+        shared = try SignaledState(Shared())
+        wake = try SignaledState(())
     }
 
     /// Replaces the set of watched names. The scheduler thread starts with the first name, and never exits.
@@ -89,7 +83,7 @@ final class NameWatch: Sendable {
             defer { shared.hasThread = shared.hasThread || !names.isEmpty }
             return !names.isEmpty && !shared.hasThread
         }
-        System.signal(wake)
+        wake.signal()
         guard needsThread else { return }
         do {
             _ = try BackgroundThread(name: "names") { [self] in run() }
@@ -101,8 +95,7 @@ final class NameWatch: Sendable {
 
     /// Returns all results if any of them changed since the last call.
     func take() -> [HostName: NameAnswer]? {
-        System.drain(descriptor)
-        return shared.withLock { shared in
+        shared.take { shared in
             defer { shared.isNew = false }
             return shared.isNew ? shared.memories.mapValues(\.answer) : nil
         }
@@ -113,14 +106,13 @@ final class NameWatch: Sendable {
     /// The scheduler loop, which starts lookup threads when names are due.
     private func run() {
         while true {
-            System.drain(wake)
+            wake.drain()
             let nowMs = Self.nowMs
             let begins = shared.withLock { $0.plan.beginsThread(nowMs: nowMs) }
             if begins, (try? BackgroundThread(name: "lookup") { [self] in lookUp() }) == nil {
                 shared.withLock { $0.plan.threadFailed() }
             }
-            var poll = pollfd(fd: wake, events: Int16(POLLIN), revents: 0)
-            _ = Glibc.poll(&poll, 1, Int32(clamping: shared.withLock { $0.plan.waitMs(nowMs: nowMs) }))
+            wake.wait(timeoutMs: Int32(clamping: shared.withLock { $0.plan.waitMs(nowMs: nowMs) }))
         }
     }
 
@@ -138,7 +130,7 @@ final class NameWatch: Sendable {
                 shared.isNew = true
                 return true
             }
-            if isNew { System.signal(descriptor) }
+            if isNew { shared.signal() }
         }
     }
 }

@@ -6,7 +6,6 @@
 import Glibc
 import Gossip
 import Proxy
-import Synchronization
 import NodeBase
 
 final class CertificateWatch: Sendable {
@@ -15,23 +14,20 @@ final class CertificateWatch: Sendable {
     static let intervalMs: Int32 = 2_000
 
     /// Readable when files have changed.
-    let descriptor: Int32
-    private let files: Mutex<[FileState]>
+    var descriptor: Int32 { files.descriptor }
+    private let files: SignaledState<[FileState]>
 
     /// - Parameter files: the state of the files right before they were read.
     init(_ files: [FileState]) throws(SystemError) {
-        descriptor = try System.eventDescriptor()
-        self.files = Mutex(files)
+        self.files = try SignaledState(files)
         _ = try BackgroundThread(name: "certificates") { [weak self] in Self.run { self } }
     }
-
-    deinit { System.close(descriptor) }
 
     /// Replaces the set of watched files.
     func watch(_ files: [FileState]) { self.files.withLock { $0 = files } }
 
     /// Acknowledges the notification.
-    func clear() { System.drain(descriptor) }
+    func clear() { files.drain() }
 
     private static func run(_ owner: () -> CertificateWatch?) {
         var (known, last): ([FileState], [FileState]) = ([], [])
@@ -43,7 +39,7 @@ final class CertificateWatch: Sendable {
             let state = files.map { FileState($0.path) }
             if state != known, state == last {
                 known = state
-                System.signal(watch.descriptor)
+                watch.files.signal()
             }
             last = state
             usleep(UInt32(intervalMs) * 1_000)

@@ -11,7 +11,6 @@
 
 import Glibc
 import Proxy
-import Synchronization
 import NodeBase
 import NodeConfiguration
 
@@ -33,17 +32,15 @@ final class ConfigurationLoader: Sendable {
     }
 
     /// Readable when `take` has something.
-    let descriptor: Int32
-    private let state = Mutex(State())
+    var descriptor: Int32 { state.descriptor }
+    private let state: SignaledState<State>
 
     private struct State {
         var isBusy = false
         var outcome: Outcome?
     }
 
-    init() throws(SystemError) { descriptor = try System.eventDescriptor() }
-
-    deinit { System.close(descriptor) }
+    init() throws(SystemError) { state = try SignaledState(State()) }
 
     /// True from the start of a job until its outcome is taken.
     var isBusy: Bool { state.withLock { $0.isBusy } }
@@ -137,8 +134,7 @@ final class ConfigurationLoader: Sendable {
 
     /// Returns the last job's outcome once; nil when there is none.
     func take() -> Outcome? {
-        System.drain(descriptor)
-        return state.withLock { state in
+        state.take { state in
             guard let outcome = state.outcome else { return nil }
             state = State()
             return outcome
@@ -160,8 +156,5 @@ final class ConfigurationLoader: Sendable {
         }
     }
 
-    private func finish(_ outcome: Outcome) {
-        state.withLock { $0.outcome = outcome }
-        System.signal(descriptor)
-    }
+    private func finish(_ outcome: Outcome) { state.post { $0.outcome = outcome } }
 }

@@ -131,22 +131,16 @@ private final class StorageChannel: Sendable {
     private static let slownessKept: UInt64 = 30_000_000_000
 
     private let directory: String
-    private let state: Mutex<State>
+    private let state: SignaledState<State>
     /// Tells the storage thread that there is work.
-    let work: Int32
+    let work: SignaledState<Void>
     /// Tells the control thread that there are completions.
-    let completed: Int32
+    var completed: Int32 { state.descriptor }
 
     init(_ directory: String, boot: UInt64, lacksRoom: Bool) throws(SystemError) {
         self.directory = directory
-        state = Mutex(State(boots: (boot, boot), lacksRoom: lacksRoom))
-        work = try System.eventDescriptor()
-        completed = try System.eventDescriptor()
-    }
-
-    deinit {
-        System.close(work)
-        System.close(completed)
+        work = try SignaledState(())
+        state = try SignaledState(State(boots: (boot, boot), lacksRoom: lacksRoom))
     }
 
     func submit(_ operations: [StorageOperation], ticket: UInt64) {
@@ -160,12 +154,11 @@ private final class StorageChannel: Sendable {
         if isTooMuch {
             giveUp("more than \(Storage.waitingMax) operations are waiting for the disk; restart this node")
         }
-        System.signal(work)
+        work.signal()
     }
 
     func takeCompletions() -> [Storage.Completion] {
-        System.drain(completed)
-        return state.withLock { state in
+        state.take { state in
             defer { state.completions = [] }
             return state.completions
         }
@@ -173,7 +166,7 @@ private final class StorageChannel: Sendable {
 
     func stop() {
         state.withLock { $0.isStopping = true }
-        System.signal(work)
+        work.signal()
     }
 
     var boots: (durable: UInt64, wanted: UInt64) { state.withLock { $0.boots } }
@@ -188,7 +181,7 @@ private final class StorageChannel: Sendable {
             state.boots.wanted = boot
             return true
         }
-        if isNew { System.signal(work) }
+        if isNew { work.signal() }
     }
 
     func noteDurable(boot: UInt64) { state.withLock { $0.boots.durable = boot } }
@@ -216,7 +209,7 @@ private final class StorageChannel: Sendable {
 
     /// Removes and returns the pending operations. Called by the storage thread.
     func dequeue() -> (operations: [StorageOperation], ticket: UInt64, isStopping: Bool) {
-        System.drain(work)
+        work.drain()
         return state.withLock { state in
             defer { state.operations = [] }
             return (state.operations, state.ticket, state.isStopping)
@@ -224,7 +217,7 @@ private final class StorageChannel: Sendable {
     }
 
     func report(_ completion: Storage.Completion) {
-        state.withLock { state in
+        state.post { state in
             // After storage has stopped, a commit that was still in progress must not look like a recovery.
             if case .persisted = completion, state.hasGivenUp { return }
             if case .persisted(let ticket) = completion {
@@ -235,7 +228,6 @@ private final class StorageChannel: Sendable {
             }
             state.completions.append(completion)
         }
-        System.signal(completed)
     }
 
     func look(now: UInt64) {
@@ -328,7 +320,7 @@ private final class StorageWriter: Sendable {
     /// Waits for work. While the disk fails, waits for the whole retry interval even if work arrives.
     /// - Returns: true on a timeout.
     private func pause(_ file: StorageFile) -> Bool {
-        var descriptors = pollfd(fd: file.isDoubtful ? -1 : channel.work, events: Int16(POLLIN), revents: 0)
+        var descriptors = pollfd(fd: file.isDoubtful ? -1 : channel.work.descriptor, events: Int16(POLLIN), revents: 0)
         return poll(&descriptors, 1, file.isDoubtful ? retryMs : file.lacksRoom ? Self.roomMs : -1) == 0
     }
 }

@@ -41,8 +41,8 @@ public struct AccessLogMetrics: Sendable, Equatable {
 final class AccessLog: Sendable {
     let rings: [LogRing]
     /// The eventfd that wakes the thread, for a worker's record or for a command from the control thread.
-    let wake: Int32
-    private let shared = Mutex(Shared())
+    var wake: Int32 { shared.descriptor }
+    private let shared: SignaledState<Shared>
     /// Incremented with every command from the control thread.
     private let orders = Atomic<Int>(0)
 
@@ -66,11 +66,9 @@ final class AccessLog: Sendable {
     private static let lastLinesMs: Int32 = 1_000
 
     init(workers: Int) throws(SystemError) {
-        wake = try System.eventDescriptor()
+        shared = try SignaledState(Shared())
         rings = (0..<workers).map { _ in LogRing() }
     }
-
-    deinit { System.close(wake) }
 
     // MARK: the control thread's side
 
@@ -97,7 +95,7 @@ final class AccessLog: Sendable {
 
     private func order() {
         orders.wrappingAdd(1, ordering: .sequentiallyConsistent)
-        System.signal(wake)
+        shared.signal()
     }
 
     var metrics: AccessLogMetrics {
@@ -158,8 +156,7 @@ final class AccessLog: Sendable {
     /// Processes the control thread's commands.
     private func obey(_ work: inout Work) {
         work.orders = orders.load(ordering: .sequentiallyConsistent)
-        System.drain(wake)
-        let (settings, reopens, stops) = shared.withLock { shared in
+        let (settings, reopens, stops) = shared.take { shared in
             defer { shared.reopens = false }
             return (shared.settings, shared.reopens, shared.stops)
         }
@@ -282,8 +279,7 @@ final class AccessLog: Sendable {
         for ring in rings { ring.announce(rest) }
         defer { for ring in rings { ring.announce(.awake) } }
         if rest == .asleep, work.settings != nil, rings.contains(where: { !$0.isEmpty }) { return }
-        var poll = pollfd(fd: wake, events: Int16(POLLIN), revents: 0)
         let isBroken = work.settings != nil && work.problem != nil
-        _ = Glibc.poll(&poll, 1, rest == .dozing ? Self.dozeMs : isBroken ? Self.retryMs : -1)
+        shared.wait(timeoutMs: rest == .dozing ? Self.dozeMs : isBroken ? Self.retryMs : -1)
     }
 }

@@ -1,7 +1,6 @@
 // SyslogSender: sends lines to a syslog receiver from its own thread, so that callers never block.
 
 import Glibc
-import Synchronization
 
 public final class SyslogSender: Sendable {
     private struct Line {
@@ -24,19 +23,16 @@ public final class SyslogSender: Sendable {
 
     private let target: LogTarget
     private let options: SyslogOptions
-    private let wake: Int32
-    private let shared = Mutex(Shared())
+    private let shared: SignaledState<Shared>
 
     /// - Throws: if the thread or its eventfd cannot be created.
     public init(_ receiver: SyslogReceiver, _ options: SyslogOptions) throws(SystemError) {
         target = .syslog(receiver)
         self.options = options
-        wake = try System.eventDescriptor()
+        shared = try SignaledState(Shared())
         let thread = try BackgroundThread(name: "syslog") { [self] in run() }
         shared.withLock { $0.thread = thread }
     }
-
-    deinit { System.close(wake) }
 
     /// - Parameter name: the syslog message ID, a single word.
     public func send(_ text: String, _ severity: SyslogSeverity, name: String) {
@@ -48,7 +44,7 @@ public final class SyslogSender: Sendable {
             shared.lines.append(Line(text: text, severity: severity, name: name))
             return true
         }
-        if isTaken { System.signal(wake) }
+        if isTaken { shared.signal() }
     }
 
     /// The number of lines that were not delivered.
@@ -57,11 +53,10 @@ public final class SyslogSender: Sendable {
     /// Stops the thread after it has sent the queued lines.
     /// - Parameter waits: block until the thread has ended, which can take seconds if the receiver does not respond.
     public func stop(waits: Bool) {
-        let thread = shared.withLock { shared in
+        let thread = shared.post { shared in
             shared.stops = true
             return shared.thread.take()
         }
-        System.signal(wake)
         if waits { thread?.join() }
     }
 
@@ -69,8 +64,7 @@ public final class SyslogSender: Sendable {
         System.blockBrokenPipes()
         var output = LogOutput()
         while true {
-            System.drain(wake)
-            let (lines, stops) = shared.withLock { shared in
+            let (lines, stops) = shared.take { shared in
                 defer { shared.lines = [] }
                 return (shared.lines, shared.stops)
             }
@@ -87,8 +81,7 @@ public final class SyslogSender: Sendable {
             }
             if lost > 0 { shared.withLock { $0.dropped += lost } }
             if stops { return }
-            var poll = pollfd(fd: wake, events: Int16(POLLIN), revents: 0)
-            _ = Glibc.poll(&poll, 1, -1)
+            shared.wait()
         }
     }
 }

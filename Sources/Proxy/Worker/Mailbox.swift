@@ -1,8 +1,6 @@
 // Mailbox: messages from other threads to a worker, and from workers to the control thread.
 // Both sides hold the lock only to copy a few words, never during a system call. The request path does not use it.
 
-import Synchronization
-
 /// A server's entry in a routing snapshot, identified by its metrics slot instead of its id.
 struct ServerSlot: Sendable, Equatable {
     let slot: Int
@@ -78,35 +76,29 @@ struct Mail: Sendable {
 /// Control thread → worker. Newer mail replaces mail that the worker has not read yet.
 final class Mailbox: Sendable {
     /// Readable when there is mail.
-    let descriptor: Int32
-    private let mail = Mutex((content: Mail(), hasNews: false, isPinged: false))
+    var descriptor: Int32 { mail.descriptor }
+    private let mail: SignaledState<(content: Mail, hasNews: Bool, isPinged: Bool)>
 
-    init() throws(SystemError) { descriptor = try System.eventDescriptor() }
-
-    deinit { System.close(descriptor) }
+    init() throws(SystemError) { mail = try SignaledState((Mail(), false, false)) }
 
     func post(_ change: (inout Mail) -> Void) {
-        mail.withLock {
+        mail.post {
             change(&$0.content)
             $0.hasNews = true
         }
-        System.signal(descriptor)
     }
 
     /// Wakes the worker. Returns false if it has not read its mailbox since the previous ping.
     func ping() -> Bool {
-        let isAnswered = mail.withLock { mail in
+        mail.post { mail in
             defer { mail.isPinged = true }
             return !mail.isPinged
         }
-        System.signal(descriptor)
-        return isAnswered
     }
 
     /// Returns the mail posted since the last call; nil if the worker was only pinged.
     func take() -> Mail? {
-        System.drain(descriptor)
-        return mail.withLock {
+        mail.take {
             $0.isPinged = false
             guard $0.hasNews else { return nil }
             $0.hasNews = false
@@ -127,12 +119,10 @@ final class Mailbox: Sendable {
 /// Workers → control thread: servers whose connection failed while forwarding, by slot.
 final class SuspicionBox: Sendable {
     /// Readable when a suspicion waits.
-    let descriptor: Int32
-    private let suspects = Mutex<[(slot: Int, isOutlier: Bool)]>([])
+    var descriptor: Int32 { suspects.descriptor }
+    private let suspects: SignaledState<[(slot: Int, isOutlier: Bool)]>
 
-    init() throws(SystemError) { descriptor = try System.eventDescriptor() }
-
-    deinit { System.close(descriptor) }
+    init() throws(SystemError) { suspects = try SignaledState([]) }
 
     func post(_ slot: Int, isOutlier: Bool = false) {
         // Bounded: at most one entry per server.
@@ -144,12 +134,11 @@ final class SuspicionBox: Sendable {
             suspects.append((slot, isOutlier))
             return suspects.count == 1
         }
-        if isFirst { System.signal(descriptor) }
+        if isFirst { suspects.signal() }
     }
 
     func take() -> [(slot: Int, isOutlier: Bool)] {
-        System.drain(descriptor)
-        return suspects.withLock {
+        suspects.take {
             let taken = $0
             $0 = []
             return taken

@@ -11,7 +11,6 @@
 import Glibc
 package import Gossip
 package import Proxy
-import Synchronization
 
 package final class Reporter: Sendable {
     enum Limit {
@@ -58,18 +57,13 @@ package final class Reporter: Sendable {
     }
 
     /// Readable when there are results.
-    package let descriptor: Int32
-    private let work: Int32
-    private let state = Mutex(State())
+    package var descriptor: Int32 { state.descriptor }
+    private let work: SignaledState<Void>
+    private let state: SignaledState<State>
 
     package init() throws(SystemError) {
-        descriptor = try System.eventDescriptor()
-        work = try System.eventDescriptor()
-    }
-
-    deinit {
-        System.close(descriptor)
-        System.close(work)
+        state = try SignaledState(State())
+        work = try SignaledState(())
     }
 
     /// Begins to work.
@@ -87,7 +81,7 @@ package final class Reporter: Sendable {
             state.words.append(Word(rows: rows, node: node, boot: boot, at: instant))
             return true
         }
-        if isNew { System.signal(work) }
+        if isNew { work.signal() }
     }
 
     /// A second is over. One that wasn't looked at yet is left out.
@@ -108,8 +102,7 @@ package final class Reporter: Sendable {
 
     /// What was made since the last call.
     package func take() -> Results {
-        System.drain(descriptor)
-        return state.withLock { state in
+        state.take { state in
             if state.isRoundDone { (state.isBusy, state.isRoundDone) = (false, false) }
             defer { state.results = Results() }
             return state.results
@@ -121,7 +114,7 @@ package final class Reporter: Sendable {
 
     private func post(_ change: (inout State) -> Void) {
         state.withLock { change(&$0) }
-        System.signal(work)
+        work.signal()
     }
 
     // MARK: - The thread
@@ -130,7 +123,7 @@ package final class Reporter: Sendable {
         var ledger = ledger
         var open: (round: Round, report: StatusReport)?
         while true {
-            System.drain(work)
+            work.drain()
             let (words, second, round, isStopping) = state.withLock { state in
                 defer { (state.words, state.second, state.round) = ([], nil, nil) }
                 return (state.words, state.second, state.round, state.isStopping)
@@ -140,7 +133,7 @@ package final class Reporter: Sendable {
             if let second {
                 let bulletins = ledger.close(second, dataPlane.metrics)
                 let (loads, findings) = (ledger.loads(second), ledger.findings(second))
-                report {
+                state.post {
                     ($0.results.bulletins, $0.results.loads) = (bulletins, loads)
                     $0.results.findings = findings
                 }
@@ -152,7 +145,7 @@ package final class Reporter: Sendable {
                     draft.configuration, draft.agreed, late: draft.situation.late, wallMs: draft.wallMs, now: draft.now)
                 open = (round, draft.complete(dataPlane.metrics, ledger.metrics, certificates))
             }
-            if open == nil { pause() } else { makeNext(&open) }
+            if open == nil { work.wait() } else { makeNext(&open) }
         }
     }
 
@@ -161,25 +154,15 @@ package final class Reporter: Sendable {
         guard let (round, whole) = open else { return }
         if round.isShown {
             let frame = StatusView.frame(whole, seesClients: round.draft.configuration.status.password != nil)
-            report { $0.results.frame = frame }
+            state.post { $0.results.frame = frame }
             open?.round.isShown = false
         } else if let view = round.views.first {
             let response = view.response(whole)
-            report { $0.results.answers.append((view, response)) }
+            state.post { $0.results.answers.append((view, response)) }
             open?.round.views.removeFirst()
         } else {
             open = nil
-            report { $0.isRoundDone = true }
+            state.post { $0.isRoundDone = true }
         }
-    }
-
-    private func report(_ change: (inout State) -> Void) {
-        state.withLock { change(&$0) }
-        System.signal(descriptor)
-    }
-
-    private func pause() {
-        var entry = pollfd(fd: work, events: Int16(POLLIN), revents: 0)
-        _ = poll(&entry, 1, -1)
     }
 }
