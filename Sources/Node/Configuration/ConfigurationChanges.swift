@@ -51,7 +51,7 @@ extension Configuration.Frontend {
         let hasMoved = before.endpoint != after.endpoint
         return (hasMoved ? ["at \(after.endpoint)"] : [])
             + keyTable.differences(before, after).filter { $0 != "address" && $0 != "port" }.map {
-                $0 == "backend" ? "backend \(after.backendName)" : $0
+                $0 != "backend" ? $0 : after.backendName.isEmpty ? "no backend" : "backend \(after.backendName)"
             }
     }
 }
