@@ -112,7 +112,7 @@ extension OperationTests {
             } until: {
                 try story.waitForTakeOver(from: leader)
             }.require("dead listeners", .init(outageMs: 4000 * EndToEnd.slack, keptMayFail: true))
-            let text = "frontend http accepts no clients: they wait, and no worker accepts them"
+            let text = "frontend http accepts no clients: connections are waiting, and no worker accepts them"
             let status = try cluster.view(leader)
             #expect(status.events.contains { $0.kind == "listener" && $0.text == text }, "\(status.events)")
             #expect(status.problems.contains("\(text); restart this node"), "\(status.problems)")

@@ -109,7 +109,7 @@ extension ClusterTests {
             try cluster.bringBack(late)
             // The others know its life before, and refuse what it says under an earlier number.
             try cluster.waitForAgreement("\(late) takes part")
-            try lab.wait("all hear \(late)") { !lab.nodes.contains { cluster.says("\(late) is silent", at: $0) } }
+            try lab.wait("all hear \(late)") { !lab.nodes.contains { cluster.says("\(late) is unreachable", at: $0) } }
             let log = LabSystem.readText("\(lab.directory)/\(late).log") ?? ""
             try story.holds(log.contains("its clock was behind"), "its log names the clock")
         }

@@ -209,7 +209,7 @@ extension OperationTests {
                     guard let report = try report(cluster, of: node) else { return false }
                     return report.fencing == "wait" && report.nodes.map(\.gate) == [true, true, false]
                         && report.problems.contains {
-                            $0.text.hasPrefix("node n3 has no gate (") && $0.text.contains("1.3 s longer")
+                            $0.text.hasPrefix("node n3 has no gate (") && $0.text.contains("1.3s longer")
                         }
                 }
             }

@@ -35,7 +35,7 @@ extension OperationTests {
         try EndToEnd.withCluster(options) { story in
             let (cluster, lab) = (story.cluster, story.lab)
             func isPanicking(_ node: String) -> Bool? {
-                cluster.status(node).map { $0.problems.contains { $0.contains("verdicts are ignored") } }
+                cluster.status(node).map { $0.problems.contains { $0.contains("health checks are ignored") } }
             }
             try lab.wait("five of nine are enough") { lab.nodes.allSatisfy { isPanicking($0) == false } }
             for number in 2...5 { try cluster.signalAPI(number, SIGKILL) }

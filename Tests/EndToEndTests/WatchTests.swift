@@ -27,7 +27,7 @@ extension OperationTests {
             }
             try #require(!terminal.screen.hasScrolled, "\(terminal.screen.text)")
         }
-        try wait("the screen", terminal, "n1 leads", "NODE", "VERSION", "api/api_9")
+        try wait("the screen", terminal, "leader n1", "NODE", "VERSION", "api/api_9")
         #expect(terminal.output.contains("\u{1b}[?1049h"))
         #expect(terminal.output.contains("\u{1b}[32m"), "no colour")
         // Some of the lab's servers never run.
@@ -38,10 +38,10 @@ extension OperationTests {
         // Smaller: at once, and it says what has no room.
         terminal.resize(columns: 60, rows: 12)
         kill(watch, SIGWINCH)
-        try wait("a smaller screen", terminal, "n1 leads", "need a taller window")
+        try wait("a smaller screen", terminal, "leader n1", "need a taller window")
         terminal.resize(columns: 80, rows: 24)
         kill(watch, SIGWINCH)
-        try wait("the former size", terminal, "n1 leads", "api/api_9")
+        try wait("the former size", terminal, "leader n1", "api/api_9")
 
         try cluster.terminate("n1")
         try wait("it says that the node is gone", terminal, "!! last seen", "lab seen from n1")
@@ -66,7 +66,7 @@ extension OperationTests {
         let plain = try PseudoTerminal(columns: 80, rows: 24)
         let uncoloured = try plain.run(["TERM=xterm", "NO_COLOR=1"], lab)
         defer { kill(uncoloured, SIGKILL) }
-        try wait("a screen without colour", plain, "n1 leads", "api/api_9")
+        try wait("a screen without colour", plain, "leader n1", "api/api_9")
         #expect(!plain.output.contains("m" + "\u{1b}") && !plain.output.contains("\u{1b}[32m"))
 
         let dumb = try PseudoTerminal(columns: 80, rows: 24)

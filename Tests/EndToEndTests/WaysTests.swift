@@ -60,16 +60,16 @@ extension ClusterTests {
 
         try firewall("output", "", at: host) {
             try wait("nothing can be sent to node \(leader)", at: node)
-            try wait("a firewall on this machine forbids it", at: node)
+            try wait("a firewall on this machine blocks it", at: node)
         }
         try firewall("input", "ip saddr \(address)", at: try lab.network.host(leader)) {
-            try wait("node \(leader) doesn't hear this one: look for a firewall", at: node)
-            try wait("node \(node) is heard by others and not here", at: leader)
+            try wait("node \(leader) gets no gossip from this node: look for a firewall", at: node)
+            try wait("node \(node) reaches other nodes but not this one", at: leader)
         }
         try lab.network.ip(["addr del \(address)/24 dev eth0"], in: host)
         try wait("this machine has lost \(address), the address of node \(node)", at: node)
         let problems = try cluster.ownStatus(node).split(separator: "\n").filter { $0.hasPrefix("!") }
-        #expect(!problems.contains { $0.contains("silent") }, "\(problems)")
+        #expect(!problems.contains { $0.contains("is unreachable") }, "\(problems)")
         try lab.network.ip(["addr add \(address)/24 dev eth0"], in: host)
         try cluster.waitUntilSettled()
         for asked in lab.nodes {

@@ -109,9 +109,9 @@ import Testing
         let read = try #require(StatusReport(json: report.json()))
         #expect(read.backends[0].panic && read.backends[0].queue[.queued] == 3)
         let table = StatusTable().lines(read).joined(separator: "\n")
-        #expect(table.contains("api: 3 waiting for a place, the first for 1500 ms"))
+        #expect(table.contains("api: 3 requests queued, the oldest for 1.5s"))
         let page = String(decoding: StatusPage.html(report), as: UTF8.self)
-        #expect(page.contains("panic: verdicts are ignored") && page.contains("0 of 10"))
+        #expect(page.contains("panic: health checks are ignored") && page.contains("0 of 10"))
         #expect(String(decoding: StatusCSV.text(report), as: UTF8.self).contains("api,api_1,,,0,,10,"))
     }
 }

@@ -45,19 +45,21 @@ import Testing
         let read = try #require(StatusReport(json: report.json()))
         #expect(read.backends[0].autoscale == report.backends[0].autoscale)
         let text = try #require(report.backends[0].autoscale?.text)
-        #expect(text == "5 servers wanted for 2 min 10 s (2 to 9), 4 serve; 412 requests/s, 100 a server")
-        #expect(StatusTable(width: 120).lines(report).contains { $0.contains("api: 5 servers wanted") })
+        #expect(text == "5 servers desired for 2m10s (2 to 9), 4 serving; 412 requests/s, 100 a server")
+        #expect(StatusTable(width: 120).lines(report).contains { $0.contains("api: 5 servers desired") })
         let metrics = String(decoding: StatusMetrics.text(report), as: UTF8.self)
         #expect(metrics.contains("triad_backend_desired_servers{backend=\"api\"} 5\n"))
         #expect(metrics.contains("triad_backend_serving_servers{backend=\"api\"} 4\n"))
         #expect(metrics.contains("triad_backend_scaling_servers_max{backend=\"api\"} 9\n"))
         #expect(metrics.contains("triad_backend_scaling_decided{backend=\"api\"} 1\n"))
-        #expect(String(decoding: StatusPage.html(report), as: UTF8.self).contains("5 servers wanted"))
+        #expect(String(decoding: StatusPage.html(report), as: UTF8.self).contains("5 servers desired"))
 
         report.backends[0].autoscale?.desired = nil
         report.backends[0].autoscale?.sinceSeconds = nil
         report.backends[0].autoscale?.problem = "no quorum"
-        #expect(report.backends[0].autoscale?.text == "undecided (2 to 9), 4 serve; not decided now: no quorum")
+        #expect(
+            report.backends[0].autoscale?.text
+                == "no desired count (2 to 9), 4 serving; autoscaling is paused: no quorum")
         #expect(!String(decoding: StatusMetrics.text(report), as: UTF8.self).contains("desired_servers{"))
     }
 }

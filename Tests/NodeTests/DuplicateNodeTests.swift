@@ -70,10 +70,10 @@ import Testing
             data: "/d", lacksRoom: true, others: ["n2"], standstill: "the disk of node n2 can't be written")
         #expect(
             disk.problems.map(\.what) == [
-                "no change and no other leader is possible", "node n2 can't write its state",
+                "changes and elections are blocked", "node n2 can't write its state",
                 "the disk of /d is nearly full",
             ])
         let absence = AbsenceFact(node: "n1", losses: 3, waitSeconds: 40)
-        #expect(absence.problems.map(\.what) == ["node n1 keeps going away"])
+        #expect(absence.problems.map(\.what) == ["node n1 is flapping"])
     }
 }

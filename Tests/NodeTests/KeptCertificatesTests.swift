@@ -92,7 +92,7 @@ import Testing
         watch.lostNames = ["shop.example"]
         #expect(
             problems(70).first?.contains(
-                "all of the last 400 TLS handshakes failed; no certificate is for shop.example") == true)
+                "all of the last 400 TLS handshakes failed; no certificate covers shop.example") == true)
         counted[.newTLS13] += 15
         #expect(!problems(75).isEmpty && problems(80).isEmpty)
     }

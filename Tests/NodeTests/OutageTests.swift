@@ -43,10 +43,10 @@ import Testing
         #expect(
             try outage([verdict("a", .down), verdict("b", .up), verdict("c", .down), drain])
                 == "clients of backend api get errors: no server can serve (1 drained, 2 down); `triad ready api/b` puts one back "
-                + "into use")
+                + "into service")
         #expect(try outage([])?.hasSuffix("(3 not checked yet)") ?? false)
         let all = [verdict("a", .down, "timeout"), verdict("b", .down, "HTTP 500"), verdict("c", .down, "timeout")]
-        #expect(try outage(all)?.hasSuffix("(3 down); their checks say: HTTP 500 and timeout") ?? false)
+        #expect(try outage(all)?.hasSuffix("(3 down); health checks report: HTTP 500 and timeout") ?? false)
     }
 
     @Test func inAPanicServersThatAreDownServe() throws {

@@ -78,7 +78,7 @@ import Testing
         ("/*rule*/", "{ path: \"/cart\", replacePath: \"/basket\" },", "(POST /cart -> /basket)"),
         (
             "/*rule*/", "{ host: \"rare.example\", backend: \"api\" },",
-            "100 % of requests to rare.example would go to backend api"
+            "100% of requests to rare.example would go to backend api"
         ),
     ]
 

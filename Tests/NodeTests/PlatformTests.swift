@@ -141,7 +141,7 @@ import Testing
         let late = problems(.elsewhere, "i-1", seconds: 11)
         #expect(late.map(\.what) == ["clients don't reach 10.0.0.9"] && late.map(\.level) == [.outage])
         let refused = problems(.elsewhere, "i-1", problem: "429")
-        #expect(refused.first?.why.hasPrefix("n1 has it, and the platform leads it to i-1 (429)") == true)
+        #expect(refused.first?.why.hasPrefix("n1 owns it, but the platform routes it to i-1 (429)") == true)
         #expect(problems(.here, seconds: 99) == [])
         #expect(problems(.here, problem: "n2's port lacks it").map(\.level) == [.warning])
         let standby = PlatformFact(vip: "10.0.0.9", node: "n1", platform: nil, obstacle: "no token")

@@ -45,11 +45,11 @@ import Testing
         let problems = fact.problems
         #expect(
             problems.map(\.what) == [
-                "node n2 gets too little processor time, so requests wait there and the VIP stays",
-                "the host of node n2 takes processor time from it",
+                "node n2 is short of CPU time, which delays requests but doesn't move the VIP",
+                "node n2 loses CPU time to its hypervisor",
             ])
-        #expect(problems[0].why.hasPrefix("it may use 0.2 of a processor, and stood still for that 7 times"))
-        #expect(problems[1].why.hasPrefix("25 % of late"))
+        #expect(problems[0].why.hasPrefix("it is limited to 0.2 CPUs and was throttled 7 times"))
+        #expect(problems[1].why.hasPrefix("25% steal time"))
     }
 
     /// Its own group, and those around it, whose limits count as well.
@@ -91,8 +91,8 @@ import Testing
         let problem = try #require(lost.problems.first)
         #expect(problem.level == .outage && problem.what == "clients aren't served as far as node n1 knows")
         for part in [
-            ": n2 and n3 are silent, and 2 of 3 nodes have to be in touch, so nobody has the VIP 10.0.0.100; ",
-            "start triad there", "triad force-leader --node n1",
+            ": n2 and n3 are unreachable, and a quorum needs 2 of 3 nodes, so no node owns the VIP 10.0.0.100; ",
+            "start Triad there", "triad force-leader --node n1",
         ] { #expect(problem.text.contains(part), "\(part): \(problem.text)") }
         // What wouldn't work isn't advised.
         var voter = lost
@@ -108,16 +108,17 @@ import Testing
             $0.missing = ["n1", "n2"].map { PeerFact(id: $0, address: "10.0.0.1", hearing: .refused(.badMAC)) }
         }
         let text = try #require(shutOut.problems.first).text
-        #expect(text.contains("what n1 and n2 send is refused here, since it uses a different gossip key, and 2 of 3"))
+        #expect(
+            text.contains("gossip from n1 and n2 is rejected because it is signed with a different gossip key, and a"))
         #expect(text.hasSuffix("; copy one key file to every node"))
-        #expect(!text.contains("start triad"))
+        #expect(!text.contains("start Triad"))
     }
 
     @Test func aLeaderThatCannotGetTheVIPIsAnOutageEverywhere() throws {
         let stuck = vip { ($0.isVacant, $0.hindrance) = (true, "n1: ip: no such device") }
         #expect(
             stuck.problems.map(\.text) == [
-                "clients aren't served: nobody has the VIP 10.0.0.100: n1 leads and can't get it (n1: ip: no such device)"
+                "clients aren't served: no node owns the VIP 10.0.0.100: the leader n1 can't acquire it (n1: ip: no such device)"
             ])
         // Without a VIP nobody misses it, and a forced owner serves.
         #expect(vip { ($0.isVacant, $0.vips) = (true, []) }.problems == [])
@@ -134,12 +135,13 @@ import Testing
         #expect(backend([server("a", 20, failed: 5)]).map(\.level) == [.warning])
         let all = try #require(backend([server("a", 30, failed: 30), server("b", 30, failed: 28)]).first)
         #expect(all.level == .outage && all.what == "clients of backend web get errors")
-        #expect(all.why.hasPrefix("58 of the last 60 requests failed, with status 500 and above; the checks pass"))
+        #expect(
+            all.why.hasPrefix("58 of the last 60 requests failed, with status 500 and above; the health checks pass"))
         #expect(!all.why.contains("triad drain"))
         // One of two fails all it gets: that is half of the requests, now a little more and now a little less.
         for others: UInt64 in [28, 30, 32] {
             let one = try #require(backend([server("a", 30, failed: 30), server("b", others)]).first)
-            #expect(one.level == .outage && one.why.contains("(a 100 %)") && one.why.contains("`triad drain web/a`"))
+            #expect(one.level == .outage && one.why.contains("(a 100%)") && one.why.contains("`triad drain web/a`"))
         }
     }
 
@@ -162,7 +164,7 @@ import Testing
         var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], heard: [heard])
         #expect(
             situation.problems([], CertificateFact()).map(\.text).first
-                == "clients refuse the certificate for a.example: it expired; that is what node n2 says")
+                == "clients refuse the certificate for a.example: it expired; reported by node n2")
         #expect(situation.problems([], CertificateFact()).map(\.level) == [.outage, .warning, .notice])
         // What this node sees as well isn't said twice.
         let expired = CertificateFact.Served(
@@ -228,7 +230,7 @@ import Testing
         // Another reason is the same problem, and a short pause no end.
         #expect(look(["a is lost: no"], 5) == [] && look([], 6) == [] && look(["a is lost: 2 of 3"], 8) == [])
         #expect(look([], 9) == [] && look([], 12) == [])
-        #expect(look([], 13) == [.init(level: nil, text: "over after 6 s: a is lost")])
+        #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost")])
         #expect(look([], 14) == [])
         #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(20)) == [])
         #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(30)) == [])

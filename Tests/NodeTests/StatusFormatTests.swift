@@ -204,7 +204,7 @@ import Testing
             lines.contains {
                 $0.hasPrefix("n2") && $0.contains("draining") && $0.hasSuffix("differs: backends, limits")
             })
-        #expect(lines.contains { $0.hasPrefix("VIP") && $0.contains("FORCED") && $0.contains("fencing wait") })
+        #expect(lines.contains { $0.hasPrefix("VIP") && $0.contains("FORCED") && $0.contains("fencing: wait") })
         var calm = report
         calm.forced = false
         calm.nodes[1].configDiffers = []
@@ -270,12 +270,12 @@ import Testing
         report.backends[0].servers[0].work.minute.responses5 = 30
         let read = try #require(StatusReport(json: report.json()))
         let lines = StatusTable(width: nil).lines(read)
-        #expect(lines.contains { $0.hasPrefix("api/api_1 ") && $0.contains(" 500 ") && $0.contains(" 75 % ") })
+        #expect(lines.contains { $0.hasPrefix("api/api_1 ") && $0.contains(" 500 ") && $0.contains(" 75% ") })
         #expect(
             lines.contains {
-                $0.hasPrefix("api ") && $0.contains(" 1 of 2 ") && $0.contains(" 1000 ") && $0.contains("38 %")
+                $0.hasPrefix("api ") && $0.contains(" 1 of 2 ") && $0.contains(" 1000 ") && $0.contains("38%")
             })
-        #expect(StatusPage.main(report).contains("38 % failed in the last minute"))
+        #expect(StatusPage.main(report).contains("38% failed in the last minute"))
     }
 
     /// A dead node sees nothing.
@@ -369,7 +369,7 @@ import Testing
         #expect(lines.count == 24)
         #expect(lines.allSatisfy { $0.count <= 80 })
         let text = lines.joined(separator: "\n")
-        for wanted in ["n1 leads", "10.0.0.100/32", "n3", "api/api_9", "HTTP 200 in 1 ms", "00:00:39"] {
+        for wanted in ["leader n1", "10.0.0.100/32", "n3", "api/api_9", "HTTP 200 in 1 ms", "00:00:39"] {
             #expect(text.contains(wanted))
         }
         // The reason goes before the address.
@@ -419,8 +419,8 @@ import Testing
 
     @Test func spans() {
         let cases: [(Double, String)] = [
-            (0.04, "0 s"), (4.25, "4.3 s"), (12.9, "12 s"), (200, "3 min 20 s"), (18_720, "5 h 12 min"),
-            (273_600, "3 d 4 h"), (.nan, "–"),
+            (0.04, "0s"), (4.25, "4.3s"), (12.9, "12s"), (200, "3m20s"), (120, "2m"), (18_720, "5h12m"),
+            (273_600, "3d4h"), (.nan, "–"),
         ]
         for (seconds, text) in cases { #expect(StatusText.span(seconds) == text) }
     }

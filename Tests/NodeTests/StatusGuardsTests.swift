@@ -83,13 +83,14 @@ import Testing
         #expect(none == nil)
         guesses.note(wrongOneFrom: try Self.address("10.0.0.9"), now: 5)
         let first = guesses.takeNews(now: 5) ?? ""
-        #expect(first.hasPrefix("a wrong admin token or password came to the status port from 10.0.0.9:"))
+        #expect(first.hasPrefix("the status port received a wrong admin token or password from 10.0.0.9:"))
         for _ in 0..<9 { guesses.note(wrongOneFrom: try Self.address("10.0.0.9"), now: 6) }
         guesses.note(wrongOneFrom: try Self.address("10.0.0.8"), now: 6)
         let early = guesses.takeNews(now: 7)
         #expect(early == nil)
         let later = guesses.takeNews(now: 5 + StatusGuesses.Limit.silenceNs) ?? ""
-        #expect(later.hasPrefix("10 wrong admin tokens or passwords came to the status port from 10.0.0.9 and 1 more:"))
+        #expect(
+            later.hasPrefix("the status port received 10 wrong admin tokens or passwords from 10.0.0.9 and 1 more:"))
         let rest = guesses.takeNews(now: .max)
         #expect(rest == nil)
     }

@@ -362,7 +362,7 @@ import Testing
         stage.server.publish([StatusEvent(atMs: 0, node: "n2", kind: "noise", text: "x")], now: stage.now)
         stage.report.leader = "n3"
         stage.server.show(StatusView.frame(stage.report), now: stage.now)
-        #expect(stage.run { $0.text(client).contains("n3 leads") })
+        #expect(stage.run { $0.text(client).contains("n3 is the leader") })
         #expect(!stage.text(client).contains("noise"))
         stage.skippedNs = 16_000_000_000
         #expect(stage.run { $0.text(client).hasSuffix("</main>\n\n:\n\n") })
@@ -382,7 +382,7 @@ import Testing
         #expect(stage.run { $0.text(slow).hasSuffix("</main>\n\n") })
         #expect(stage.received[slow].count < 2500 * page)
         stage.server.show(StatusView.frame(stage.report), now: stage.now)
-        #expect(stage.run { $0.text(slow).contains("n3 leads") })
+        #expect(stage.run { $0.text(slow).contains("n3 is the leader") })
         #expect(status(try stage.get("/health")) == 200)
     }
 

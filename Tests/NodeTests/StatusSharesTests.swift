@@ -63,8 +63,8 @@ import Testing
 
     @Test func pageAndTableSayWhyItGetsLess() {
         let html = StatusPage.main(report)
-        #expect(html.contains("slow start: at 46 %, whole in 18 s") && html.contains("set aside by n1, n3"))
-        #expect(html.contains("slow start 30 s, set aside after 5 errors in a row"))
+        #expect(html.contains("slow start: at 46%, full weight in 18s") && html.contains("set aside by n1, n3"))
+        #expect(html.contains("slow start 30s, set aside after 5 errors in a row"))
         let lines = StatusTable(width: 200).lines(report)
         #expect(lines.contains { $0.hasPrefix("api/api_3") && $0.contains("set aside by n1, n3; HTTP 200 in 1 ms") })
         // What gets nothing at all has other worries.

@@ -92,14 +92,14 @@ def test_one_server_fails_behind_passing_checks(cluster):
 
 def test_all_servers_fail_behind_passing_checks(cluster):
     behave(cluster, "errors", *SHOPS)
-    named(cluster.nodes, ERRORS, "status 500 and above", "look at what the servers log")
+    named(cluster.nodes, ERRORS, "status 500 and above", "check the servers' logs")
     behave(cluster, "fine", *SHOPS)
     all_is_well(cluster)
 
 
 def test_a_slow_server(cluster):
     behave(cluster, "slow", "shop_1")
-    follow_advice(cluster.nodes[0], named(cluster.nodes, "server shop/shop_1 is slow", "half of its answers take longer than"))
+    follow_advice(cluster.nodes[0], named(cluster.nodes, "server shop/shop_1 is slow", "its median response time is"))
     all_is_well(cluster)
 
 
@@ -109,7 +109,7 @@ def test_a_wrong_certificate_and_an_expired_one(cluster, tmp_path):
     named(cluster.nodes, changed, "lacks shop.example", "put the right one there", event="reload")
     for node in cluster.nodes:
         node.process.popen.send_signal(signal.SIGHUP)
-    named(cluster.nodes, "most clients of frontend https can't connect", "no certificate is for shop.example any more")
+    named(cluster.nodes, "most clients of frontend https can't connect", "no certificate covers shop.example any more")
 
     (tmp_path / "index").touch()
     (tmp_path / "ca.cnf").write_text(CA.format(tmp_path))
@@ -135,7 +135,7 @@ def test_a_wrong_gossip_key(cluster):
 
     n1, n2, n3 = cluster.nodes
     restart_with(run(cluster.binary, "keygen").out)
-    named([n1, n2], "what node n3 sends is refused here", "different gossip key", "copy one key file")
+    named([n1, n2], "gossip from node n3 is rejected", "different gossip key", "copy one key file")
     named([n3], "clients aren't served as far as node n3 knows", "different gossip key", "copy one key file")
     assert not n3.reports(ERRORS)
     restart_with(cluster.key)
@@ -146,6 +146,6 @@ def test_a_lost_quorum(cluster):
     n1, n2, n3 = cluster.nodes
     n2.process.kill()
     n3.process.kill()
-    follow_advice(n1, named([n1], "clients aren't served as far as node n1 knows", "n2 and n3 are silent", "start triad there"))
+    follow_advice(n1, named([n1], "clients aren't served as far as node n1 knows", "n2 and n3 are unreachable", "start Triad there"))
     curl = ["curl", "-sk", "-m", "5", "--resolve", f"shop.example:443:{VIP}", "https://shop.example/"]
     wait("a response", lambda: "welcome" in cluster.client.run(*curl).out)

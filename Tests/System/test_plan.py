@@ -42,9 +42,9 @@ def test_the_plan_names_what_clients_would_lose(cluster, site):
     rules = [{"path": "/unsubscribe", "stripPath": "/unsubscribe"}, {"method": "POST", "answer": 403}]
     text = plan(cluster, node, frontends=[HTTP | {"name": "www", "rules": rules}, HTTPS, DB], certificates=[shop])
     parts = [
-        "60 % of requests to shop.example would get another path at backend api (GET /unsubscribe/… -> /…)",
-        "30 % of requests to shop.example would get 403 instead of backend api (POST /cart, rule 2)",
-        "10 % of requests to shop.example would get through to backend api instead of 403 (GET /admin/flush)",
+        "60% of requests to shop.example would get another path at backend api (GET /unsubscribe/… -> /…)",
+        "30% of requests to shop.example would get 403 instead of backend api (POST /cart, rule 2)",
+        "10% of requests to shop.example would get through to backend api instead of 403 (GET /admin/flush)",
         "no certificate would cover blog.example",
     ]
     assert all(part in text for part in parts) and sorted(parts, key=text.index) == parts and "SECRET" not in text, text

@@ -1,36 +1,33 @@
-// StatusText: numbers as people read them, for the page and the commands.
+// StatusText: formats durations, counts and times for the status page, commands and messages.
 
 import Proxy
 
 package enum StatusText {
-    /// `4.2 s`, `3 min 20 s`, `5 h 12 min`, `3 d 4 h`.
+    /// A duration in the units of the configuration, with at most two of them: `4.2s`, `2m`, `3m20s`, `5h12m`, `3d4h`.
     package static func span(_ seconds: Double) -> String {
         guard seconds.isFinite, seconds >= 0, seconds < 1e12 else { return "–" }
+        func rest(_ count: Int, _ unit: String) -> String { count == 0 ? "" : "\(count)\(unit)" }
         let whole = Int(seconds)
         switch whole {
-        case ..<10: return JSONWriter.text(seconds, decimals: 1) + " s"
-        case ..<60: return "\(whole) s"
-        case ..<3600: return "\(whole / 60) min \(whole % 60) s"
-        case ..<86_400: return "\(whole / 3600) h \(whole / 60 % 60) min"
-        default: return "\(whole / 86_400) d \(whole / 3600 % 24) h"
-        }
-    }
-
-    /// `85 ms`, `15 s`: since something was last heard.
-    package static func age(_ milliseconds: Int) -> String {
-        milliseconds < 1000 ? "\(milliseconds) ms" : span(Double(milliseconds) / 1000)
-    }
-
-    /// `4s`, `3m20s`, `5h12m`, `3d4h`: for columns.
-    package static func shortSpan(_ seconds: Double) -> String {
-        guard seconds.isFinite, seconds >= 0, seconds < 1e12 else { return "-" }
-        let whole = Int(seconds)
-        switch whole {
+        case ..<10: return JSONWriter.text(seconds, decimals: 1) + "s"
         case ..<60: return "\(whole)s"
-        case ..<3600: return "\(whole / 60)m\(whole % 60)s"
-        case ..<86_400: return "\(whole / 3600)h\(whole / 60 % 60)m"
-        default: return "\(whole / 86_400)d\(whole / 3600 % 24)h"
+        case ..<3600: return "\(whole / 60)m" + rest(whole % 60, "s")
+        case ..<86_400: return "\(whole / 3600)h" + rest(whole / 60 % 60, "m")
+        default: return "\(whole / 86_400)d" + rest(whole / 3600 % 24, "h")
         }
+    }
+
+    /// Like `span`, but in milliseconds below one second: `85ms`, `15s`.
+    package static func age(_ milliseconds: Int) -> String {
+        milliseconds < 1000 ? "\(milliseconds)ms" : span(Double(milliseconds) / 1000)
+    }
+
+    /// Like `span`, but in whole seconds, for table columns.
+    package static func shortSpan(_ seconds: Double) -> String { span(seconds.rounded(.down)) }
+
+    /// `1 client`, `3 clients`, `1234k requests`: a count with a noun whose plural ends in "s".
+    package static func count(_ number: some BinaryInteger, _ noun: String) -> String {
+        "\(short(number)) \(noun)\(number == 1 ? "" : "s")"
     }
 
     /// `12 of the last 40`, `all of the last 40`: how often something happened.
@@ -38,16 +35,16 @@ package enum StatusText {
         "\(count == all ? "all" : String(count)) of the last \(all)"
     }
 
-    /// `0.42 ms`, `8.5 ms`, `210 ms`, `2.1 s`: how long answers take.
+    /// A response or round-trip time: `0.42ms`, `8.5ms`, `210ms`, `2.1s`.
     package static func latency(_ seconds: Double) -> String {
-        if seconds >= 0.9995 { return JSONWriter.text(seconds, decimals: 1) + " s" }
+        if seconds >= 0.9995 { return JSONWriter.text(seconds, decimals: 1) + "s" }
         let ms = seconds * 1000
-        return JSONWriter.text(ms, decimals: ms < 1 ? 2 : ms < 10 ? 1 : 0) + " ms"
+        return JSONWriter.text(ms, decimals: ms < 1 ? 2 : ms < 10 ? 1 : 0) + "ms"
     }
 
-    /// `3 %`, `0.4 %`: a part of something.
+    /// A fraction as a percentage: `3%`, `0.4%`.
     package static func share(_ part: Double) -> String {
-        JSONWriter.text(100 * part, decimals: part > 0 && part < 0.095 ? 1 : 0) + " %"
+        JSONWriter.text(100 * part, decimals: part > 0 && part < 0.095 ? 1 : 0) + "%"
     }
 
     /// `12345`, `1234k`: at most five characters or so.
@@ -72,6 +69,6 @@ package enum StatusText {
 }
 
 extension StringProtocol {
-    /// Fit to be shown, whoever wrote it.
+    /// The text without control characters, so that untrusted input is safe to display.
     package var printable: String { Printable.text(self) }
 }

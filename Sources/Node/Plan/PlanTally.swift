@@ -100,7 +100,7 @@ struct PlanTally {
         case .noCertificate: (text, details) = ("no certificate would cover \(difference.text)", [amount] + details)
         default:
             let share = sum.weight / subjects.reduce(0) { $0 + (totals[$1] ?? 0) }
-            let part = share < 0.001 ? "less than 0.1 %" : StatusText.share(share)
+            let part = share < 0.001 ? "less than 0.1%" : StatusText.share(share)
             let verb = difference.dependsOn.isEmpty ? "would" : "may"
             text = "\(part) of \(noun)s to \(subjects.listed(atMost: 5)) \(verb) \(difference.text)"
         }

@@ -1,15 +1,15 @@
-// Bulletin: what a node tells the others about its own work, so that any node's status shows the whole cluster. For
-// people to look at: nothing is decided by it, none is ever asked for again, and a lost one only makes metrics older.
+// Bulletin: a datagram in which a node reports its metrics and events, so that every node's status shows the whole
+// cluster. Bulletins are never retransmitted on request: a lost one only makes the metrics older.
 //
-// It travels as a datagram of the gossip, sealed like any other, and never reaches the cluster's core: its first byte is
-// none of a `Message`. Each stands for itself. A node sends at most `Limit.datagramsPerSecond` to each peer, however
-// many servers there are; then it takes longer until each server's turn comes again, and the age that is shown grows.
+// A bulletin is sealed like any gossip datagram but never reaches the consensus core, because no `Message` has its first
+// byte. Each is self-contained. A node sends at most `Limit.datagramsPerSecond` to each peer. With more servers than fit,
+// each server is reported less often, and the displayed age grows.
 
 import Gossip
 import Proxy
 
-/// One thing's metrics: the numbers have their meaning by their place, and later versions only add at the end. Whatever another node
-/// says, none is beyond what such a figure can be (`RowPlace.limit`).
+/// The metrics of one node or server. A value's index defines its meaning, and later versions only append. Values from
+/// other nodes are clamped to `RowPlace.limit`.
 package struct MetricRow: Equatable, Sendable {
     /// A server's name, or empty for the node as a whole.
     package var name: String
@@ -20,7 +20,7 @@ package struct MetricRow: Equatable, Sendable {
 
 /// An event of another node's log.
 package struct NewsItem: Equatable, Sendable {
-    /// Counts that process's events, from 1.
+    /// Numbers the events of the sending process, from 1.
     var sequence: UInt64
     var atMs: UInt64
     var kind: String
@@ -31,10 +31,10 @@ package struct NewsItem: Equatable, Sendable {
     }
 }
 
-/// What one node's process tells another's for the tickets of TLS sessions: see `TicketSharing`.
+/// A message that shares TLS session ticket keys between nodes: see `TicketSharing`.
 package struct TicketNote: Equatable, Sendable {
     package var publicKey: [UInt8]
-    /// The keys, readable for the one that it is sent to; empty: none are told.
+    /// The ticket keys, encrypted for the recipient; empty if the note carries none.
     package var sealed: [UInt8]
 
     package init(publicKey: [UInt8], sealed: [UInt8] = []) { (self.publicKey, self.sealed) = (publicKey, sealed) }
@@ -42,11 +42,11 @@ package struct TicketNote: Equatable, Sendable {
 
 package enum Bulletin: Equatable, Sendable {
     case metrics([MetricRow])
-    /// For one node only.
+    /// Addressed to a single node.
     case tickets(TicketNote)
-    /// The latest events, oldest first. Told again and again, so that a lost datagram loses none.
+    /// The latest events, oldest first. They are repeated, so that a lost datagram loses no event.
     case news([NewsItem])
-    /// What keeps clients from the sender now, in words.
+    /// The messages of the sender's current outages.
     case outages([String])
 
     enum Limit {
@@ -92,7 +92,7 @@ package enum Bulletin: Equatable, Sendable {
         }
     }
 
-    /// As many of the rows from `start` on, round and round, as fit the datagrams of a second; each row at most once.
+    /// Encodes the rows from `start` on, wrapping around, until one second's datagrams are full or every row is included.
     /// - Returns: the datagrams' payloads, and how many rows they hold.
     static func metrics(of rows: [MetricRow], from start: Int) -> (payloads: [[UInt8]], count: Int) {
         var payloads: [[UInt8]] = []
@@ -147,7 +147,7 @@ extension UInt8 {
 }
 
 extension ByteReader {
-    /// Rows up to the end: a datagram has no room for too many.
+    /// Reads rows up to the end of the input. The datagram's size bounds their number.
     fileprivate mutating func rows<Row>(_ read: (inout ByteReader) -> Row) -> [Row] {
         var rows: [Row] = []
         while remaining > 0, !failed { rows.append(read(&self)) }
@@ -159,7 +159,7 @@ extension MetricRow {
     fileprivate var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 64)
         writer.string(name)
-        // Zeros at the end go without saying: most of a histogram is empty.
+        // Trailing zeros are omitted: most of a histogram is empty.
         let count = min(values.lastIndex { $0 != 0 }.map { $0 + 1 } ?? 0, Bulletin.Limit.values)
         writer.varint(count)
         for value in values.prefix(count) { writer.varint(value) }

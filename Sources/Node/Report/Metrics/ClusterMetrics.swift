@@ -1,13 +1,13 @@
-// ClusterMetrics: what every node last said of its work, how old that is, and how much of it happens per second.
-// Pure: rows and `now` in, metrics out. Control thread.
+// ClusterMetrics: the latest metrics from every node, with their age and the rates derived from them.
+// Pure: rows and `now` in, metrics out.
 //
-// Counters start at 0 with a node's process. What is added up over nodes is therefore what they counted since their
-// starts, and falls when one of them starts again; rates and graphs are made of differences, node by node, and don't.
+// Counters start at 0 with a node's process, so a sum over all nodes drops when one restarts. Rates and graphs are
+// computed from per-node differences and aren't affected.
 
 package import Gossip
 import Proxy
 
-/// One node's word about one thing.
+/// The latest row that one node sent about itself or about one server.
 package struct PeerRow<Place: RowPlace>: Sendable, Equatable {
     package var metrics: Row<Place>
     var at: Instant
@@ -22,9 +22,9 @@ package struct PeerRow<Place: RowPlace>: Sendable, Equatable {
 }
 
 package struct ClusterMetrics: Sendable {
-    /// A node that said nothing for so long adds nothing to what happens now: rates, sessions, connections.
+    /// A node's rates, sessions and connections are left out of the totals when its row is older than this.
     package static let freshFor = Duration.seconds(3)
-    /// Between two samples of the graphs.
+    /// The interval between two samples of the graphs.
     static let samplePeriod = Duration.seconds(2)
 
     private struct NodeWords: Sendable {
@@ -41,7 +41,7 @@ package struct ClusterMetrics: Sendable {
 
     package init(nodeCount: Int) { nodes = Array(repeating: NodeWords(), count: nodeCount) }
 
-    /// Takes in rows that a node said just now. Servers that nobody configured are ignored (see `keep`).
+    /// Records rows that a node has just sent. Rows of unconfigured servers are ignored (see `keep`).
     package mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
         guard nodes.indices.contains(node), boot >= nodes[node].boot else { return }
         if boot != nodes[node].boot { nodes[node] = NodeWords(boot: boot) }
@@ -61,7 +61,7 @@ package struct ClusterMetrics: Sendable {
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
         told.pace(requests, errors, since: last)
         nodes[node].whole = told
-        // Answers made here and those of servers: each failed one counts once.
+        // Both counters include the errors that the node generated itself, so the maximum counts each failure once.
         let failed = max(errors, Self.grown(metrics[.responses5], last?.metrics[.responses5]))
         if last != nil { total.add(requests: requests, errors: failed) }
     }
@@ -81,7 +81,7 @@ package struct ClusterMetrics: Sendable {
         recent[row.name, default: RecentWork()].add(outcomes, at: now)
     }
 
-    /// A counter that is lower than before began anew.
+    /// The increase of a counter. A lower value than before means that the counter was reset.
     static func grown(_ count: UInt64, _ last: UInt64?) -> UInt64 {
         guard let last else { return 0 }
         return count >= last ? count &- last : count
@@ -96,7 +96,7 @@ package struct ClusterMetrics: Sendable {
         for node in nodes.indices { nodes[node].servers = nodes[node].servers.filter { wanted.contains($0.key) } }
     }
 
-    /// Draws the graphs on, when it is time; call it about once a second.
+    /// Adds a sample to the graphs when one is due. Call it about once a second.
     package mutating func sample(now: Instant) {
         guard let last = sampledAt else {
             sampledAt = now
@@ -109,9 +109,9 @@ package struct ClusterMetrics: Sendable {
         for name in traces.keys { traces[name]?.sample(seconds: spanMs / 1000) }
     }
 
-    // MARK: - What is known
+    // MARK: - Queries
 
-    /// What a server did lately, all nodes together; nil: nothing since it is known.
+    /// A server's recent outcomes on all nodes together; nil if it has had no activity yet.
     func recent(of server: String, now: Instant) -> RecentWork? {
         var work = recent[server]
         work?.rotate(now)
@@ -134,7 +134,7 @@ package struct ClusterMetrics: Sendable {
     }
 }
 
-/// A server's metrics of all nodes together.
+/// A server's metrics, summed over all nodes.
 struct ServerTotal: Sendable, Equatable {
     var metrics = ServerRow()
     var requestsPerSecond = 0.0
@@ -142,11 +142,11 @@ struct ServerTotal: Sendable, Equatable {
 }
 
 extension PeerRow {
-    /// Sets the rates from what was counted since an earlier word.
+    /// Sets the rates from the counters' increase since the previous row.
     fileprivate mutating func pace(_ requests: UInt64, _ errors: UInt64, since last: PeerRow?) {
         guard let last else { return }
         let seconds = last.at.duration(to: at).milliseconds / 1000
-        // Two words in one breath tell no rate.
+        // Rows that arrive almost together give no reliable rate.
         guard seconds >= 0.1 else {
             (requestsPerSecond, errorsPerSecond) = (last.requestsPerSecond, last.errorsPerSecond)
             return
@@ -156,7 +156,7 @@ extension PeerRow {
     }
 }
 
-/// How much happened per second, over the last two minutes. Oldest first.
+/// Requests and errors per second over the last two minutes, oldest first.
 struct Trace: Sendable, Equatable {
     static let samplesMax = 60
 

@@ -1,5 +1,5 @@
-// ClusterNews: the other nodes' latest events, as their bulletins tell them, so that each node can show one time line of
-// the cluster. Pure. Control thread.
+// ClusterNews: the latest events from the other nodes' bulletins, so that each node can show one timeline for the whole
+// cluster. Pure. Control thread.
 
 package struct ClusterNews: Sendable {
     static let eventsPerNodeMax = 64
@@ -15,7 +15,7 @@ package struct ClusterNews: Sendable {
 
     package init(nodeCount: Int) { items = Array(repeating: [], count: nodeCount) }
 
-    /// Takes in what a node said of its events; those known already change nothing.
+    /// Records a node's events, ignoring duplicates.
     package mutating func take(_ news: [NewsItem], from node: Int, id: String, boot: UInt64) {
         guard items.indices.contains(node) else { return }
         let fresh = news.filter { item in
@@ -31,6 +31,6 @@ package struct ClusterNews: Sendable {
         items[node] = Array(items[node].suffix(Self.eventsPerNodeMax))
     }
 
-    /// By the nodes' own clocks, oldest first.
+    /// All events, oldest first by the clocks of the nodes that logged them.
     package var events: [StatusEvent] { items.joined().map(\.event).sorted { $0.atMs < $1.atMs } }
 }

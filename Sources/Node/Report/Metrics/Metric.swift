@@ -1,42 +1,43 @@
-// Metric: one thing that is counted or measured, described once: what it is called in `/status`, `/metrics` and `/stats;csv`,
-// whether the other nodes are told of it, and where its value comes from. The descriptions stand in MetricTables.swift;
-// whatever shows metrics walks those tables.
+// Metric: the description of one counter or gauge: its names in `/status`, `/metrics` and `/stats;csv`, whether it is
+// sent to the other nodes, and the source of its value. All output formats iterate over the descriptions in
+// MetricTables.swift.
 
 import Proxy
 import NodeBase
 
-/// What a figure says now.
+/// The current value of a metric.
 enum MetricValue: Sendable, Equatable {
     case count(Int)
     /// - decimals: digits after the point in JSON.
     case number(Double, decimals: Int)
-    /// In the metric it becomes seconds.
+    /// Prometheus gets this value in seconds.
     case milliseconds(Int)
-    /// true and false in JSON, 1 and 0 in the metric.
+    /// true or false in JSON, 1 or 0 for Prometheus.
     case flag(Bool)
-    /// There is none now: no field, no sample, an empty cell.
+    /// No value at present: the JSON field and the sample are omitted, and the CSV cell is empty.
     case nothing
 }
 
-/// One figure of a `Subject`, such as a server or a frontend.
+/// One metric of a `Subject`, such as a server or a frontend.
 struct Metric<Subject>: Sendable {
     let kind: MetricsWriter.Kind
-    /// In JSON: `errors`, or `slow.heads` for one in an object of its own; nil: not there.
+    /// The JSON name: `errors`, or `slow.heads` for a field of a nested object; nil if the metric isn't in the JSON.
     let json: String?
     /// The two parts of `json`.
     let object: String?
     let field: String?
-    /// Without `triad_`; nil: it has none, or it is labelled and a further sample of the metric before.
+    /// The Prometheus name without `triad_`. If nil, a metric with labels is another sample of the preceding metric, and
+    /// one without labels isn't exported.
     let metric: String?
     let help: String
     let value: @Sendable (Subject) -> MetricValue
 
     private(set) var labels: MetricsWriter.Labels = [:]
-    /// Of `/stats;csv`.
+    /// The column names in `/stats;csv`.
     private(set) var columns: [String] = []
-    /// In a row of a bulletin; nil: the other nodes aren't told.
+    /// The index in a bulletin's row; nil if the metric isn't sent to the other nodes.
     private(set) var place: Int?
-    /// What the sum over all nodes is called in JSON; nil: there is none.
+    /// The JSON name of the sum over all nodes; nil if the metric isn't summed.
     private(set) var total: String?
 
     init(
@@ -53,12 +54,12 @@ struct Metric<Subject>: Sendable {
         self.value = value
     }
 
-    /// What is now: it goes up and down.
+    /// A value that can go up and down.
     static func gauge<Number: BinaryInteger & Sendable>(
         _ json: String?, _ metric: String? = nil, _ help: String = "", _ value: @escaping @Sendable (Subject) -> Number
     ) -> Metric { Metric(.gauge, json, metric, help) { .count(Int(clamping: value($0))) } }
 
-    /// What was counted since the process started.
+    /// A count since the process started.
     static func counter<Number: BinaryInteger & Sendable>(
         _ json: String?, _ metric: String? = nil, _ help: String = "", _ value: @escaping @Sendable (Subject) -> Number
     ) -> Metric { Metric(.counter, json, metric, help) { .count(Int(clamping: value($0))) } }
@@ -67,18 +68,18 @@ struct Metric<Subject>: Sendable {
         _ json: String?, _ metric: String? = nil, _ help: String = "", _ value: @escaping @Sendable (Subject) -> Bool
     ) -> Metric { Metric(.gauge, json, metric, help) { .flag(value($0)) } }
 
-    /// One of several samples of a metric, which the first of them names.
+    /// Makes this one of several samples of a Prometheus metric. The first of them carries the name.
     func labelled(_ name: String, _ value: String) -> Metric { with { $0.labels = [name: value] } }
 
     func labelled(_ labels: MetricsWriter.Labels) -> Metric { with { $0.labels = labels } }
 
     func column(_ names: String...) -> Metric { with { $0.columns = names } }
 
-    /// The other nodes are told, and show it for this one.
+    /// Sends the metric to the other nodes, at this index of the row.
     fileprivate func told(at place: Int) -> Metric { with { $0.place = place } }
 
-    /// All nodes' values are added up, too.
-    /// - Parameter name: what the sum is called; nil: like the figure.
+    /// Also reports the sum over all nodes.
+    /// - Parameter name: the JSON name of the sum; nil: the metric's own.
     func summed(_ name: String? = nil) -> Metric { with { $0.total = name ?? $0.json } }
 
     private func with(_ change: (inout Metric) -> Void) -> Metric {
@@ -97,7 +98,7 @@ extension Metric<ServerMetrics> {
 }
 
 extension JSONWriter {
-    /// The metrics that have a name in JSON, as fields. Those of an object stand together.
+    /// Writes a field for each metric that has a JSON name. The metrics of one nested object must be adjacent.
     mutating func fields<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
         var next = 0
         while next < metrics.count {

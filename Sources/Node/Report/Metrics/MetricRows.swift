@@ -1,52 +1,52 @@
-// MetricRows: what the numbers of a bulletin's row mean. The order of the cases is the format: add at the end, never change
-// what a place means.
+// MetricRows: the meaning of the numbers in a bulletin's row. The order of the cases is the wire format: only append,
+// and never change the meaning of an index.
 
 package import Proxy
 
-/// A place in a row, by name.
+/// A named index into a row.
 package protocol RowPlace: RawRepresentable<Int>, Sendable {
-    /// Of the places that this version knows.
+    /// The number of indices that this version knows.
     static var count: Int { get }
-    /// What another node's figure at a place counts as at most.
+    /// The maximum to which another node's value at this index is clamped.
     static func limit(_ place: Int) -> UInt64
 }
 
 private enum MetricLimit {
     /// 35,000 years of milliseconds, or a million requests a second for 35 years.
     static let count: UInt64 = 1 << 50
-    /// Of bytes, and where each bit means something: all that a row has room for.
+    /// For byte counts and bit sets: the largest value that a row can hold.
     static let wide: UInt64 = 1 << 62
 }
 
-/// What a node says about itself as a whole.
+/// The fields of the row that a node sends about itself.
 package enum NodePlace: Int, RowPlace, CaseIterable {
     case uptimeMs
-    /// How long it has led and owned the VIP, 0 when it doesn't.
+    /// How long the node has been the leader and has owned the VIP; 0 if it isn't or doesn't.
     case leadsMs, ownsMs
-    /// The least that was left of its lease in the last second, 0 without one.
+    /// The minimum remaining lease time in the last second; 0 without a lease.
     case leaseLowMs
-    /// Of its data plane: see `MetricTables.traffic`.
+    /// The data plane's metrics: see `MetricTables.traffic`.
     case connections, inFlight, accepted, requests, responses1, responses2, responses3, responses4, responses5
     case retries, errors, refused, aborted, bytesIn, bytesOut
     case stateIndex
-    /// In halves: a number of a row has 62 bits.
+    /// The state digest, split in halves because a value in a row has only 62 bits.
     case stateDigestHigh, stateDigestLow
-    /// Datagrams it had sent to whom it told this, for that one to see how many are lost.
+    /// The datagrams sent to the recipient so far, from which the recipient computes the packet loss.
     case datagramsSent
-    /// Of the binary it runs, see `Version.number`; 0 from one that doesn't tell.
+    /// The binary's version (see `Version.number`); 0 from versions that don't send it.
     case version
-    /// What it speaks, see `WireVersion`; 0 from one that doesn't tell.
+    /// The node's `WireVersion`; 0 from versions that don't send it.
     case wireVersion
-    /// What keeps clients from it, and whom it doesn't hear: see `Runtime.linkFaults` and `Runtime.deafTo`.
+    /// The node's link faults, and the peers from which it gets no gossip: see `Runtime.linkFaults`, `Runtime.deafTo`.
     case linkFaults, deafTo
-    /// 1 from a node that takes `Bulletin.tickets`.
+    /// 1 from a node that accepts `Bulletin.tickets`.
     case sharesTickets
-    /// 1 + the place of a frontend that most clients can't connect to; 0: none.
+    /// 1 + the index of a frontend that most clients can't connect to; 0: none.
     case shutOut
-    /// Processors that its process may use, and the part of the machine's time that its host took, in thousandths; how often the
-    /// kernel made it stand still at that limit; 1 while requests wait for it: see `ProcessorFact`.
+    /// The CPU limit in thousandths of a CPU, the throttle count, the steal time in thousandths, and 1 while requests
+    /// wait for CPU time: see `ProcessorFact`.
     case cpuLimit, cpuStandstills, cpuStolen, cpuShort
-    /// The revision that it took and then replaced with a different file; 0 if there is none.
+    /// The revision that the node applied and then replaced with a different file; 0 if there is none.
     case driftedFrom
     /// The node's part in canaries: see `CanaryFlags`.
     case canary
@@ -61,13 +61,13 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
     }
 }
 
-/// What a node says about its work with a server.
+/// The fields of the row that a node sends about one server.
 package enum ServerPlace: Int, RowPlace {
     case sessions, connections, requests, retries, errors
-    /// How long the answers took: the sum, and the first of the buckets.
+    /// The response time histogram: its sum, and its first bucket.
     case latencySumUs, latency
     case errorsInRow = 23
-    /// Answers with status 500 and above.
+    /// Responses with status 500 and above.
     case responses5
 
     package static let count = responses5.rawValue + 1
@@ -75,7 +75,7 @@ package enum ServerPlace: Int, RowPlace {
     package static func limit(_ place: Int) -> UInt64 { MetricLimit.count }
 }
 
-/// A row whose numbers have names. What an earlier version didn't tell is 0.
+/// A row with named fields. Fields that an older version doesn't send are 0.
 package struct Row<Place: RowPlace>: Sendable, Equatable {
     var values = [UInt64](repeating: 0, count: Place.count)
 
@@ -83,7 +83,7 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
 
     package init(_ row: MetricRow) { values = (0..<Place.count).map { row[$0] } }
 
-    /// What `subject` has of the metrics that others are told.
+    /// The values of `subject` for those `metrics` that are sent to other nodes.
     init<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
         for figure in metrics {
             guard let place = figure.place, case .count(let count) = figure.value(subject) else { continue }
@@ -96,8 +96,8 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
         set { values[place.rawValue] = newValue }
     }
 
-    /// Those of `metrics` that rows have.
-    /// - Parameter name: in JSON; those without one are left out.
+    /// The subset of `metrics` that rows contain, as metrics that read from a row.
+    /// - Parameter name: gives the JSON name. Metrics without one are omitted.
     static func metrics<Subject>(
         _ metrics: [Metric<Subject>], named name: (Metric<Subject>) -> String?
     ) -> [Metric<Row>] {
@@ -107,7 +107,7 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
         }
     }
 
-    /// Adds what another node told: what it counted, and what is now only if it said so lately.
+    /// Adds another node's row: its counters always, its gauges only if the row is fresh.
     mutating func add(_ other: Row, _ sums: SummedPlaces, isFresh: Bool) {
         for place in sums.counters { values[place] &+= other.values[place] }
         guard isFresh else { return }
@@ -115,7 +115,7 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
     }
 }
 
-/// The places of those metrics that are added up over all nodes.
+/// The row indices of the metrics that are summed over all nodes.
 struct SummedPlaces: Sendable {
     static let traffic = SummedPlaces(MetricTables.traffic)
     static let server = SummedPlaces(MetricTables.server)
@@ -134,7 +134,7 @@ package typealias NodeRow = Row<NodePlace>
 typealias ServerRow = Row<ServerPlace>
 
 extension NodeRow {
-    /// - Parameter totals: of the data plane.
+    /// - Parameter totals: the data plane's counters.
     package init(_ totals: Tally<WorkerMetric>) { self.init(MetricTables.traffic, of: totals) }
 
     package var stateDigest: UInt64 {

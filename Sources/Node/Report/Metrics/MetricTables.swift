@@ -1,17 +1,17 @@
-// MetricTables: every figure that is counted or measured for users, one description each. `/status`, `/metrics`, `/stats;csv`
-// and bulletins follow from them.
+// MetricTables: one description for each counter and gauge that users see. `/status`, `/metrics`, `/stats;csv` and
+// bulletins are generated from these tables.
 //
 //     .counter("errors", "errors_total", "Requests that no server could answer.") { $0[.errors] }
 //               JSON      metric          its HELP                                   where the value comes from
 //
-// All names are promises to users: add, never rename. The order is that of the fields and of the metrics; where a metric
-// stands elsewhere, it is a line of its own without a name in JSON. What has labels or parts of its own kind (nodes, VIPs,
-// verdicts, scaling) is written where it is reported.
+// All names are a stable interface: add, never rename. The tables define the order of both the JSON fields and the
+// Prometheus metrics; where the two orders differ, the metric has a separate entry without a JSON name. Data with its
+// own labels or structure (nodes, VIPs, health, scaling) is written by the code that reports it.
 
 import Proxy
 
 enum MetricTables {
-    /// Of this node as a whole. Most have their place in `StatusReport.json`; a name here puts a new one at its end.
+    /// Metrics of the whole node. `StatusReport.json` writes most of them itself; a JSON name here appends a field.
     static let node: [Metric<StatusReport>] = [
         Metric(.gauge, nil, "uptime_seconds", "Time since this process started.") {
             .number($0.uptimeSeconds, decimals: 1)
@@ -19,38 +19,38 @@ enum MetricTables {
         .flag(nil, "ready", "1 when there is a quorum, a server is up, and clients can reach this node.") {
             $0.unready == nil
         },
-        .flag(nil, "quorum", "1 when this node is in touch with a majority.") { $0.quorum },
-        .flag(nil, "leader", "1 on the node that leads.") { $0.role == "leader" },
-        .flag(nil, "leader_forced", "1 while this node owns the VIP by an operator's order, without a majority.") {
+        .flag(nil, "quorum", "1 when this node can reach a majority of the nodes.") { $0.quorum },
+        .flag(nil, "leader", "1 on the leader.") { $0.role == "leader" },
+        .flag(nil, "leader_forced", "1 while this node owns the VIP without a quorum (triad force-leader).") {
             $0.forced
         },
         .gauge(nil, "term", "The election term.") { $0.term },
-        Metric(.gauge, nil, "lease_remaining_seconds", "Time left of this node's lease, 0 without one.") {
+        Metric(.gauge, nil, "lease_remaining_seconds", "Remaining time of this node's lease; 0 without a lease.") {
             .milliseconds($0.leaseRemainingMs)
         },
-        Metric(.gauge, nil, "lease_seconds", "The whole lease, as configured.") { .milliseconds($0.leaseMs) },
+        Metric(.gauge, nil, "lease_seconds", "Configured duration of the lease.") { .milliseconds($0.leaseMs) },
         Metric(
             .gauge, nil, "lease_low_seconds",
-            "The least that was left of this node's lease before it was renewed, in the last second; no sample without one."
+            "Minimum remaining time of this node's lease in the last second; absent without a lease."
         ) { $0.leaseLowMs > 0 ? .milliseconds($0.leaseLowMs) : .nothing },
-        .gauge(nil, "problems", "Things that are wrong right now, as /status lists them.") { $0.problems.count },
-        .gauge(nil, "left_out", "Checks, names and orders that this node leaves out, since they ended their process.") {
+        .gauge(nil, "problems", "Number of current problems, as listed in /status.") { $0.problems.count },
+        .gauge(nil, "left_out", "Health checks, DNS lookups and certificate orders quarantined after crashes.") {
             $0.leftOut.count
         },
         .gauge(
             "revision", "configuration_revision",
-            "The cluster's revision that this node's configuration is; 0 for a file that was edited by hand."
+            "Configuration revision that this node uses; 0 if its file was edited manually."
         ) { $0.revision },
     ]
 
     static let state: [Metric<StatusReport.State>] = [
         .gauge(nil, "state_index", "Index of the last change applied to the agreed state.") { $0.index },
-        .gauge(nil, "wire_version", "The wire version of what goes into the log: what every node reads.") {
+        .gauge(nil, "wire_version", "Wire version of new log entries, which all nodes can read.") {
             $0.wireVersion
         },
     ]
 
-    /// Of all clients and requests of this node.
+    /// Totals over all clients and requests of this node.
     static let traffic: [Metric<Tally<WorkerMetric>>] = clients + requests + protection
 
     private static let clients: [Metric<Tally<WorkerMetric>>] = [
@@ -63,7 +63,7 @@ enum MetricTables {
         .counter("connectionsAccepted", "client_connections_accepted_total", "Client connections accepted.") {
             $0[.accepted]
         }.told(.accepted).column("stot"),
-        .gauge(nil, "requests_in_flight", "Client requests under way.") { $0[.inFlight] },
+        .gauge(nil, "requests_in_flight", "Client requests in flight.") { $0[.inFlight] },
     ]
 
     private static let requests: [Metric<Tally<WorkerMetric>>] = [
@@ -81,15 +81,17 @@ enum MetricTables {
             .labelled("class", "5xx").told(.responses5).column("hrsp_5xx"),
         .counter("retries", "retries_total", "Requests sent to another server after one failed.") { $0[.retries] }
             .told(.retries).summed(),
-        .counter("retriesDenied", "retries_denied_total", "Retries not made because the budget was used up.") {
+        .counter("retriesDenied", "retries_denied_total", "Retries skipped because the retry budget was exhausted.") {
             $0[.retriesDenied]
         },
         .counter("errors", "errors_total", "Requests that no server could answer.") { $0[.errors] }
             .told(.errors).summed(),
-        .counter("refused", "refused_requests_total", "Requests refused as malformed or beyond a limit.") {
+        .counter(
+            "refused", "refused_requests_total", "Requests refused because they were malformed or exceeded a limit."
+        ) {
             $0[.refused]
         }.told(.refused).column("ereq"),
-        .counter("aborted", "aborted_requests_total", "Requests whose client went away before the response.") {
+        .counter("aborted", "aborted_requests_total", "Requests whose client disconnected before the response.") {
             $0[.aborted]
         }.told(.aborted).column("cli_abrt"),
         .counter("bytesReceived", "client_received_bytes_total", "Bytes from clients.") { $0[.bytesIn] }
@@ -99,14 +101,14 @@ enum MetricTables {
     ]
 
     private static let protection: [Metric<Tally<WorkerMetric>>] = [
-        .counter("slow.heads", "slow_clients_total", "Clients cut off as too slow, by what they were slow at.") {
+        .counter("slow.heads", "slow_clients_total", "Clients disconnected for being too slow, by phase.") {
             $0[.slowHeads]
         }.labelled("at", "head"),
         .counter("slow.bodies") { $0[.slowBodies] }.labelled("at", "body"),
         .counter("slow.readers") { $0[.slowReaders] }.labelled("at", "response"),
-        .gauge("http2.connections", "http2_connections", "Clients that speak HTTP/2.") { $0[.http2Connections] },
+        .gauge("http2.connections", "http2_connections", "Open HTTP/2 client connections.") { $0[.http2Connections] },
         .counter(
-            "http2.ended.headers", "http2_ended_total", "Connections and requests of HTTP/2 that were ended, by why."
+            "http2.ended.headers", "http2_ended_total", "HTTP/2 connections and requests terminated, by reason."
         ) {
             $0[.http2Heads]
         }.labelled("reason", "headers"),
@@ -114,39 +116,45 @@ enum MetricTables {
         .counter("http2.ended.resets") { $0[.http2Resets] }.labelled("reason", "resets"),
         .counter("http2.ended.streams") { $0[.http2Streams] }.labelled("reason", "streams"),
         .counter("http2.ended.malformed") { $0[.http2Faults] }.labelled("reason", "malformed"),
-        .counter("overLimit.connections", "source_limits_total", "Refused because the source was at a limit.") {
+        .counter(
+            "overLimit.connections", "source_limits_total", "Connections and requests refused by a per-source limit."
+        ) {
             $0[.sourceConnections]
         }.labelled("limit", "connections"),
         .counter("overLimit.connectionRate") { $0[.sourceConnectionRate] }.labelled("limit", "connectionRate"),
         .counter("overLimit.requestRate") { $0[.sourceRequestRate] }.labelled("limit", "requestRate"),
-        .gauge("accepting.paused", "accept_paused_workers", "Workers that accept no connections now.") {
+        .gauge("accepting.paused", "accept_paused_workers", "Workers that have paused accepting connections.") {
             $0[.acceptPaused]
         },
         .counter(
-            "accepting.pausesSystem", "accept_pauses_total", "Pauses in accepting connections, by what was missing."
+            "accepting.pausesSystem", "accept_pauses_total", "Pauses in accepting connections, by reason."
         ) { $0[.acceptPausesSystem] }.labelled("reason", "system"),
         .counter("accepting.pausesFull") { $0[.acceptPausesFull] }.labelled("reason", "full"),
     ]
 
     static let accessLog: [Metric<AccessLogMetrics>] = [
-        .counter("written", "access_log_lines_total", "Lines of the access log that were written.") { $0.written },
-        .counter("dropped", "access_log_dropped_total", "Lines of the access log that were lost.") { $0.dropped },
+        .counter("written", "access_log_lines_total", "Access log lines written.") { $0.written },
+        .counter("dropped", "access_log_dropped_total", "Access log lines dropped.") { $0.dropped },
     ]
 
     static let frontend: [Metric<StatusReport.Frontend>] = [
         .gauge("connections", "frontend_connections", "Open client connections of a frontend.") {
             $0.metrics[.connections]
         }.column("scur"),
-        .counter("connectionsAccepted", "frontend_connections_accepted_total", "Client connections accepted for it.") {
+        .counter(
+            "connectionsAccepted", "frontend_connections_accepted_total", "Client connections accepted by a frontend."
+        ) {
             $0.metrics[.accepted]
         }.column("stot"),
         Metric(.gauge, "maxConnections") { $0.maxConnections > 0 ? .count($0.maxConnections) : .nothing }
             .column("slim"),
-        .gauge(nil, "frontend_connections_max", "Client connections it may have; 0: any number.") { $0.maxConnections },
-        .gauge("pausedWorkers", "frontend_paused_workers", "Workers that accept none for it, since it has as many.") {
+        .gauge(nil, "frontend_connections_max", "Connection limit of a frontend; 0 means unlimited.") {
+            $0.maxConnections
+        },
+        .gauge("pausedWorkers", "frontend_paused_workers", "Workers paused by a frontend's connection limit.") {
             $0.metrics[.paused]
         },
-        .counter("pauses", "frontend_pauses_total", "How often a worker stopped accepting for it.") {
+        .counter("pauses", "frontend_pauses_total", "Times a worker paused at a frontend's connection limit.") {
             $0.metrics[.pauses]
         },
         .counter("tls.full12", "tls_handshakes_total", "TLS handshakes by version, and whether a session was resumed.")
@@ -159,7 +167,7 @@ enum MetricTables {
         .counter("tls.failed", "tls_handshake_failures_total", "TLS handshakes that failed.") {
             $0.metrics[.failedTLS]
         },
-        .counter("tls.failures.name", "tls_handshake_failure_reasons_total", "The failed ones, by why.") {
+        .counter("tls.failures.name", "tls_handshake_failure_reasons_total", "Failed TLS handshakes, by reason.") {
             $0.metrics[.failedTLSName]
         }.labelled("reason", "name"),
         .counter("tls.failures.common") { $0.metrics[.failedTLSCommon] }.labelled("reason", "common"),
@@ -175,45 +183,45 @@ enum MetricTables {
         .counter("responses.3xx") { $0.metrics[.responses3] }.labelled("class", "3xx"),
         .counter("responses.4xx") { $0.metrics[.responses4] }.labelled("class", "4xx"),
         .counter("responses.5xx") { $0.metrics[.responses5] }.labelled("class", "5xx"),
-        .counter("unserved", "frontend_unserved_total", "Connections of TCP clients that no server took.") {
+        .counter("unserved", "frontend_unserved_total", "TCP client connections that no server accepted.") {
             $0.metrics[.unserved]
         },
     ]
 
     static let backend: [Metric<StatusReport.Backend>] = [
-        .gauge("queue.length", "backend_queue_length", "Requests of this node that wait for a place at a server.") {
+        .gauge("queue.length", "backend_queue_length", "Requests queued on this node for a free server.") {
             $0.queue[.queued]
         }.column("qcur"),
-        Metric(.gauge, "queue.longestWaitMs", "backend_queue_wait_seconds", "How long the first of them has waited.") {
+        Metric(.gauge, "queue.longestWaitMs", "backend_queue_wait_seconds", "Wait time of the oldest queued request.") {
             .milliseconds($0.queue.longestWaitMs)
         },
-        .flag(nil, "backend_panic", "1 while so few servers are up that verdicts are ignored.") { $0.panic },
-        .counter("queue.waited", "backend_queued_total", "Requests that waited for a place at a server.") {
+        .flag(nil, "backend_panic", "1 while so few servers are up that health checks are ignored.") { $0.panic },
+        .counter("queue.waited", "backend_queued_total", "Requests that were queued for a free server.") {
             $0.queue[.everQueued]
         },
-        .counter("queue.timeouts", "backend_queue_refused_total", "Requests that got no place, by why.") {
+        .counter("queue.timeouts", "backend_queue_refused_total", "Requests rejected by the queue, by reason.") {
             $0.queue[.queueTimeouts]
         }.labelled("reason", "timeout"),
         .counter("queue.refused") { $0.queue[.queueFull] }.labelled("reason", "full"),
         .flag("panic") { $0.panic },
     ]
 
-    /// Of this node's work with a server. A backend's columns are the sums of its servers'.
+    /// This node's traffic to one server. A backend's CSV columns are the sums over its servers.
     static let server: [Metric<ServerMetrics>] = [
-        .gauge("sessions", "server_sessions", "Requests of this node under way at the server.") { $0[.sessions] }
+        .gauge("sessions", "server_sessions", "Requests in flight from this node to the server.") { $0[.sessions] }
             .told(.sessions).summed().column("scur"),
         .gauge(nil) { $0[.connections] }.told(.connections).summed("connections"),
         .counter("requests", "server_requests_total", "Requests this node sent to the server.") { $0[.requests] }
             .told(.requests).summed().column("stot", "lbtot"),
-        .counter("retries", "server_retries_total", "Requests that failed here and were sent to another server.") {
+        .counter("retries", "server_retries_total", "Requests that failed at the server and were retried on another.") {
             $0[.retries]
         }.told(.retries).summed().column("wretr"),
         .counter("errors", "server_errors_total", "Requests that failed at the server.") { $0[.errors] }
             .told(.errors).summed().column("eresp"),
-        .counter("outliers", "server_outliers_total", "Times this node set the server aside for errors in a row.") {
+        .counter("outliers", "server_outliers_total", "Times this node ejected the server for consecutive errors.") {
             $0[.outlier]
         },
-        .counter("responses.1xx", "server_responses_total", "The server's answers to this node by status class.") {
+        .counter("responses.1xx", "server_responses_total", "The server's responses to this node by status class.") {
             $0[.responses1]
         }.labelled("class", "1xx").column("hrsp_1xx"),
         .counter("responses.2xx") { $0[.responses2] }.labelled("class", "2xx").column("hrsp_2xx"),
@@ -224,13 +232,17 @@ enum MetricTables {
     ]
 
     static let elections: [Metric<StatusReport.Elections>] = [
-        .counter("campaigns", "campaigns_total", "Campaigns this node began.") { $0.campaigns },
+        .counter("campaigns", "campaigns_total", "Elections this node started.") { $0.campaigns },
         .counter("won", "elections_won_total", "Times this node became leader.") { $0.won },
         .counter("leaderChanges", "leader_changes_total", "Changes of leader this node saw.") { $0.leaderChanges },
-        .counter("leaseLapses", "lease_lapses_total", "Times this node led and its lease ran out.") { $0.leaseLapses },
-        .counter("handovers", "handovers_total", "Planned moves of leadership that this node began.") { $0.handovers },
-        .counter("vipAcquisitions", "vip_acquisitions_total", "Times this node took the VIP.") { $0.vipAcquisitions },
-        .counter("vipLosses", "vip_losses_total", "Times this node let the VIP go.") { $0.vipLosses },
+        .counter("leaseLapses", "lease_lapses_total", "Times this node's lease expired while it was the leader.") {
+            $0.leaseLapses
+        },
+        .counter("handovers", "handovers_total", "Leadership handovers this node started.") { $0.handovers },
+        .counter("vipAcquisitions", "vip_acquisitions_total", "Times this node acquired the VIP.") {
+            $0.vipAcquisitions
+        },
+        .counter("vipLosses", "vip_losses_total", "Times this node released the VIP.") { $0.vipLosses },
         .counter("fenceFailures", "fence_failures_total", "Failures to change or confirm the VIP.") {
             $0.fenceFailures
         },
@@ -252,20 +264,20 @@ enum MetricTables {
     ]
 
     static let commands: [Metric<EventCommandMetrics>] = [
-        .counter(nil, "notify_commands_total", "Runs of the operator's command, by how they ended.") { $0.done }
+        .counter(nil, "notify_commands_total", "Runs of the notify command, by result.") { $0.done }
             .labelled("result", "done"),
         .counter(nil) { $0.failed }.labelled("result", "failed"),
         .counter(nil) { $0.killed }.labelled("result", "killed"),
-        .counter(nil, "notify_dropped_events_total", "Events that the command didn't hear of: too many waited.") {
+        .counter(nil, "notify_dropped_events_total", "Events dropped because the notify command's queue was full.") {
             $0.dropped
         },
     ]
 
     static let statusPort: [Metric<StatusReport.StatusPort>] = [
-        .counter("denied", "status_denied_total", "Wrong admin tokens and passwords that the status port was sent.") {
+        .counter("denied", "status_denied_total", "Wrong admin tokens and passwords sent to the status port.") {
             $0.denied
         },
-        .counter("turnedAway", "status_turned_away_total", "Connections that the status port had no place for.") {
+        .counter("turnedAway", "status_turned_away_total", "Connections rejected because the status port was full.") {
             $0.turnedAway
         },
     ]
@@ -276,13 +288,15 @@ enum MetricTables {
             .number($0.cpuSeconds, decimals: 3)
         },
         .gauge(nil, "process_resident_memory_max_bytes", "Largest resident set so far.") { $0.residentBytesMax },
-        Metric(.gauge, "cpuLimit", "process_cpu_limit", "Processors that this process may use.") {
+        Metric(.gauge, "cpuLimit", "process_cpu_limit", "CPUs that this process may use.") {
             .number($0.cpuLimit, decimals: 3)
         },
-        .counter("cpuStandstills", "process_cpu_standstills_total", "Times that it stood still at this limit.") {
+        .counter(
+            "cpuStandstills", "process_cpu_standstills_total", "Times this process was throttled at its CPU limit."
+        ) {
             $0.cpuStandstills
         },
-        Metric(.gauge, "cpuStolen", "cpu_stolen_ratio", "Part of the machine's time that its host took of late.") {
+        Metric(.gauge, "cpuStolen", "cpu_stolen_ratio", "Recent CPU steal time of this machine, 0 to 1.") {
             .number($0.cpuStolen, decimals: 3)
         },
     ]
@@ -290,11 +304,11 @@ enum MetricTables {
     static let control: [Metric<TurnMeter.Turn>] = [
         Metric(
             .gauge, "turnSecondsMax", "control_turn_seconds_max",
-            "Longest that this node's heartbeats waited for other work, in the last one to two minutes."
+            "Longest control loop iteration in the last one to two minutes; it delays heartbeats."
         ) { .number(Double($0.span) / 1e9, decimals: 6) },
         Metric(
             .gauge, "turnCPUSecondsMax", "control_turn_cpu_seconds_max",
-            "The same by processor time: much less when the machine stood still."
+            "Most CPU time of a control loop iteration in the last one to two minutes; excludes stalls."
         ) { .number(Double($0.computed) / 1e9, decimals: 6) },
     ]
 }

@@ -1,4 +1,4 @@
-// OverviewReport: puts what is known of all nodes' work into a report. Pure.
+// OverviewReport: converts the metrics of all nodes into the parts of a status report. Pure.
 
 package import Gossip
 import Proxy
@@ -36,7 +36,7 @@ extension ClusterMetrics {
         return work
     }
 
-    /// - Parameter alive: whether each node is heard.
+    /// - Parameter alive: whether each node is reachable.
     package func work(alive: [Bool], now: Instant) -> StatusReport.ClusterWork {
         var work = StatusReport.ClusterWork(ageMs: 0, trace: total)
         for (index, isAlive) in alive.enumerated() {
@@ -53,7 +53,7 @@ extension ClusterMetrics {
         return work
     }
 
-    /// How long a node has led or owned the VIP: by its own word while that is fresh, else since this node saw it.
+    /// How long a node has been the leader or owned the VIP: its own figure if that is fresh, else as observed here.
     package func span(_ holding: Tenure.Holding, _ own: NodePlace, now: Instant) -> Duration? {
         guard let member = holding.member else { return nil }
         let seen = max(.zero, holding.since.duration(to: now))

@@ -1,5 +1,5 @@
-// RecentWork: what a server did lately, all nodes together, in windows of ten seconds: the present one and those of the minute
-// before. Pure.
+// RecentWork: a server's recent request outcomes on all nodes together, in ten-second windows: the current window and
+// the minute before it. Pure.
 
 import Gossip
 import Proxy
@@ -8,17 +8,17 @@ struct RecentWork: Sendable, Equatable {
     static let window = Duration.seconds(10)
     private static let windowsMax = 7
 
-    /// The present one first.
+    /// The current window comes first.
     private var windows = [ServerOutcomes()]
     private var since = Instant(nanoseconds: 0)
 
-    /// Takes in what was counted between two words of a node.
+    /// Adds the outcomes that a node counted between two of its rows.
     mutating func add(_ outcomes: ServerOutcomes, at instant: Instant) {
         rotate(instant)
         windows[0].add(outcomes)
     }
 
-    /// Forgets what is long over.
+    /// Starts new windows as time passes, and drops the expired ones.
     mutating func rotate(_ now: Instant) {
         let passed = since.duration(to: now).nanoseconds / Self.window.nanoseconds
         guard passed > 0 else { return }
@@ -27,20 +27,20 @@ struct RecentWork: Sendable, Equatable {
         since = passed > Self.windowsMax ? now : since.advanced(by: Self.window * Int(passed))
     }
 
-    /// Of the last ten to twenty seconds.
+    /// The outcomes of the last ten to twenty seconds.
     var now: ServerOutcomes { ServerOutcomes(sum: windows.prefix(2)) }
-    /// Of the last sixty to seventy.
+    /// The outcomes of the last sixty to seventy seconds.
     var minute: ServerOutcomes { ServerOutcomes(sum: windows) }
 }
 
-/// What became of requests that a server, or a backend's servers together, were sent.
+/// The outcomes of the requests sent to one server, or to all servers of a backend.
 struct ServerOutcomes: Sendable, Equatable {
     var requests: UInt64 = 0
-    /// That went on to another server.
+    /// Requests that were retried on another server.
     var retries: UInt64 = 0
-    /// Without an answer that could be used.
+    /// Requests without a valid response.
     var errors: UInt64 = 0
-    /// Answers with status 500 and above.
+    /// Responses with status 500 and above.
     var responses5: UInt64 = 0
     var latency = LatencyMetrics()
 
@@ -48,16 +48,16 @@ struct ServerOutcomes: Sendable, Equatable {
 
     init(sum parts: some Sequence<ServerOutcomes>) { for part in parts { add(part) } }
 
-    /// What is so now: the last ten to twenty seconds, where enough was asked in them, or nothing fails any more; else the last minute.
+    /// The current outcomes: `lately` if it has enough requests, or has some and no failures; otherwise `minute`.
     init(lately: ServerOutcomes, minute: ServerOutcomes) {
         let isTelling = lately.requests >= Self.tellingMin || lately.requests > 0 && lately.failed == 0
         self = isTelling ? lately : minute
     }
 
-    /// So many requests tell how a server or a backend does.
+    /// The minimum number of requests for a meaningful error rate.
     static let tellingMin: UInt64 = 20
 
-    /// What was counted between two words of a node.
+    /// The difference between two rows from one node.
     init(_ now: ServerRow, since last: ServerRow) {
         func grown(_ place: ServerPlace) -> UInt64 { ClusterMetrics.grown(now[place], last[place]) }
         (requests, retries, errors) = (grown(.requests), grown(.retries), grown(.errors))
@@ -77,13 +77,13 @@ struct ServerOutcomes: Sendable, Equatable {
 
     var failed: UInt64 { min(requests, errors +| responses5) }
 
-    /// 0 to 1; nil when nothing was asked.
+    /// The error rate, 0 to 1; nil without requests.
     var failedShare: Double? { requests == 0 ? nil : Double(failed) / Double(requests) }
 
-    /// Half of the requests and more, and not just a few.
+    /// At least half of the requests fail, and there are enough of them to tell.
     var isFailing: Bool { requests >= Self.tellingMin / 2 && (failedShare ?? 0) >= 0.5 }
 
-    /// The same as clients see it, for whom a request that another server answered is one that succeeded.
+    /// The outcomes as clients see them: an attempt that was retried on another server doesn't count.
     var felt: ServerOutcomes {
         var felt = self
         felt.requests = requests -| min(requests, retries)

@@ -1,12 +1,12 @@
-// Reporter: makes what people look at, on a thread of its own, so that no heartbeat waits for it: the metrics of all servers
-// once a second, and what the status port answers.
+// Reporter: a thread that aggregates the metrics of all servers once a second and renders the status port's responses,
+// so that this work never delays a heartbeat.
 //
 //   control thread                                    reporter
 //   note (a peer's rows), close (a second)    ───▶    adds them up (ServerLedger)
 //   make (views of a draft)                   ───▶    report, then JSON, metrics, CSV, page
-//   take, when `descriptor` is readable       ◀───    bulletins for the peers, loads of backends, answers
+//   take, when `descriptor` is readable       ◀───    bulletins for the peers, backend loads, responses
 //
-// One round of views at a time, one view after the other, and metrics first: they are due each second.
+// The thread renders one round of views at a time, view by view. Aggregation goes first, since it is due every second.
 
 import Glibc
 package import Gossip
@@ -14,20 +14,20 @@ package import Proxy
 
 package final class Reporter: Sendable {
     enum Limit {
-        /// Words of peers that wait to be added up. More are lost, as datagrams may be.
+        /// The peers' bulletins that may be queued. Further ones are dropped, as if the datagram had been lost.
         static let words = 1024
     }
 
-    /// What the reporter has for the control thread.
+    /// The output for the control thread.
     package struct Results: Sendable {
-        /// For the other nodes, encoded.
+        /// Encoded bulletins to send to the other nodes.
         package var bulletins: [[UInt8]] = []
-        /// What each backend with `autoscale` has to do, by name; nil: no second was closed.
+        /// By name, the load of each backend with `autoscale`; nil if no second has ended since the last results.
         package var loads: [String: Double]?
-        /// What is wrong; nil: no second was closed.
+        /// The current problems; nil if no second has ended since the last results.
         package var findings: Findings?
         package var answers: [(view: StatusView, response: StatusResponse)] = []
-        /// The page for those who look at it live.
+        /// The update for clients of the live page.
         package var frame: [UInt8]?
     }
 
@@ -38,7 +38,7 @@ package final class Reporter: Sendable {
         let at: Instant
     }
 
-    /// What is to be made of one draft.
+    /// The views to render from one draft.
     private struct Round {
         var views: [StatusView]
         var isShown: Bool
@@ -50,7 +50,7 @@ package final class Reporter: Sendable {
         var second: ServerSecond?
         var round: Round?
         var results = Results()
-        /// A round was ordered, and its last result isn't taken yet.
+        /// A round was requested, and its last result hasn't been collected yet.
         var isBusy = false
         var isRoundDone = false
         var isStopping = false
@@ -66,15 +66,15 @@ package final class Reporter: Sendable {
         work = try SignaledState(())
     }
 
-    /// Begins to work.
+    /// Starts the thread.
     package func start(nodeCount: Int, dataPlane: DataPlane) throws(SystemError) {
-        // WHY nobody waits for its end: it has an ordinary priority, and a long report would hold up a stop.
+        // WHY the thread is never joined: it has normal priority, and a long report would delay the shutdown.
         _ = try BackgroundThread(name: "reporter") { [self] in run(ServerLedger(nodeCount: nodeCount), dataPlane) }
     }
 
-    // MARK: - Control thread. Nothing here waits.
+    // MARK: - Control thread. Nothing here blocks.
 
-    /// What another node told of servers.
+    /// Queues the server rows that another node sent.
     package func note(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
         let isNew = state.withLock { state in
             guard state.words.count < Limit.words else { return false }
@@ -84,14 +84,14 @@ package final class Reporter: Sendable {
         if isNew { work.signal() }
     }
 
-    /// A second is over. One that wasn't looked at yet is left out.
+    /// Ends a second. This replaces an earlier second that the thread hasn't processed yet.
     package func close(_ second: ServerSecond) { post { $0.second = second } }
 
-    /// A round of views is under way, or its results wait to be taken.
+    /// A round is being rendered, or its results haven't been collected yet.
     package var isBusy: Bool { state.withLock { $0.isBusy } }
 
-    /// Has a report made, and these views of it. Not while it is busy.
-    /// - Parameter isShown: a page for those who look at it live, too.
+    /// Requests a report and these views of it. Must not be called while `isBusy`.
+    /// - Parameter isShown: also render an update for the live page.
     package func make(_ views: [StatusView], isShown: Bool, from draft: ReportDraft) {
         post { state in
             precondition(!state.isBusy)
@@ -100,7 +100,7 @@ package final class Reporter: Sendable {
         }
     }
 
-    /// What was made since the last call.
+    /// The results since the last call.
     package func take() -> Results {
         state.take { state in
             if state.isRoundDone { (state.isBusy, state.isRoundDone) = (false, false) }
@@ -109,7 +109,7 @@ package final class Reporter: Sendable {
         }
     }
 
-    /// Ends the thread after what it is at.
+    /// Ends the thread after its current step.
     func stop() { post { $0.isStopping = true } }
 
     private func post(_ change: (inout State) -> Void) {
@@ -149,7 +149,7 @@ package final class Reporter: Sendable {
         }
     }
 
-    /// One thing of the round, so that a second that ends meanwhile is looked at in between.
+    /// Renders a single view of the round, so that the end of a second can be handled between two views.
     private func makeNext(_ open: inout (round: Round, report: StatusReport)?) {
         guard let (round, whole) = open else { return }
         if round.isShown {

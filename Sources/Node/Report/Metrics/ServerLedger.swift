@@ -1,14 +1,14 @@
-// ServerLedger: all nodes' work with the servers, added up once a second. Pure. The reporter owns the one there is.
+// ServerLedger: aggregates all nodes' per-server metrics once a second. Pure. The reporter owns the only instance.
 
 package import Gossip
 import Proxy
 package import NodeCertificates
 package import NodeConfiguration
 
-/// What is known at the end of a second.
+/// The control thread's snapshot at the end of a second.
 package struct ServerSecond: Sendable {
     let now: Instant
-    /// This node's place among the nodes, and its boot.
+    /// This node's index in the node list.
     let node: Int
     let boot: UInt64
     let configuration: Configuration
@@ -30,7 +30,7 @@ package struct ServerSecond: Sendable {
 
 struct ServerLedger: Sendable {
     private(set) var metrics: ClusterMetrics
-    /// Of the servers that there are.
+    /// The names of the current servers.
     private var names: [String] = []
     /// The row that the next bulletin begins with.
     private var nextRow = 0
@@ -39,13 +39,13 @@ struct ServerLedger: Sendable {
 
     init(nodeCount: Int) { metrics = ClusterMetrics(nodeCount: nodeCount) }
 
-    /// Takes in what another node told of servers.
+    /// Records the server rows that another node sent.
     mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
         metrics.take(rows, from: node, boot: boot, now: instant)
     }
 
-    /// Takes in what this node did.
-    /// - Returns: the bulletins of this second, encoded. Servers take turns when they are too many for one.
+    /// Records this node's own metrics.
+    /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
         lastMinute.take(own.frontends, own.backends, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
@@ -62,7 +62,7 @@ struct ServerLedger: Sendable {
         return payloads
     }
 
-    /// What is wrong by now.
+    /// Evaluates the current problems.
     mutating func findings(_ second: ServerSecond) -> Findings {
         let certificates = judge(
             second.configuration, second.agreed, late: second.situation.late, wallMs: second.wallMs, now: second.now)
@@ -74,7 +74,7 @@ struct ServerLedger: Sendable {
         return findings
     }
 
-    /// What is wrong with certificates.
+    /// Evaluates the certificates, or returns the cached result.
     mutating func judge(
         _ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant
     ) -> CertificateFact {
@@ -85,7 +85,7 @@ struct ServerLedger: Sendable {
         return certificates.fact
     }
 
-    /// What each backend with `autoscale` has to do, in the unit of its rules, by name.
+    /// By name, the load of each backend with `autoscale`, in the unit of its rules.
     func loads(_ second: ServerSecond) -> [String: Double] {
         var loads: [String: Double] = [:]
         for (backend, servers) in zip(second.configuration.backends, second.servers.backends) {
@@ -100,8 +100,8 @@ struct ServerLedger: Sendable {
     }
 }
 
-/// What is wrong with certificates. There may be thousands, and they change by the day, so they are looked at when others came, or after a
-/// while.
+/// A cached `CertificateFact`. There may be thousands of certificates and they rarely change, so they are evaluated
+/// again only after a change or after `keptFor`.
 private struct JudgedCertificates {
     private static let keptFor = Duration.seconds(10)
 

@@ -1,5 +1,5 @@
-// Tenure: who leads and who owns the VIP, since when as this node saw it, what the last move took, and how close the
-// lease came to its end. For people to look at. Pure. Control thread.
+// Tenure: tracks the leader and the VIP's owner as this node sees them, the duration of the last failover, and how close
+// the lease came to expiring. For display only. Pure. Control thread.
 
 package import Gossip
 
@@ -12,11 +12,11 @@ package struct Tenure: Sendable {
 
     package private(set) var leader: Holding
     package private(set) var owner: Holding
-    /// The present one, or the last that was known.
+    /// The current owner, or else the last known one.
     package private(set) var lastOwner: MemberID?
-    /// Another owner, and when it was last heard as one.
+    /// The last owner other than this node, and when it was last seen owning the VIP.
     private var lastOther: (member: MemberID, at: Instant)?
-    /// The least that was left of the lease when it was renewed, since `takeLeaseLow`.
+    /// The minimum remaining lease time before a renewal, since the last `takeLeaseLow`.
     private var leaseLow: Duration?
 
     package init(now: Instant) {
@@ -24,7 +24,7 @@ package struct Tenure: Sendable {
         owner = Holding(since: now)
     }
 
-    /// To be told in every turn.
+    /// Call this in every iteration of the control loop.
     /// - Parameter ownerHeardAt: when the owner was last heard, if it is another node.
     package mutating func observe(leader: MemberID?, owner: MemberID?, ownerHeardAt: Instant?, now: Instant) {
         if leader != self.leader.member { self.leader = Holding(member: leader, since: now) }
@@ -33,16 +33,16 @@ package struct Tenure: Sendable {
         if let owner, let ownerHeardAt { lastOther = (owner, ownerHeardAt) }
     }
 
-    /// As this node takes the VIP: from whom, and how long after that one was last heard with it; nil for the first time.
+    /// Call this when acquiring the VIP. Returns the previous owner and the time since it was last seen; nil if none.
     package mutating func takeMove(now: Instant) -> (from: MemberID, after: Duration)? {
         defer { lastOther = nil }
         return lastOther.map { ($0.member, max(.zero, $0.at.duration(to: now))) }
     }
 
-    /// What is left of this node's lease, just before something may renew it.
+    /// Records the remaining lease time just before a possible renewal.
     package mutating func noteLease(_ remaining: Duration) { leaseLow = min(leaseLow ?? remaining, remaining) }
 
-    /// The least that was left since the last call; nil when there was no lease.
+    /// The minimum remaining lease time since the last call; nil if there was no lease.
     package mutating func takeLeaseLow() -> Duration? {
         defer { leaseLow = nil }
         return leaseLow

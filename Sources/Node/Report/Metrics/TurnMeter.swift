@@ -1,7 +1,7 @@
-// TurnMeter: the longest turns of the control thread's loop, since heartbeats wait for their end. Pure. Control thread.
+// TurnMeter: measures the longest iterations (turns) of the control loop, which delay heartbeats. Pure. Control thread.
 //
-// A turn takes long because it computes, or because the machine stands still. The thread's processor time tells one from the
-// other. It costs a system call, so it is asked for after a long turn and once a second; short turns count as computed.
+// A turn is long because it computes, or because the machine stalls. The thread's CPU time distinguishes the two. Reading
+// it costs a system call, so it is read only after a long turn and once a second; short turns count as all CPU time.
 
 import Glibc
 package import Gossip
@@ -11,13 +11,13 @@ package struct TurnMeter: Sendable {
 
     /// Times are in nanoseconds.
     package struct Turn: Sendable, Equatable {
-        /// From its first event until the thread waits again.
+        /// Elapsed time from the turn's first event until the thread waits again.
         package var span: UInt64 = 0
-        /// What of it the thread had a processor.
+        /// The CPU time within `span`.
         package var computed: UInt64 = 0
     }
 
-    /// A maximum counts for as long at least, and for twice as long at most.
+    /// A maximum is reported for one to two windows.
     static let window: UInt64 = 60_000_000_000
     static let longSpan: UInt64 = 5_000_000
     private static let lookInterval: UInt64 = 1_000_000_000
@@ -26,14 +26,14 @@ package struct TurnMeter: Sendable {
     private var windowBegunAt: UInt64 = 0
     private var present = Turn()
     private var before = Turn()
-    /// The last look at the processor time, and what short turns took since.
+    /// The last reading of the CPU time, and the total of the short turns since.
     private var look: (at: UInt64, processor: UInt64, since: UInt64)?
 
-    /// Something has woken the thread, or it goes on with what came of that.
+    /// Starts a turn, unless one is in progress.
     package mutating func begin(at now: Instant) { if begunAt == nil { begunAt = now.nanoseconds } }
 
-    /// The thread has nothing left to do.
-    /// - Parameter processorTime: of this thread, so far.
+    /// Ends the turn, when the thread has nothing left to do.
+    /// - Parameter processorTime: reads this thread's total CPU time.
     /// - Returns: the turn, if it was a long one.
     package mutating func end(at now: Instant, processorTime: () -> UInt64 = Self.processorTime) -> Turn? {
         guard let begunAt else { return nil }
@@ -57,7 +57,7 @@ package struct TurnMeter: Sendable {
         return isLong ? turn : nil
     }
 
-    /// The longest span, and the longest time of computing, of the last one to two minutes.
+    /// The longest elapsed time and the longest CPU time in the last one to two minutes.
     package var longest: Turn { Self.longer(present, before) }
 
     private mutating func elapse(_ now: UInt64) {
@@ -72,7 +72,7 @@ package struct TurnMeter: Sendable {
         Turn(span: max(left.span, right.span), computed: max(left.computed, right.computed))
     }
 
-    /// Of the calling thread.
+    /// The calling thread's CPU time in nanoseconds.
     static func processorTime() -> UInt64 {
         var time = timespec()
         clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)

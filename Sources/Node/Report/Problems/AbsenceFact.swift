@@ -1,10 +1,12 @@
-// AbsenceFact: a preferred node that keeps going away, and so gets the VIP back later each time.
+// AbsenceFact: a preferred node that repeatedly becomes unreachable, and so waits longer each time to get the VIP back.
+
+import NodeBase
 
 package struct AbsenceFact: Fact {
     var node: String
-    /// In the last hour.
+    /// How often the node became unreachable in the last hour.
     var losses: Int
-    /// How long it has to be there.
+    /// How long the node must stay reachable before it gets the VIP back.
     var waitSeconds: Int
 
     package init(node: String, losses: Int, waitSeconds: Int) {
@@ -15,8 +17,9 @@ package struct AbsenceFact: Fact {
         [
             Problem(
                 .notice,
-                "node \(node) keeps going away: \(losses) times within an hour, so it gets the VIP back once it has stayed for "
-                    + "\(waitSeconds) s; its log and the machine's say why")
+                "node \(node) is flapping: it became unreachable \(StatusText.count(losses, "time")) within an hour, so it gets the "
+                    + "VIP back only after it has stayed up for \(StatusText.span(Double(waitSeconds))); check its log and the system log"
+            )
         ]
     }
 }

@@ -1,12 +1,12 @@
-// AddressFact: what keeps this node from being reached at an address or port that has changed.
+// AddressFact: reasons why this node can't be reached at a changed address or port.
 
 package struct AddressFact: Fact {
     var node: String
-    /// For gossip, as the cluster has agreed.
+    /// The node's gossip address, as agreed by the cluster.
     var address: String
-    /// Nodes whose gossip arrives only elsewhere.
+    /// The nodes whose gossip arrives only at the old address.
     var strangers: [String]
-    /// Where it can't listen, and why.
+    /// Each address on which the node can't listen, with the reason.
     var portProblems: [String]
 
     package init(node: String, address: String, strangers: [String], portProblems: [String]) {
@@ -19,15 +19,16 @@ package struct AddressFact: Fact {
             return [
                 Problem(
                     .warning,
-                    "node \(node) can't listen where its file or the cluster has it, and goes on where it can: \(why)")
+                    "node \(node) can't listen on a configured address, and keeps using the others: \(why)")
             ]
         }
         if strangers.isEmpty { return [] }
         return [
             Problem(
                 .warning,
-                "gossip doesn't reach node \(node) at its new address (\(address), UDP) from \(strangers.listed): the former one "
-                    + "serves until a node restarts; open the port in firewalls, or go back to the former file")
+                "gossip doesn't reach node \(node) at its new address (\(address), UDP) from \(strangers.listed): the old address "
+                    + "works until a node restarts; open the port in the firewalls, or restore the previous configuration"
+            )
         ]
     }
 }

@@ -1,5 +1,5 @@
-// BackendFact: what a backend's clients get: whether anybody can answer them, how many of the answers are errors, and how long
-// they take.
+// BackendFact: a backend's problems as clients see them: no usable server, a high error rate, or slow
+// responses.
 
 import Gossip
 import Proxy
@@ -9,42 +9,42 @@ package import NodeConfiguration
 package struct BackendFact: Fact {
     struct Server: Sendable {
         var id: String
-        /// By the cluster's verdict, and not taken out by an operator.
+        /// The agreed health is "down", and no operator has drained the server or put it in maintenance.
         var isDown = false
-        /// Of its last check.
+        /// The result of the last health check.
         var reason = ""
-        /// Of the last minute, and of its last ten to twenty seconds, all nodes together.
+        /// Outcomes on all nodes together: in the last minute, and in the last ten to twenty seconds.
         var minute = ServerOutcomes()
         var lately = ServerOutcomes()
 
-        /// As it does now.
+        /// The outcomes that best describe the server's current state.
         var present: ServerOutcomes { ServerOutcomes(lately: lately, minute: minute) }
     }
 
-    /// Fewer say nothing of what clients get.
+    /// The minimum number of requests for a meaningful error rate.
     static let requestsMin = ServerOutcomes.tellingMin
-    /// An outage when so many of a backend's requests fail: about half, since one bad server of two makes that now a little more and now a
-    /// little less. And a warning from so many on.
+    /// The error rates at which a problem is an outage or a warning. The outage threshold is below 50% because the
+    /// rate fluctuates around 50% when one of two servers fails.
     static let failedMin = (outage: 0.4, warning: 0.1)
-    /// A server is slow whose median is so many times that of the others, and so much more.
+    /// A server is slow if its median response time exceeds that of the others by both this factor and this margin.
     private static let slownessMin = (times: 5.0, seconds: 0.05)
-    /// Fewer answers say nothing about a median.
+    /// The minimum number of responses for a meaningful median.
     private static let answersMin: UInt64 = 5
     private static let namedMax = 3
 
     var name: String
     var servers: [Server]
-    /// Frontends send requests there.
+    /// A frontend sends requests to this backend.
     var isUsed = true
-    /// Why nobody can answer; nil when a server can.
+    /// Why no server is usable; nil if one is.
     var outage: String?
-    /// By the rates of the last second or two.
+    /// Practically all requests failed in the last second or two.
     var failsEverything = false
     var panic: Panic?
-    /// How many servers it should have is decided by its load, so some are off.
+    /// The backend has `autoscale`, so some servers are expected to be off.
     var isScaled = false
     var scalingProblem: String?
-    /// Servers of before a reload that still do its work.
+    /// Servers from before a reload that still receive the backend's requests.
     var held: [String] = []
 
     package var problems: [Problem] {
@@ -56,13 +56,13 @@ package struct BackendFact: Fact {
             problems.append(
                 Problem(
                     .notice,
-                    "backend \(name) has no verdict on its servers yet (a majority of the nodes has to read the new file), so "
-                        + "requests go to \(held.joined(separator: ", "))"))
+                    "backend \(name) has no agreed health for its servers yet (a majority of the nodes must load the new "
+                        + "configuration), so requests go to \(held.joined(separator: ", "))"))
         }
         if let scalingProblem {
             problems.append(
                 Problem(
-                    .notice, "how many servers backend \(name) should have isn't decided: \(scalingProblem)"))
+                    .notice, "autoscaling of backend \(name) is paused: \(scalingProblem)"))
         }
         let down = servers.filter(\.isDown)
         if isUsed, !isScaled, outage == nil, panic == nil, let first = down.first {
@@ -79,8 +79,8 @@ package struct BackendFact: Fact {
             + slow.map { server in
                 Problem(
                     .warning,
-                    "server \(name)/\(server.id) is slow: half of its answers take longer than \(server.median), those of the "
-                        + "others \(server.others); `triad drain \(name)/\(server.id)` takes it out")
+                    "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
+                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service")
             }
     }
 
@@ -100,16 +100,16 @@ package struct BackendFact: Fact {
             ? [] : [Problem(.warning, "backend \(name) has servers that fail requests: \(shares), \(cause)")]
     }
 
-    /// All its servers together, as they do now.
+    /// The current outcomes of all servers together.
     private var present: ServerOutcomes {
         ServerOutcomes(
             lately: ServerOutcomes(sum: servers.map(\.lately)), minute: ServerOutcomes(sum: servers.map(\.minute)))
     }
 
-    /// Why no server answers anybody; nil when one does, whatever it says.
+    /// Why no server responds at all; nil if one responds, with any status.
     var unserved: String? {
         let all =
-            "every request to its servers fails; look at what the servers log, and for `refusal` and `shortage` in the nodes' logs"
+            "every request to its servers fails; check the servers' logs, and look for `refusal` and `shortage` in the nodes' logs"
         let why = outage ?? (failsEverything ? all : nil)
         return why.map { Self.outage(of: name, $0) }
     }
@@ -120,24 +120,24 @@ package struct BackendFact: Fact {
 
     private var failing: [Server] { servers.filter { !$0.isDown && $0.present.isFailing } }
 
-    /// Of those that fail: `a 100 % and b 93 %`.
+    /// The failing servers with their error rates: `a 100% and b 93%`.
     private var shares: String {
         failing.map { "\($0.id) \(StatusText.share($0.present.failedShare ?? 0))" }.listed(atMost: Self.namedMax)
     }
 
-    /// How requests fail, and what would help.
+    /// How the requests fail, and the remedy.
     private var cause: String {
         let all = present
         let most = all.responses5 > 0 && all.errors > 0 ? "most " : ""
-        let how = most + (all.responses5 >= all.errors ? "with status 500 and above" : "without a usable answer")
+        let how = most + (all.responses5 >= all.errors ? "with status 500 and above" : "without a valid response")
         let bad = failing
         guard let first = bad.first, servers.count(where: { !$0.isDown }) > bad.count else {
-            return "\(how); \(bad.isEmpty ? "" : "the checks pass, so ")look at what the servers log"
+            return "\(how); \(bad.isEmpty ? "" : "the health checks pass, so ")check the servers' logs"
         }
-        return "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out"
+        return "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service"
     }
 
-    // MARK: times
+    // MARK: response times
 
     /// Servers that take much longer than the others of the backend, with both medians.
     var slow: [(id: String, median: String, others: String)] {
@@ -151,7 +151,7 @@ package struct BackendFact: Fact {
         guard sorted.count > 1 else { return [] }
         let middle = (sorted.count - 2) / 2
         return medians.compactMap { own in
-            // The middle one of the others.
+            // The median of the other servers' medians.
             let usual = sorted[own.seconds > sorted[middle] ? middle : middle + 1]
             guard own.seconds >= usual * Self.slownessMin.times, own.seconds >= usual + Self.slownessMin.seconds
             else { return nil }
@@ -159,17 +159,17 @@ package struct BackendFact: Fact {
         }
     }
 
-    /// For the event, too.
+    /// The text of both the problem and the event.
     package static func text(of panic: Panic, backend: String) -> String {
-        "verdicts are ignored for backend \(backend): \(panic.text), so all of them get requests"
+        "health checks are ignored for backend \(backend): \(panic.text), so all of them get requests"
     }
 }
 
 extension BackendFact {
-    /// What the cluster knows of each backend.
+    /// Builds the fact of each configured backend.
     /// - Parameters:
-    ///   - held: the servers that do a backend's work beside its own, by its name.
-    ///   - scaling: why a backend's number of servers isn't decided, by its name.
+    ///   - held: by backend name, the servers from before a reload that still receive its requests.
+    ///   - scaling: by backend name, why autoscaling is paused.
     ///   - isCutOff: as in `Situation`.
     static func all(
         _ configuration: Configuration, _ servers: ServerList, held: [String: [String]], scaling: [String: String],

@@ -6,23 +6,23 @@ import NodeCertificates
 import NodeConfiguration
 
 struct CertificateFact: Fact {
-    /// One that clients meet.
+    /// A certificate that is presented to clients.
     struct Served: Sendable {
         var names: [String]
         /// Why clients refuse it, with its file and the remedy.
         var objection: String?
-        /// It should be renewed by now: the same.
+        /// Why it is due for renewal, with its file and the remedy.
         var concern: String?
     }
 
     var served: [Served] = []
-    /// Why this node can't use what the cluster has agreed on, each with its document.
+    /// Why this node can't use certificates from the agreed state. Each text names the document.
     var agreed: [String] = []
-    /// Documents that no gossip key opens.
+    /// Documents that none of the gossip keys can decrypt.
     var unreadable: [String] = []
-    /// Some are sealed with an old key.
+    /// Some documents are encrypted with an old gossip key.
     var hasAged = false
-    /// Nodes that haven't been heard with a version that shares certificates, if one is to be ordered.
+    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
     var late: [String] = []
     /// Names whose orders fail, and why.
     var failing: [(name: String, problem: String)] = []
@@ -30,7 +30,7 @@ struct CertificateFact: Fact {
     let isOwn = true
 
     var problems: [Problem] {
-        // Who asks for a name gets the best one that there is for it.
+        // An invalid certificate does no harm if a valid one covers the same name: clients get the best match.
         let good = Set(served.filter { $0.objection == nil }.flatMap(\.names))
         var problems = served.compactMap { certificate -> Problem? in
             if let objection = certificate.objection {
@@ -49,13 +49,13 @@ struct CertificateFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "no certificate is ordered before \(late.joined(separator: ", ")) has been heard once with a version that "
-                        + "shares them"))
+                    "certificate orders are on hold until \(late.joined(separator: ", ")) \(late.count == 1 ? "has" : "have") been "
+                        + "seen running a version that shares certificates"))
         }
         problems += unreadable.map {
             Problem(
                 .warning,
-                "\($0): none of this node's gossip keys opens it; put the old key back, or `triad certificates remove \($0)`"
+                "\($0): none of this node's gossip keys can decrypt it; restore the old key, or run `triad certificates remove \($0)`"
             )
         }
         if hasAged {
@@ -71,13 +71,13 @@ struct CertificateFact: Fact {
 
 extension CertificateFact {
     /// - Parameters:
-    ///   - certificates: those that clients meet.
-    ///   - state: what the cluster has agreed on.
+    ///   - certificates: the certificates that are presented to clients.
+    ///   - state: the certificates and orders in the agreed state.
     ///   - now: seconds since 1970.
     init(
         _ certificates: [TLSCertificate], _ configuration: Configuration, _ state: AgreedState, late: [String], now: Int
     ) {
-        // Nobody misses a name that was given up. A node that stands by can't tell.
+        // A name that no client requests causes no outage. A standby node sees no requests, so it assumes all are used.
         let asked = Configuration.askedNames.lately
         served = certificates.map { certificate in
             guard let concern = certificate.concern(now: now) else { return Served(names: certificate.names) }

@@ -1,13 +1,14 @@
-// DiskFact: disks that take no votes and changes, and what that means for the cluster. Why this node's own fails is said by NodeFact.
+// DiskFact: disks that can't store votes and changes, and the effect on the cluster. NodeFact reports why this node's
+// own disk fails.
 
 package struct DiskFact: Fact {
-    /// Of this node.
+    /// This node's data directory.
     var data: String
-    /// There is too little free room for what has to be written when the disk is full.
+    /// There is too little free space to reserve room for writes on a full disk.
     package var lacksRoom: Bool
     /// Other nodes that can't write.
     package var others: [String]
-    /// Too few disks work for a change or an election: which fail.
+    /// Names the failing disks when too few work for a change or an election.
     package var standstill: String?
 
     package init(data: String, lacksRoom: Bool = false, others: [String] = [], standstill: String? = nil) {
@@ -20,19 +21,21 @@ package struct DiskFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "no change and no other leader is possible: \(standstill); clients are served on, but if the owner of the VIP "
+                    "changes and elections are blocked: \(standstill); clients are still served, but if the owner of the VIP "
                         + "fails, no other node can take over"))
         }
         problems += others.map {
             Problem(
-                .warning, "node \($0) can't write its state: it gives no votes until it can; its own status says why")
+                .warning,
+                "node \($0) can't write its state: it can't vote until it can write again; see its own status for the cause"
+            )
         }
         if lacksRoom {
             problems.append(
                 Problem(
                     .warning,
-                    "the disk of \(data) is nearly full: there is no room to keep for votes and changes; make some, or this node "
-                        + "can't take part in elections later"))
+                    "the disk of \(data) is nearly full: no space can be reserved for votes and changes; free some space, or this "
+                        + "node may be unable to take part in elections"))
         }
         return problems
     }

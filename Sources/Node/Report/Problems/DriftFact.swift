@@ -1,4 +1,4 @@
-// DriftFact: nodes that took the cluster's last revision and have loaded a different configuration file since.
+// DriftFact: nodes that applied the cluster's latest revision and have loaded a different configuration file since.
 
 import NodeBase
 

@@ -4,16 +4,16 @@ import NodeBase
 
 package struct DuplicateNodeFact: Fact {
     var node: String
-    /// The earlier one's first.
+    /// The boot numbers of the two machines, the earlier one first.
     var boots: [UInt64]
-    /// This machine's, if it is one of the two.
+    /// This machine's boot number, if it is one of the two.
     var own: UInt64?
 
     package init(node: String, boots: [UInt64], own: UInt64? = nil) {
         (self.node, self.boots, self.own) = (node, boots, own)
     }
 
-    /// For people: boots are microseconds since 1970, unless a clock was wrong.
+    /// A boot number with its date. Boot numbers are microseconds since 1970, unless a clock was wrong.
     package static func text(boot: UInt64) -> String {
         "boot \(boot), \(WallTime.text(ms: Int64(clamping: boot / 1000)))"
     }
@@ -24,8 +24,8 @@ package struct DuplicateNodeFact: Fact {
         return [
             Problem(
                 .warning,
-                "two machines run as node \(node): they have \(started)\(here). The others listen to one of them: switch off the "
-                    + "copy, and the original is taken back by itself; or give the copy an id, an address and an empty `data` of its own"
+                "two machines run as node \(node): they started as \(started)\(here). The other nodes accept only one of them: switch "
+                    + "off the copy, and the original rejoins automatically; or give the copy its own id, address and empty `data` directory"
             )
         ]
     }

@@ -1,13 +1,13 @@
-// FileFact: what stands between the configuration file and what this node does.
+// FileFact: reasons why this node isn't using everything in its configuration file.
 
 package struct FileFact: Fact {
-    /// Why the file as it was last read isn't used.
+    /// Why the last version of the file was rejected.
     var problem: String?
-    /// Why certificates that were written anew aren't.
+    /// Why changed certificate files were rejected.
     var certificateProblem: String?
-    /// What of it waits for a restart, as paths in the file.
+    /// The key paths of the changed settings that need a restart.
     var awaitsRestart: [String]
-    /// Why this node doesn't run by the cluster's last revision.
+    /// Why this node doesn't use the cluster's latest revision.
     var revisionProblem: String?
 
     package init(
@@ -29,7 +29,8 @@ package struct FileFact: Fact {
         if let certificateProblem {
             problems.append(
                 Problem(
-                    .warning, "certificates have changed and can't be used; the old ones stay: \(certificateProblem)",
+                    .warning,
+                    "certificates have changed and can't be used; the old ones stay in use: \(certificateProblem)",
                     hasEvent: true))
         }
         if let revisionProblem { problems.append(Problem(.warning, revisionProblem)) }
@@ -37,7 +38,7 @@ package struct FileFact: Fact {
             problems.append(
                 Problem(
                     .notice,
-                    "the file has changed, and needs a restart of this node: \(awaitsRestart.joined(separator: ", "))",
+                    "the configuration file has changed, and needs a restart of this node: \(awaitsRestart.joined(separator: ", "))",
                     hasEvent: true))
         }
         return problems

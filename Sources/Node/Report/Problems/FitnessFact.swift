@@ -1,23 +1,23 @@
-// FitnessFact: what makes a node a worse owner of the VIP than it could be.
+// FitnessFact: conditions that make a node less suitable as the owner of the VIP.
 
 package import NodeConfiguration
 
 package struct FitnessFact: Fact {
     var id: String
     var fencing: Configuration.Fencing
-    /// Whether the kernel's gate stands before the VIP there; nil: that isn't known yet, or doesn't matter.
+    /// Whether the node has the gate (nftables rules that expire with the lease); nil: unknown or irrelevant.
     package var hasGate: Bool?
-    /// Why not, in its fence's words; nil: only that node knows.
+    /// Why the node has no gate, as its fence reports; nil if the node isn't this one.
     package var gateProblem: String?
-    /// Of `StatusReport.Peer.faults`.
+    /// The node's entries from `StatusReport.Peer.faults`.
     var unfit: [String]
-    /// That it is asked to reach.
+    /// The gateway that the node must reach.
     package var gateway: String?
-    /// It reaches no server at all.
+    /// The node reaches no server at all.
     package var reachesNone = false
-    /// Why clients can't reach it at a VIP.
+    /// Why clients can't reach the node at a VIP.
     package var linkProblem: String?
-    /// The way to the VIP leads through a router there, and on others it doesn't.
+    /// The node's route to the VIP goes through a router, unlike that of other nodes.
     package var isOffLink = false
 
     package init(id: String, fencing: Configuration.Fencing, unfit: [String] = []) {
@@ -27,11 +27,12 @@ package struct FitnessFact: Fact {
     package var problems: [Problem] {
         var problems: [Problem] = []
         if hasGate == false {
-            let why = " (\(gateProblem ?? "its log says why"))"
+            let why = " (\(gateProblem ?? "see its log for the cause"))"
             switch fencing {
             case .auto:
                 problems.append(
-                    Problem(.notice, "node \(id) has no gate\(why): a crash of it takes about 1.3 s longer"))
+                    Problem(
+                        .notice, "node \(id) has no gate\(why): if it crashes, the failover takes about 1.3s longer"))
             case .gate:
                 problems.append(
                     Problem(.warning, "node \(id) has no gate\(why): with fencing \"gate\" it can't own the VIP"))
@@ -42,8 +43,8 @@ package struct FitnessFact: Fact {
             problems.append(
                 Problem(
                     .notice,
-                    "node \(id) may not be on the VIP's link (its way to the VIP leads through a router): it leads only while no "
-                        + "other node can; set `votesOnly` for it if it is there for the majority only"))
+                    "node \(id) may not be on the VIP's link (its route to the VIP leads through a router): it becomes the leader only "
+                        + "if no other node can; set `votesOnly` for it if it is only a tiebreaker"))
         }
         return problems + unfit.map { Problem(.warning, text(of: $0)) }
     }

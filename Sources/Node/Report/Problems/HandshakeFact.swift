@@ -1,33 +1,37 @@
-// HandshakeFact: TLS handshakes of a frontend's clients that fail. A wrong certificate keeps every new client out, and no request tells of it.
+// HandshakeFact: failing TLS handshakes on a frontend. A wrong certificate locks out every new client, and the request
+// metrics don't show that.
 
 import Gossip
 import Proxy
 import NodeBase
 
 struct HandshakeFact: Fact {
-    /// Those who leave, or speak something else, are as a rule no clients.
+    /// The failures that count. Peers that disconnect or don't speak TLS are usually scanners, so they are ignored.
     static let reasons: [(figure: FrontendMetric, text: String)] = [
-        (.failedTLSRefused, "clients refuse the certificate: see what `triad certificates` says of it"),
-        (.failedTLSName, "no certificate has the name that they ask for: `triad certificates` lists those there are"),
-        (.failedTLSCommon, "they know none of the versions and ciphers here: see tls.minVersion"),
-        (.failedTLSOwn, "they show no certificate that tls.clientCA has issued"),
-        (.failedTLSOther, "the log says why"),
+        (.failedTLSRefused, "clients refuse the certificate: check it with `triad certificates`"),
+        (
+            .failedTLSName,
+            "no certificate matches the requested name (SNI): `triad certificates` lists the available ones"
+        ),
+        (.failedTLSCommon, "the clients support none of the enabled TLS versions and ciphers: see tls.minVersion"),
+        (.failedTLSOwn, "the clients present no certificate issued by tls.clientCA"),
+        (.failedTLSOther, "see the log for the cause"),
     ]
-    /// Fewer say nothing.
+    /// The minimum number of handshakes for a meaningful failure rate.
     private static let failuresMin = 10
     private static let namedMax = 3
 
     var frontend: String
-    /// Lately.
+    /// Recent successful handshakes.
     var good = 0
-    /// In the order of `reasons`.
+    /// Recent failed handshakes, in the order of `reasons`.
     var failed: [Int]
-    /// Hosts that clients asked for in the last day, and that no certificate has any more.
+    /// Host names that clients requested in the last day, and that no certificate covers any more.
     var lost: [String] = []
 
     let isOwn = true
 
-    /// As many as tell something.
+    /// There were enough handshakes for a meaningful failure rate.
     var isTelling: Bool { good + failed.reduce(0, +) >= Self.failuresMin }
 
     var problems: [Problem] {
@@ -39,7 +43,7 @@ struct HandshakeFact: Fact {
         let names = lost.listed(atMost: Self.namedMax)
         let why =
             isName && !lost.isEmpty
-            ? "no certificate is for \(names) any more: `triad certificates` lists those there are"
+            ? "no certificate covers \(names) any more: `triad certificates` lists the available ones"
             : Self.reasons[cause].text
         return [
             Problem(

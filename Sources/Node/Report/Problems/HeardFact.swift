@@ -1,10 +1,11 @@
-// HeardFact: what keeps clients from another node, as that node says: clients come to it alone, and it alone sees why they are turned away.
+// HeardFact: outages that another node reports. Clients connect only to the VIP's owner, so only that node sees why
+// they are rejected.
 
 package struct HeardFact: Fact {
     var node: String
-    /// Its problems, as sentences.
+    /// The texts of that node's outages.
     package var outages: [String]
-    /// A frontend that most clients can't connect to there: all that an earlier version tells.
+    /// A frontend of that node to which most clients can't connect. Older versions report only this.
     package var shutOut: String?
 
     package init(node: String, outages: [String] = [], shutOut: String? = nil) {
@@ -13,12 +14,13 @@ package struct HeardFact: Fact {
 
     package var problems: [Problem] {
         let whole = outages.map {
-            Problem(.outage, "\($0.replacing("this node", with: "node \(node)")); that is what node \(node) says")
+            Problem(.outage, "\($0.replacing("this node", with: "node \(node)")); reported by node \(node)")
         }
         guard whole.isEmpty, let shutOut else { return whole }
         return [
             Problem(
-                .outage, HandshakeFact.what(shutOut) + ": TLS handshakes with node \(node) fail; its status says why")
+                .outage,
+                HandshakeFact.what(shutOut) + ": TLS handshakes with node \(node) fail; see its status for the cause")
         ]
     }
 }

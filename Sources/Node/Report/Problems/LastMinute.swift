@@ -1,4 +1,4 @@
-// LastMinute: what this node's data plane counted in the last minute, and what is wrong by it. Pure.
+// LastMinute: samples of this node's data plane counters over the last minute, and the problems that they show. Pure.
 
 import Gossip
 import Proxy
@@ -6,7 +6,7 @@ import Proxy
 struct LastMinute: Sendable {
     private static let span = Duration.seconds(60)
     private static let step = Duration.seconds(5)
-    /// Where enough happens, so much tells what is so now.
+    /// The shorter window that is used when it contains enough handshakes.
     private static let nearSpan = Duration.seconds(10)
 
     private struct Sample {
@@ -15,13 +15,13 @@ struct LastMinute: Sendable {
         let backends: [String: BackendMetrics]
     }
     private var samples: [Sample] = []
-    /// Hosts that clients asked for, and that no certificate has any more.
+    /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
 
     mutating func take(
         _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics], now: Instant
     ) {
-        // The last one is always of now, and those before it are some seconds apart.
+        // The last sample is always the current one. Earlier samples are kept `step` apart.
         if samples.count > 1, samples[samples.count - 2].at.duration(to: now) < Self.step { samples.removeLast() }
         samples.append(Sample(at: now, frontends: frontends, backends: backends))
         samples.removeAll { $0.at.duration(to: now) > Self.span }
@@ -59,12 +59,12 @@ struct LastMinute: Sendable {
     }
 }
 
-/// Requests that found no place at a server. They reach none, so no server's metrics tell of them.
+/// Requests that were rejected because all servers were at `maxConnections`. No server's metrics include them.
 struct QueueFact: Fact {
     private static let refusedMin = 20
 
     var backend: String
-    /// At this node, in the last minute.
+    /// The number rejected by this node in the last minute.
     var refused: Int
 
     let isOwn = true
@@ -74,8 +74,8 @@ struct QueueFact: Fact {
         return [
             Problem(
                 .outage,
-                "clients of backend \(backend) get 503: \(refused) requests found no place at a server in the last minute "
-                    + "(maxConnections); add servers, or raise the limit if they have room")
+                "clients of backend \(backend) get 503: \(refused) requests were rejected in the last minute because all servers "
+                    + "were at maxConnections; add servers, or raise the limit if they have spare capacity")
         ]
     }
 }

@@ -1,20 +1,21 @@
-// MembersFact: files that name other nodes than those that belong to the cluster, and what a change waits for.
+// MembersFact: configuration files whose `nodes` differ from the cluster's members, and the progress of a membership
+// change.
 
 package struct MembersFact: Fact {
     var node: String
-    /// Who belongs to the cluster.
+    /// The cluster's current members.
     var members: [String]
-    /// By node: whom its file names, where that isn't so.
+    /// Each node whose file lists other nodes than `members`, with that list.
     package var wishes: [(node: String, nodes: [String])] = []
-    /// What a majority's files name alike.
+    /// The new member list, once the files of a majority agree on it.
     package var wanted: [String]?
-    /// Those of them that don't have the cluster's log yet.
+    /// The nodes in `wanted` that don't have the cluster's log yet.
     package var awaited: [String] = []
     /// This node votes.
     package var isMember = true
-    /// Nothing is agreed on yet, and these haven't been heard.
+    /// In a new cluster without agreed state: the nodes that haven't been reachable yet.
     package var founders: [String] = []
-    /// The others are enough to begin without them.
+    /// The reachable nodes are enough to start the cluster without `founders`.
     package var canBegin = false
 
     package init(node: String, members: [String]) { (self.node, self.members) = (node, members) }
@@ -24,11 +25,11 @@ package struct MembersFact: Fact {
             return [
                 Problem(
                     .warning,
-                    "this new cluster waits for \(founders.listed), which may belong to one that runs already: start "
+                    "this new cluster waits for \(founders.listed), which may belong to an existing cluster: start "
                         + (founders.count == 1 ? "it" : "them")
                         + (canBegin
-                            ? ", or begin without: triad force-leader --node \(node) --i-accept-two-owners"
-                            : ", and look whether gossip gets through"))
+                            ? ", or proceed anyway: triad force-leader --node \(node) --i-accept-two-owners"
+                            : ", and check that gossip gets through"))
             ]
         }
         if let wanted {
@@ -37,29 +38,30 @@ package struct MembersFact: Fact {
                 return [
                     Problem(
                         .notice,
-                        "the cluster is to have \(wanted.count) nodes and waits for \(awaited.listed): give "
-                            + "\(awaited.count == 1 ? "it" : "them") the same file, and look whether triad runs there and gossip gets through"
+                        "the cluster is changing to \(wanted.count) nodes and waits for \(awaited.listed): give "
+                            + "\(awaited.count == 1 ? "it" : "them") the same configuration file, and check that Triad is running "
+                            + "there and that gossip gets through"
                     )
                 ]
             }
-            let what = others.isEmpty ? "" : ": \(others.listed) \(others.count == 1 ? "comes" : "come") in"
-            return [Problem(.notice, "the cluster's nodes are changing\(what)")]
+            let what = others.isEmpty ? "" : ": \(others.listed) \(others.count == 1 ? "is" : "are") joining"
+            return [Problem(.notice, "the cluster's membership is changing\(what)")]
         }
         if !wishes.isEmpty {
             let files = wishes.map { "\($0.node): \($0.nodes.listed)" }.joined(separator: "; ")
             return [
                 Problem(
                     .notice,
-                    "files name other nodes than those of the cluster (\(files)): nothing changes before most of \(members.listed) "
-                        + "have the same file; copy it to them and reload (triad reload)")
+                    "configuration files list other nodes than the cluster's members (\(files)): nothing changes until a majority of "
+                        + "\(members.listed) have the same file; copy it to them and run `triad reload`")
             ]
         }
         if isMember { return [] }
         return [
             Problem(
                 .warning,
-                "node \(node) doesn't belong to the cluster: those who do are \(members.listed); to add it, name it in their "
-                    + "files and reload them, or else switch it off")
+                "node \(node) doesn't belong to the cluster: the members are \(members.listed); to add it, list it in their "
+                    + "configuration files and reload them; otherwise stop it")
         ]
     }
 }

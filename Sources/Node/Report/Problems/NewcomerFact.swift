@@ -1,9 +1,9 @@
-// NewcomerFact: machines that were admitted, and that the cluster's file doesn't name yet.
+// NewcomerFact: machines that have joined but aren't listed in the cluster's configuration yet.
 
 package struct NewcomerFact: Fact {
-    /// Their names, where there are any.
+    /// The node ids of those machines.
     var names: [String]
-    /// Why the cluster didn't take them in; empty: it wasn't asked.
+    /// Why the change that adds them failed; empty if it hasn't been attempted.
     var problem: String
 
     package init(names: [String], problem: String) { (self.names, self.problem) = (names, problem) }
@@ -15,7 +15,8 @@ package struct NewcomerFact: Fact {
             Problem(
                 .notice,
                 "\(names.listed) \(names.count == 1 ? "has" : "have") joined and \(names.count == 1 ? "waits" : "wait") for another "
-                    + "machine: a cluster has 1, 3, 5 or 7 nodes; `triad invite` prints the line for it")
+                    + "machine: a cluster has 1, 3, 5 or 7 nodes; `triad invite` prints the join command for the next one"
+            )
         ]
     }
 }

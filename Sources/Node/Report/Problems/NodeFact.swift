@@ -1,32 +1,33 @@
-// NodeFact: what is wrong with this very node: its disk, its fence, its sockets, its log.
+// NodeFact: problems of this node itself: its disk, fence, sockets and access log.
 
+import NodeBase
 package import Proxy
 
 package struct NodeFact: Fact {
-    /// Why its state can't be written.
+    /// Why the node's state can't be written.
     package var storageProblem: String?
-    /// How long a write took lately, in milliseconds, if that is too long, and where to.
+    /// The duration of a recent write to the directory `data`, if it was too slow.
     package var slowWriteMs: Int?
     package var data = ""
-    /// Its disk is empty, or doesn't know of all its lives, while others live.
+    /// The node's stored state is empty or older than its last run, and the cluster is already running.
     package var isRecovering = false
-    /// This machine has lost the address that the file gives the node.
+    /// Set when this machine has lost the node's configured address.
     package var addressProblem: String?
-    /// What its fence says for as long as it lasts.
+    /// Ongoing problems that the fence reports.
     package var fenceProblems: [String] = []
-    /// Other machines with the VIP.
+    /// One message for each other machine that uses the VIP.
     package var contests: [String] = []
-    /// Gossip from a node's address that nobody in the file sent, in words.
+    /// Why gossip from a member's address is rejected, if no other problem reports it.
     package var strangeGossip: String?
     /// Workers accept no connections now.
     package var isPaused = false
     package var deafFrontends: [DeafFrontend] = []
     package var accessLogProblem: String?
-    /// Checks that need a right which this process doesn't have.
+    /// Set when ICMP checks need a permission that this process lacks.
     package var echoProblem: String?
-    /// Names that can't be looked up.
+    /// One message for each host name that can't be resolved.
     package var nameProblems: [String] = []
-    /// Clients come to this node: what keeps it from them is felt.
+    /// This node serves the clients, so a problem with accepting connections is an outage.
     package var isOwner = false
 
     package let isOwn = true
@@ -42,7 +43,8 @@ package struct NodeFact: Fact {
         if isPaused {
             problems.append(
                 Problem(
-                    felt, "no new connections are accepted for now: out of descriptors, or at limits.connections",
+                    felt,
+                    "new connections aren't being accepted: the node is out of file descriptors, or at limits.connections",
                     hasEvent: true))
         }
         if let addressProblem { problems.append(Problem(.warning, addressProblem, hasEvent: true)) }
@@ -50,32 +52,32 @@ package struct NodeFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "this node can't write its state (\(storageProblem)): it gives no votes until it can; make room on that "
-                        + "disk, or repair it", hasEvent: true))
+                    "this node can't write its state (\(storageProblem)): it can't vote until it can write again; free space on "
+                        + "that disk, or repair it", hasEvent: true))
         }
         if let slowWriteMs {
             problems.append(
                 Problem(
                     .warning,
-                    "this node's disk is slow: a write to \(data) took \(slowWriteMs) ms (fsync); elections and changes wait "
-                        + "for a majority's disks"))
+                    "this node's disk is slow: a write to \(data) took \(StatusText.age(slowWriteMs)) (fsync); elections and changes "
+                        + "wait until a majority has written them"))
         }
         if isRecovering {
             problems.append(
                 Problem(
                     .notice,
-                    "this node's disk lacks what was agreed on: it takes no part in elections until a leader has brought it up to date"
+                    "this node's disk lacks the agreed state: the node takes no part in elections until a leader has brought it up to date"
                 ))
         }
         problems += fenceProblems.map { Problem(.warning, $0) }
         if let strangeGossip {
-            problems.append(Problem(.warning, "gossip from a node's address is refused: \(strangeGossip)"))
+            problems.append(Problem(.warning, "gossip from a node's address is rejected: \(strangeGossip)"))
         }
         if let echoProblem { problems.append(Problem(.warning, echoProblem)) }
         problems += nameProblems.map { Problem(.warning, $0, hasEvent: true) }
         if let accessLogProblem {
             problems.append(
-                Problem(.warning, "lines of the access log are lost: \(accessLogProblem)", hasEvent: true))
+                Problem(.warning, "access log lines are being lost: \(accessLogProblem)", hasEvent: true))
         }
         return problems
     }
@@ -83,8 +85,9 @@ package struct NodeFact: Fact {
     package static func text(_ frontend: DeafFrontend) -> String {
         switch frontend.cause {
         case .closed:
-            "frontend \(frontend.name) accepts no clients: another program closed its listening socket, and it can't be opened again"
-        case .ignored: "frontend \(frontend.name) accepts no clients: they wait, and no worker accepts them"
+            "frontend \(frontend.name) accepts no clients: another program closed its listening socket, and it can't be reopened"
+        case .ignored:
+            "frontend \(frontend.name) accepts no clients: connections are waiting, and no worker accepts them"
         }
     }
 }

@@ -1,4 +1,4 @@
-// PeerFact: another node as this one sees it: whether they hear each other and why not, and what they should have in common and don't.
+// PeerFact: problems with another node: gossip that doesn't get through, and differences in configuration, state or key.
 
 import Glibc
 package import Gossip
@@ -6,41 +6,41 @@ import Proxy
 import NodeConfiguration
 
 package struct PeerFact: Fact {
-    /// Whoever says nothing for that long isn't heard: a node speaks ten times a second.
+    /// Gossip from a node counts as interrupted after this time. Nodes send ten times a second.
     package static let hearingPause = Duration.seconds(2)
-    /// What a node that has just started doesn't hear yet says nothing.
+    /// For this long after a start, missing gossip isn't reported.
     package static let settlingTime = Duration.seconds(5)
-    /// Of each node in `NodePlace.deafTo`.
+    /// Bits per node in `NodePlace.deafTo`.
     package static let deafnessBits = 4
 
-    /// How gossip fares between the two, as far as this end can tell.
+    /// The state of the gossip between the two nodes, as far as this node can tell.
     package enum Hearing: Sendable, Equatable {
         case good
-        /// Nothing comes, and nobody knows more.
+        /// No gossip arrives from the peer, and the cause is unknown.
         case silent
         case onlyByOthers
-        /// Nothing can be sent there (errno).
+        /// Sending to the peer fails with this errno.
         case unsendable(Int32)
-        /// What it sends is dropped here.
+        /// This node drops the peer's datagrams.
         case refused(DropReason)
-        /// It doesn't hear this node, and drops what comes for this reason; nil: nothing comes.
+        /// The peer drops this node's datagrams for this reason; nil: they don't arrive.
         case deaf(DropReason?)
-        /// It says that it doesn't hear this node, and nothing of what it drops.
+        /// The peer reports that it gets no gossip from this node, without a reason.
         case deafUntold
     }
 
     var id: String
     var address: String
     package var hearing: Hearing
-    /// Of this node, for gossip.
+    /// This node's gossip port.
     package var port: UInt16 = 7946
-    /// Sections in which its configuration differs; nil: it has the same.
+    /// The sections in which the peer's configuration differs; nil if it is the same.
     package var differs: [String]?
-    /// At the same index it has another state.
+    /// The peer has a different state at the same log index.
     package var disagrees = false
-    /// Which of the keys it signs with, from 0.
+    /// The index in this node's key file of the key with which the peer signs.
     package var key = 0
-    /// Packets to it leave through the VIP's interface and no router.
+    /// Packets to the peer leave through the VIP's interface, without a router.
     package var isNeighbour = true
 
     package init(id: String, address: String, hearing: Hearing = .good) {
@@ -50,21 +50,21 @@ package struct PeerFact: Fact {
     package var problems: [Problem] { hearingProblems + differences }
 
     private var hearingProblems: [Problem] {
-        let firewall = "look for a firewall there or on the way (UDP port \(port))"
+        let firewall = "look for a firewall on that node or in between (UDP port \(port))"
         let text: String
         switch hearing {
         case .good: return []
         case .silent:
             text =
-                "node \(id) is silent: its machine is off or cut off, or triad doesn't run there (systemctl status triad)"
+                "node \(id) is unreachable: its machine is down or disconnected, or Triad isn't running there (systemctl status triad)"
         case .onlyByOthers:
             text =
-                "node \(id) is heard by others and not here: look for a firewall here or on the way (UDP port \(port))"
+                "node \(id) reaches other nodes but not this one: look for a firewall on this node or in between (UDP port \(port))"
         case .unsendable(let code): text = Self.unsendable(id, address, code)
-        case .refused(let reason): text = "what node \(id) sends is refused here: \(reason.explanation)"
-        case .deaf(let reason): text = "node \(id) doesn't hear this one: \(reason?.charge ?? firewall)"
+        case .refused(let reason): text = "gossip from node \(id) is rejected: \(reason.explanation)"
+        case .deaf(let reason): text = "node \(id) gets no gossip from this node: \(reason?.charge ?? firewall)"
         case .deafUntold:
-            text = "node \(id) doesn't hear this one: its status says why it refuses it, or else \(firewall)"
+            text = "node \(id) gets no gossip from this node: check its status for rejected gossip, or \(firewall)"
         }
         return [Problem(.warning, text)]
     }
@@ -73,29 +73,29 @@ package struct PeerFact: Fact {
     package static func unsendable(_ id: String, _ address: String, _ code: Int32) -> String {
         let why =
             switch code {
-            case EPERM, EACCES: "a firewall on this machine forbids it (nft list ruleset, iptables -S OUTPUT)"
-            case ENETUNREACH, EHOSTUNREACH: "this machine has no route there (ip route get \(address))"
+            case EPERM, EACCES: "a firewall on this machine blocks it (nft list ruleset, iptables -S OUTPUT)"
+            case ENETUNREACH, EHOSTUNREACH: "this machine has no route to it (ip route get \(address))"
             default: System.explain(code)
             }
         return "nothing can be sent to node \(id) at \(address): \(why)"
     }
 
-    /// Why nodes with its fate are missed: `n1 and n2 are silent`.
+    /// Why `nodes`, which all have this peer's `hearing`, are missing: `n1 and n2 are unreachable`.
     func absence(of nodes: [String]) -> String {
         let isOne = nodes.count == 1
         return switch hearing {
-        case .good, .silent, .onlyByOthers: "\(nodes.listed) \(isOne ? "is" : "are") silent"
+        case .good, .silent, .onlyByOthers: "\(nodes.listed) \(isOne ? "is" : "are") unreachable"
         case .unsendable: "nothing can be sent to \(nodes.listed)"
         case .refused(let reason):
-            "what \(nodes.listed) \(isOne ? "sends" : "send") is refused here, since \(reason.parts.cause)"
-        case .deaf, .deafUntold: "\(nodes.listed) \(isOne ? "doesn't" : "don't") hear this one"
+            "gossip from \(nodes.listed) is rejected because \(reason.parts.cause)"
+        case .deaf, .deafUntold: "\(nodes.listed) \(isOne ? "gets" : "get") no gossip from this node"
         }
     }
 
-    /// What would bring them back; nil: what is said of each node says it.
+    /// The remedy for `absence(of:)`; nil if the problem of each node already gives it.
     var remedy: String? {
         switch hearing {
-        case .good, .silent, .onlyByOthers: "start triad there, or mend the network between them"
+        case .good, .silent, .onlyByOthers: "start Triad there, or fix the network between the nodes"
         case .refused(let reason): reason.parts.remedy
         case .unsendable, .deaf, .deafUntold: nil
         }
@@ -111,7 +111,8 @@ package struct PeerFact: Fact {
         if disagrees {
             problems.append(
                 Problem(
-                    .warning, "node \(id) has a DIFFERENT STATE at the same index: compare `state.digest` of both"))
+                    .warning, "node \(id) has a DIFFERENT STATE at the same index: compare `state.digest` on both nodes"
+                ))
         }
         if key > 0 {
             problems.append(
@@ -121,8 +122,8 @@ package struct PeerFact: Fact {
             problems.append(
                 Problem(
                     .notice,
-                    "node \(id) isn't a neighbour on the VIP's interface (see `ip route get` of its address): a planned "
-                        + "move to it can't keep connections, and drains first"))
+                    "node \(id) isn't directly connected on the VIP's interface (see `ip route get` for its address): a handover "
+                        + "to it can't keep connections open, and drains them first"))
         }
         return problems
     }
@@ -133,39 +134,40 @@ package struct PeerFact: Fact {
 }
 
 extension DropReason {
-    /// What is wrong between the two nodes, and what helps as far as that is known.
+    /// The cause, with the remedy if one is known.
     fileprivate var explanation: String { remedy ?? charge ?? "\(self)" }
 
-    /// What is held against the sender; nil for what happens in any network.
+    /// Why a datagram was dropped, for reasons that indicate a misconfiguration; nil for normal network effects.
     package var charge: String? {
         switch self {
         case .badMAC: "it is signed with a different key"
         case .otherCluster: "it comes from a cluster with a different name, or with different nodes or timings"
-        case .otherVersion, .badMagic: "it comes from a different version, or not from triad"
+        case .otherVersion, .badMagic: "it comes from a different version of Triad, or from another program"
         case .unknownSender, .notForMe: "the two configuration files list different nodes, or mix up their addresses"
-        case .fromOurselves: "it has the same id"
+        case .fromOurselves: "both nodes have the same id"
         case .oldBoot:
-            "a later start of that node is known, so another process runs as that node, or its clock was behind when it started"
+            "a later start of the sender is known, so another process runs as that node, or its clock was behind when it started"
         case .tooShort, .tooLong, .replayed, .tooLate: nil
         }
     }
 
-    /// What is wrong between the nodes, and what helps; nil for what happens in any network.
+    /// The cause and its remedy, separated by a colon; nil for normal network effects.
     package var remedy: String? {
         switch self {
-        case .badMAC: "it uses a different gossip key: copy one key file to every node"
+        case .badMAC: "it is signed with a different gossip key: copy one key file to every node"
         case .otherCluster:
-            "its cluster has a different name, or different nodes or timings (lease, electionTimeout): copy one file to every "
-                + "node, and restart those that ran with another"
+            "the sender's cluster has a different name, or different nodes or timings (lease, electionTimeout): copy one "
+                + "configuration file to every node, and restart the nodes that used a different one"
         case .otherVersion, .badMagic:
-            "it isn't from triad, or from a different version: find out what sends to this port there"
-        case .unknownSender, .notForMe: "it is for another node: the files differ, or addresses in them are mixed up"
-        case .fromOurselves: "another node runs with the id of this one: see --node (TRIAD_NODE) there"
+            "it comes from a different version of Triad, or from another program: find out what sends to this port from there"
+        case .unknownSender, .notForMe:
+            "it is addressed to another node: the configuration files differ, or their addresses are mixed up"
+        case .fromOurselves: "another node runs with this node's id: check --node (TRIAD_NODE) there"
         case .tooShort, .tooLong, .oldBoot, .replayed, .tooLate: nil
         }
     }
 
-    /// The same in two parts.
+    /// `explanation`, split at its colon.
     fileprivate var parts: (cause: String, remedy: String?) {
         guard let colon = explanation.firstRange(of: ": ") else { return (explanation, nil) }
         return (String(explanation[..<colon.lowerBound]), String(explanation[colon.upperBound...]))

@@ -1,16 +1,16 @@
-// PlatformFact: whether clients reach a VIP that a platform has to lead to its owner.
+// PlatformFact: problems with a VIP that a cloud platform must route to its owner.
 
 package struct PlatformFact: Fact {
-    /// A move takes platforms a few seconds, and isn't worth a word.
+    /// Platforms take a few seconds to move an address. That isn't reported as a problem.
     private static let moveSecondsMax = 10.0
 
-    /// Without its prefix.
+    /// The address without its prefix length.
     var vip: String
     /// This node.
     var node: String
-    /// Where it leads; nil: this node hasn't got it.
+    /// Where the platform routes the VIP; nil if this node doesn't hold it.
     package var platform: StatusReport.VIP.Platform?
-    /// Why this node, which stands by, couldn't have it led here.
+    /// Why the platform couldn't route the VIP to this node, which is a standby.
     var obstacle: String?
 
     package let isOwn = true
@@ -22,8 +22,10 @@ package struct PlatformFact: Fact {
     package var problems: [Problem] {
         guard let platform else {
             guard let obstacle else { return [] }
-            let remedy = "`triad check --platform FILE` tries it"
-            return [Problem(.warning, "this node couldn't have \(vip) led here: \(obstacle); \(remedy)")]
+            let remedy = "test it with `triad check --platform FILE`"
+            return [
+                Problem(.warning, "the platform wouldn't be able to route \(vip) to this node: \(obstacle); \(remedy)")
+            ]
         }
         if platform.leads == .here {
             return platform.problem.map { [Problem(.warning, "the next move of \(vip) may fail: \($0)")] } ?? []
@@ -31,8 +33,9 @@ package struct PlatformFact: Fact {
         guard platform.problem != nil || (platform.sinceSeconds ?? 0) > Self.moveSecondsMax else { return [] }
         let why = platform.problem.map { " (\($0))" } ?? ""
         let isKnown = platform.leads != .unknown
-        let place = isKnown ? "the platform leads it \(platform.place)" : "the platform hasn't said where it leads"
+        let place =
+            isKnown ? "the platform routes it \(platform.place)" : "the platform hasn't reported where it routes it"
         let what = "clients \(isKnown ? "don't" : "may not") reach \(vip)"
-        return [Problem(.outage, "\(what): \(node) has it, and \(place)\(why); it is asked again and again")]
+        return [Problem(.outage, "\(what): \(node) owns it, but \(place)\(why); the node keeps retrying")]
     }
 }

@@ -1,13 +1,13 @@
-// ProblemWatch: what the journal is told of problems: of each once when it begins, again if it becomes an outage, and once when it
+// ProblemWatch: decides when a problem is logged: once when it starts, again if it becomes an outage, and once when it
 // ends. Pure.
 //
-//            there for `lasting`              gone for `calm`
-//   new ───────────────────────────▶ told ─────────────────────▶ told that it is over
-//    │ gone before                    │ there again: nothing is told
+//          present for `lasting`               absent for `calm`
+//   new ───────────────────────────▶ logged ─────────────────────▶ logged as resolved
+//    │ disappears earlier             │ reappears: nothing is logged
 //    ▼
 //   forgotten
 //
-// What passes by itself, as the moments of a hand-over, isn't told. Looked at once a second.
+// Transient problems, such as those during a handover, aren't logged. Called once a second.
 
 package import Gossip
 import NodeBase
@@ -17,11 +17,11 @@ package struct ProblemWatch: Sendable {
 
     static let lasting = Duration.milliseconds(1500)
     static let calm = Duration.seconds(5)
-    /// In one look; the rest waits for the next one.
+    /// Log entries per call. The rest waits for the next call.
     static let newsMax = 20
 
     package struct News: Sendable, Equatable {
-        /// nil: it is over.
+        /// nil: the problem is resolved.
         package var level: Problem.Level?
         package var text: String
     }
@@ -30,14 +30,14 @@ package struct ProblemWatch: Sendable {
         var problem: Problem
         var since: Instant
         var seenAt: Instant
-        /// How bad it was when it was told; nil: it wasn't yet.
+        /// The level at which the problem was logged; nil if it hasn't been logged yet.
         var told: Problem.Level?
     }
 
-    /// By what is wrong.
+    /// Keyed by `Problem.what`.
     private var spells: [String: Episode] = [:]
 
-    /// - Parameter problems: all that there are now.
+    /// - Parameter problems: all current problems.
     package mutating func news(_ problems: [Problem], now: Instant) -> [News] {
         var news: [News] = []
         for problem in problems where !problem.hasEvent {
@@ -57,7 +57,7 @@ package struct ProblemWatch: Sendable {
             } else if news.count < Self.newsMax, spell.seenAt.duration(to: now) >= Self.calm {
                 spells[what] = nil
                 let span = spell.since.duration(to: spell.seenAt).milliseconds / 1000
-                news.append(News(level: nil, text: "over after \(StatusText.span(span)): \(what)"))
+                news.append(News(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
             }
         }
         return news

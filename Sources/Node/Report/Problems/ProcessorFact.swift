@@ -1,14 +1,16 @@
-// ProcessorFact: a node gets less processor time than it could use. Each node tells it of itself, and all say it.
+// ProcessorFact: a node that is short of CPU time. Each node measures its own, and all nodes report it.
+
+import NodeBase
 
 package struct ProcessorFact: Fact {
     package var node = ""
-    /// Requests had to wait for it of late.
+    /// Requests recently had to wait for CPU time.
     var isShort: Bool
-    /// Processors that its process may use: its limit, or all that the machine has.
+    /// The CPUs that the process may use: its cgroup limit, or all CPUs of the machine.
     var limit: Double
-    /// How often the kernel has made the process stand still for that.
+    /// How often the kernel has throttled the process at that limit.
     var standstills: Int
-    /// The part of the machine's time that its host took away of late.
+    /// Recent steal time: the fraction of CPU time that the hypervisor withheld.
     var stolen: Double
 
     package init(isShort: Bool = false, limit: Double = 0.0, standstills: Int = 0, stolen: Double = 0.0) {
@@ -21,23 +23,23 @@ package struct ProcessorFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "node \(node) gets too little processor time, so requests wait there and the VIP stays: it may use "
-                        + "\((limit * 100).rounded() / 100) of a processor, and stood still for that \(standstills) times; allow it "
-                        + "more (`cpus` of a container, CPUQuota of a unit)"))
+                    "node \(node) is short of CPU time, which delays requests but doesn't move the VIP: it is limited to "
+                        + "\((limit * 100).rounded() / 100) CPUs and was throttled \(StatusText.count(standstills, "time")); raise the "
+                        + "limit (`cpus` of a container, CPUQuota of a systemd unit)"))
         }
         if stolen >= 0.1 {
             problems.append(
                 Problem(
                     .notice,
-                    "the host of node \(node) takes processor time from it: \(Int(stolen * 100)) % of late (`st` in `top`); move "
-                        + "that machine, or give it processors of its own"))
+                    "node \(node) loses CPU time to its hypervisor: \(Int(stolen * 100))% steal time recently (`st` in `top`); move "
+                        + "the virtual machine, or give it dedicated CPUs"))
         }
         return problems
     }
 }
 
 extension NodeRow {
-    /// As the nodes tell it each other: parts are thousandths there.
+    /// The CPU fields of the row, which holds fractions as thousandths.
     package var processor: ProcessorFact {
         get {
             ProcessorFact(

@@ -1,7 +1,7 @@
-// QuarantineFact: checks, names and orders that this node leaves out.
+// QuarantineFact: health checks, DNS lookups and certificate orders that this node has quarantined after crashes.
 
 package struct QuarantineFact: Fact {
-    /// As `Quarantine` has them.
+    /// The entries of `Quarantine`, such as `check api/api_1`.
     var works: [String]
 
     package init(works: [String]) { self.works = works }
@@ -11,8 +11,8 @@ package struct QuarantineFact: Fact {
             let name = work.split(separator: " ", maxSplits: 1).last ?? ""
             return Problem(
                 .warning,
-                "\(work) is left out on this node: it ended its process twice, and what was known before stays; report it with the "
-                    + "log's lines of scout-died, then `triad retry \(name)`")
+                "\(work) is quarantined on this node: it crashed its process twice, and its last result stays in use; report the bug "
+                    + "with the scout-died lines of the log, then run `triad retry \(name)`")
         }
     }
 }

@@ -1,22 +1,22 @@
-// Situation: all that is known of what may be wrong, as one value: the facts that the control thread has, and those that the
-// reporter makes of metrics, servers and certificates. Pure.
+// Situation: the input from which problems are derived. The control thread supplies the facts, and the reporter adds
+// those about metrics, servers and certificates. Pure.
 
 import Gossip
 import Proxy
 import NodeConfiguration
 
 package struct Situation: Sendable {
-    /// Of this node, the other ones and the VIP.
+    /// Facts about this node, its peers and the VIP.
     var facts: [any Fact]
-    /// By backend: the servers of before a reload that still do its work.
+    /// By backend name: the servers from before a reload that still receive its requests.
     package var held: [String: [String]] = [:]
-    /// By backend: why it isn't decided how many servers it should have.
+    /// By backend name: why autoscaling is paused.
     package var scaling: [String: String] = [:]
-    /// Nodes that haven't been heard with a version that shares certificates, if one is to be ordered.
+    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
     package var late: [String] = []
-    /// Without a majority, and clients don't come here: what servers nobody has judged for this node are, it can't know.
+    /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
     package var isCutOff = false
-    /// What other nodes say of their own.
+    /// The outages that other nodes report.
     package var heard: [HeardFact] = []
 
     package init(facts: [any Fact] = [], heard: [HeardFact] = []) { (self.facts, self.heard) = (facts, heard) }
@@ -28,7 +28,7 @@ package struct Situation: Sendable {
             configuration, servers, held: held, scaling: scaling, isCutOff: isCutOff, metrics, now: now)
     }
 
-    /// All that is wrong, the worst first. What this node sees as well isn't told twice.
+    /// All problems, the most severe first. Another node's outage is omitted if this node reports it too.
     func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
         let own = Problem.all(facts + (backends as [any Fact]) + [certificates])
         var known = Set(own.map(\.what))
@@ -37,7 +37,7 @@ package struct Situation: Sendable {
         return outages + heard + own.dropFirst(outages.count)
     }
 
-    /// What keeps clients from this node, for the others to know.
+    /// The outages that only this node can see, to be sent to the other nodes.
     func outages(_ certificates: CertificateFact) -> [String] {
         let all: [any Fact] = facts + [certificates]
         let problems: [Problem] = all.filter(\.isOwn).flatMap(\.problems)
@@ -45,12 +45,12 @@ package struct Situation: Sendable {
     }
 }
 
-/// What is wrong at the end of a second.
+/// The result of the reporter's evaluation, which runs once a second.
 package struct Findings: Sendable, Equatable {
     package var problems: [Problem]
-    /// Why no server of a backend answers clients; nil: each backend that clients use has one that does.
+    /// Why no server of some backend responds; nil if every backend in use has a server that does.
     package var unserved: String?
-    /// What keeps clients from this node, for the others to know.
+    /// The outages that only this node can see, to be sent to the other nodes.
     package var outages: [String] = []
     /// A frontend that most clients can't connect to at this node.
     package var shutOut: String?

@@ -1,33 +1,33 @@
-// VIPFact: who serves clients at the VIP, and why nobody does: what people have to read before anything else.
+// VIPFact: whether a node serves clients at the VIP, and if none does, why. These problems are listed first.
 
 package struct VIPFact: Fact {
-    /// No move of the VIP takes longer, unless something is wrong.
+    /// The longest time that a normal move of the VIP takes.
     package static let moveMax = Duration.milliseconds(500)
 
     /// This node.
     var node: String
-    /// Addresses; empty for a cluster without one, whose nodes serve clients each by themselves.
+    /// The addresses. Empty in a cluster without a VIP, where every node serves clients directly.
     var vips: [String]
-    /// As far as this node knows nobody has had them for longer than a move takes.
+    /// As far as this node knows, the VIPs have had no owner for longer than `moveMax`.
     var isVacant: Bool
     var leader: String?
     /// A majority backs the leader.
     var hasQuorum: Bool
-    /// So many nodes are in touch that they could elect one.
+    /// Enough nodes are reachable to elect a leader.
     var hasMajority: Bool
-    /// The other nodes that aren't in touch, and how many nodes there are in all.
+    /// The unreachable nodes.
     package var missing: [PeerFact] = []
     package var nodeCount = 1
     /// This machine has lost the node's address.
     package var addressProblem: String?
-    /// What the election waits for: votes that have to be on these nodes' disks, or this candidate's own.
+    /// The election is waiting for a vote to be written: on these voters' disks, or on this candidate's.
     package var disksAwaited: [String] = []
     package var candidateAwaited: String?
-    /// Why the leader can't set the VIP, as its events say.
+    /// Why the leader can't add the VIP, taken from its events.
     package var hindrance: String?
-    /// This node owns the VIP by an operator's order.
+    /// This node owns the VIP because of `triad force-leader`.
     package var isForced = false
-    /// An operator could order it now.
+    /// This node would accept `triad force-leader` now.
     package var canForce = false
 
     package init(
@@ -38,14 +38,19 @@ package struct VIPFact: Fact {
     }
 
     package var problems: [Problem] {
-        let forced = "FORCED: \(node) owns the VIP without a majority, by an operator's order; if another node lives, "
-        let end = "there may be two owners. It ends by itself when a majority is in touch"
+        let forced = "FORCED: \(node) owns the VIP without a quorum because of `triad force-leader`; "
+        let end =
+            "if another node is running, the VIP may have two owners (split brain). This ends when the quorum is back"
         let first = isForced ? [Problem(.warning, forced + end)] : []
         let isServed = vips.isEmpty || !isVacant || isForced
         if hasQuorum {
             guard !isServed, let leader else { return first }
-            let why = hindrance.map { " and can't get it (\($0))" } ?? ", and hasn't got it yet; its events say why"
-            return [Problem(.outage, "clients aren't served: nobody has the VIP \(vips.listed): \(leader) leads\(why)")]
+            let why =
+                hindrance.map { "can't acquire it (\($0))" } ?? "hasn't acquired it yet; see its events for the cause"
+            return [
+                Problem(
+                    .outage, "clients aren't served: no node owns the VIP \(vips.listed): the leader \(leader) \(why)")
+            ]
         }
         if isServed {
             let lack = hasMajority ? "no leader yet" : "no quorum"
@@ -53,7 +58,8 @@ package struct VIPFact: Fact {
         }
         let scope = hasMajority ? "" : " as far as node \(node) knows"
         return [
-            Problem(.outage, "clients aren't served\(scope): \(reason), so nobody has the VIP \(vips.listed)\(remedy)")
+            Problem(
+                .outage, "clients aren't served\(scope): \(reason), so no node owns the VIP \(vips.listed)\(remedy)")
         ]
     }
 
@@ -62,20 +68,20 @@ package struct VIPFact: Fact {
         if let addressProblem { return addressProblem }
         if !hasMajority {
             let fates = fates.map { $0.peer.absence(of: $0.nodes) }.listed
-            return "\(fates), and \(nodeCount / 2 + 1) of \(nodeCount) nodes have to be in touch"
+            return "\(fates), and a quorum needs \(nodeCount / 2 + 1) of \(nodeCount) nodes"
         }
         if !disksAwaited.isEmpty {
             let disks = disksAwaited.joined(separator: " and of node ")
-            return "the election waits for the disk of node \(disks), which has to hold the vote first (fsync)"
+            return "the election waits for the disk of node \(disks), which must store the vote first (fsync)"
         }
         if let candidateAwaited {
             return
                 "node \(candidateAwaited) has this node's vote, and waits for its own disk or another voter's (fsync)"
         }
-        return "a majority of the nodes is in touch, and has yet to elect a leader"
+        return "a majority of the nodes is reachable, but hasn't elected a leader yet"
     }
 
-    /// The nodes that are missed: those with the same fate stand together.
+    /// The missing nodes, grouped by cause.
     private var fates: [(peer: PeerFact, nodes: [String])] {
         missing.reduce(into: []) { fates, peer in
             if let place = fates.firstIndex(where: { $0.peer.hearing == peer.hearing }) {
@@ -86,12 +92,12 @@ package struct VIPFact: Fact {
         }
     }
 
-    /// Only what would work.
+    /// The advice to append. It names only remedies that would work.
     private var remedy: String {
         if hasMajority || addressProblem != nil { return "" }
         let remedies = fates.compactMap(\.peer.remedy).map { "; \($0)" }.joined()
         guard canForce, missing.allSatisfy({ $0.hearing == .silent }) else { return remedies }
         return remedies
-            + ". If they are off for good: `triad force-leader --node \(node) --i-accept-two-owners`"
+            + ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
     }
 }

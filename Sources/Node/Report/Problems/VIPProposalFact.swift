@@ -1,12 +1,12 @@
-// VIPProposalFact: this node's file names other VIPs than the cluster has agreed on, and what a change waits for.
+// VIPProposalFact: this node's configuration lists other VIPs than the cluster has agreed on, so a change is pending.
 
 package struct VIPProposalFact: Fact {
     var node: String
-    /// The cluster's.
+    /// The cluster's current VIPs.
     var agreed: [String]
     /// What the file would change.
     var changes: [String]
-    /// Those whose files don't name the same; empty: a majority's do.
+    /// The nodes whose files list different VIPs. Empty once the files of a majority agree.
     var awaited: [String]
 
     package init(node: String, agreed: [String], changes: [String], awaited: [String]) {
@@ -14,17 +14,18 @@ package struct VIPProposalFact: Fact {
     }
 
     package var problems: [Problem] {
-        let what = changes.isEmpty ? "in another order" : changes.joined(separator: ", ")
+        let what = changes.isEmpty ? "in a different order" : changes.joined(separator: ", ")
         let kept = agreed.isEmpty ? "without a VIP" : "with \(agreed.listed)"
         let way =
             awaited.isEmpty
-            ? "until the change is agreed on, for which a majority needs disks that work"
-            : "until most nodes have the same file, and waits for \(awaited.listed); give them this file, or \(node) theirs, "
-                + "and reload (triad reload)"
+            ? "until the change is committed, which needs working disks on a majority of the nodes"
+            : "until a majority has the same file, and waits for \(awaited.listed); give them this file, or give \(node) theirs, "
+                + "and run `triad reload`"
         return [
             Problem(
                 .warning,
-                "the file of \(node) names other VIPs than the cluster has (\(what)): it goes on \(kept) \(way)")
+                "the configuration of \(node) lists other VIPs than the cluster has (\(what)): the cluster continues \(kept) \(way)"
+            )
         ]
     }
 }

@@ -1,6 +1,6 @@
-// AdminCommands: the commands that change something: drain, ready, maint, weight, add, remove, handover, reload, retry, force-leader.
-// Each is one request to the status port of any node, which answers when the cluster has agreed; only reload, retry and
-// force-leader are for one node alone.
+// AdminCommands: the commands drain, ready, maint, weight, add, remove, handover, reload, retry and force-leader.
+// Each sends one request to the status port of any node, which responds once the cluster has committed the change.
+// Only reload, retry and force-leader act on a single node.
 
 import Gossip
 import Proxy
@@ -11,25 +11,30 @@ package enum AdminCommands {
     /// In the order in which help lists them.
     package static let all = [drain, ready, maint, weight, add, remove, handover, reload, retry, forceLeader]
 
-    static let drain = command("drain", "takes a server out of use; requests under way finish") {
+    static let drain = command("drain", "stops sending new requests to a server; requests in flight finish") {
         .setAdmin($0, .drain)
     }
-    static let ready = command("ready", "puts a server back into use") { .setAdmin($0, .ready) }
-    static let maint = command("maint", "takes a server out of use and ignores its checks") { .setAdmin($0, .maint) }
+    static let ready = command("ready", "puts a server back into service after drain or maint") {
+        .setAdmin($0, .ready)
+    }
+    static let maint = command("maint", "puts a server in maintenance: no requests, health checks ignored") {
+        .setAdmin($0, .maint)
+    }
     static let remove = command("remove", "removes a server from every node") { .remove($0) }
 
     private static let server = [Subcommand.Positional(name: "BACKEND/SERVER", values: .server)]
     package static let options = [
         StatusCommand.urlOption,
         Subcommand.Option.value(
-            "token-file", "FILE", "the file with the admin token; else TRIAD_TOKEN holds it", .file),
+            "token-file", "FILE", "reads the admin token from this file instead of TRIAD_TOKEN", .file),
     ]
     private static let details = [
-        "Any node will do; done means that the cluster agreed and that the change survives a restart of all nodes."
+        "Works through any node. On success, the cluster has committed the change, which survives a restart of all nodes."
     ]
+    private static let singleNode = "Affects one node only: run it on that node, or pass that node's URL."
 
     static let weight = Subcommand(
-        name: "weight", summary: "sets a server's weight, 0 (no new request) to \(Limits.weightMax)",
+        name: "weight", summary: "sets a server's weight, from 0 (no new requests) to \(Limits.weightMax)",
         positionals: server + [.init(name: "N")], options: options, details: details,
         run: { (arguments) throws(UsageProblem) in
             let id = try server(arguments)
@@ -52,45 +57,46 @@ package enum AdminCommands {
         })
 
     static let handover = Subcommand(
-        name: "handover", summary: "moves leadership and the VIP to another node, as planned",
-        options: options + [.value("to", "NODE", "the node to move to; else the fittest", .node)],
-        details: ["Any node will do. It is done when the other node owns the VIP."],
+        name: "handover", summary: "moves leadership and the VIP to another node (planned failover)",
+        options: options + [.value("to", "NODE", "moves them to this node instead of the most suitable one", .node)],
+        details: ["Works through any node. The command returns when the new leader owns the VIP."],
         run: { (arguments) throws(UsageProblem) in
             let node = arguments["to"]
-            if let node, !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a node's id") }
+            if let node, !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a valid node id") }
             return try send(.handover(to: node), "handover", arguments)
         })
 
     static let reload = Subcommand(
-        name: "reload", summary: "makes a node read its file again, and says what changed", options: options,
-        details: ["For one node alone, whose file it is: run it there, or give that node's URL."],
+        name: "reload", summary: "reloads one node's configuration file and prints what changed", options: options,
+        details: [singleNode],
         run: { (arguments) throws(UsageProblem) in try send(.reload, "reload", arguments) })
 
     static let retry = Subcommand(
-        name: "retry", summary: "takes a check, name or order in again that a node leaves out",
+        name: "retry", summary: "re-enables a health check, DNS lookup or certificate order that was quarantined",
         positionals: [.init(name: "WHAT", values: .server)], options: options,
         details: [
-            "For one node alone: run it there, or give that node's URL.",
-            "WHAT is a server (api/api_1), a host name or a certificate's name, as `triad status` names it.",
+            singleNode,
+            "A node quarantines work that crashed its process twice.",
+            "WHAT is a server (api/api_1), a host name or a certificate's name, as `triad status` shows it.",
         ],
         run: { (arguments) throws(UsageProblem) in
             try send(.retry(arguments.required("WHAT")), "retry", arguments)
         })
 
     static let forceLeader = Subcommand(
-        name: "force-leader", summary: "makes the last running node own the VIP, without a majority",
+        name: "force-leader", summary: "makes the last running node own the VIP without a quorum",
         options: [
-            .value("node", "NODE", "the node that is to own the VIP", .node, required: true),
-            .flag("i-accept-two-owners", "you have made sure that the other nodes are off, or accept two owners"),
+            .value("node", "NODE", "names the node that will own the VIP", .node, required: true),
+            .flag("i-accept-two-owners", "confirms that the other nodes are off, or that you accept a split brain"),
         ] + options,
         details: [
-            "For one node alone: run it there, or give that node's URL.",
-            "It is refused while a majority is in touch, and ends by itself when one is again.",
-            "Where a new cluster waits for some of its nodes, it begins without them.",
+            singleNode,
+            "The node refuses while it has a quorum. Forced ownership ends automatically when the quorum is back.",
+            "In a new cluster that is still waiting for some nodes, this starts the cluster without them.",
         ],
         run: { (arguments) throws(UsageProblem) in
             let node = arguments.required("node")
-            if !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a node's id") }
+            if !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a valid node id") }
             guard arguments.has("i-accept-two-owners") else {
                 throw UsageProblem("--i-accept-two-owners is missing: \(AdminRequest.forceMeaning)")
             }
@@ -124,7 +130,7 @@ package enum AdminCommands {
                 Console.error("triad \(name): warning: \(warning)")
                 return try sendAtOnce(request, name, arguments, url)
             }
-            guard Console.ask("\(warning). Go on? [y/N] ") else {
+            guard Console.ask("\(warning). Continue? [y/N] ") else {
                 Console.error("triad \(name): nothing was changed")
                 return 1
             }
@@ -132,7 +138,7 @@ package enum AdminCommands {
         return try sendAtOnce(request, name, arguments, url)
     }
 
-    /// What clients would feel; nil when they wouldn't, or the node's status can't be read.
+    /// A warning if the request would take a backend's last usable server away; nil otherwise, or without a status.
     private static func lastServerWarning(_ request: AdminRequest, _ url: StatusURL) -> String? {
         let id: ServerID
         switch request {
@@ -144,7 +150,7 @@ package enum AdminCommands {
         guard let report = try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 3000)).0,
             let backend = report.backends.first(where: { $0.name == id.backend }), backend.isLast(id.server)
         else { return nil }
-        return "\(id) is the last server of backend \(id.backend) that can serve: without it, clients get errors"
+        return "\(id) is the last usable server of backend \(id.backend): without it, clients get errors"
     }
 
     private static func sendAtOnce(
@@ -155,7 +161,7 @@ package enum AdminCommands {
         return 0
     }
 
-    /// What a node says when it has done it; nil: it hasn't, and why was printed.
+    /// Sends the request and returns the node's message. On failure, prints the reason and returns nil.
     package static func answer(to request: AdminRequest, _ name: String, _ arguments: Arguments, _ url: StatusURL)
         -> String?
     {
@@ -169,8 +175,8 @@ package enum AdminCommands {
         return nil
     }
 
-    /// Of the file if one is given, else of the environment or this machine's own node; nil without any, and the node says what
-    /// it thinks of that.
+    /// The admin token from `file` if given, else from TRIAD_TOKEN, else from the local node's token file. Without a
+    /// token the result is nil, and the node decides whether one is needed.
     package static func token(_ file: String?) throws(HTTPProblem) -> String? {
         var text = Environment.variable("TRIAD_TOKEN") ?? ""
         if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
@@ -186,7 +192,9 @@ package enum AdminCommands {
         }
         let token = text.trimmed
         guard token.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw HTTPProblem(description: "the admin token has blanks or other characters that a header can't carry")
+            throw HTTPProblem(
+                description: "the admin token contains spaces or other characters that aren't allowed in an HTTP header"
+            )
         }
         if token.isEmpty, let file { throw HTTPProblem(description: "--token-file \(file): the file is empty") }
         return token.isEmpty ? nil : String(token)

@@ -1,5 +1,5 @@
-// AdminRequest: a change that an operator asks for through the status port, checked as far as its own words go.
-// Whether it can be done (does the server exist? is there a leader?) is the cluster's to say.
+// AdminRequest: a change that an operator requests through the status port. Only its syntax is validated here. The
+// cluster decides whether it is possible (does the server exist? is there a leader?).
 
 package import Gossip
 package import Proxy
@@ -11,19 +11,19 @@ package enum AdminRequest: Sendable, Equatable {
     case setWeight(ServerID, Int)
     case add(ServerID, SocketAddress)
     case remove(ServerID)
-    /// nil: to whoever is fittest.
+    /// nil: to the most suitable node.
     case handover(to: String?)
-    /// Of this node's own file.
+    /// Reloads this node's configuration file.
     case reload
-    /// Own the VIP without a majority; for this node alone, and only by somebody who said that he accepts two owners.
+    /// Makes this node own the VIP without a quorum. The operator must have accepted the risk of two owners.
     case forceLeader(node: String)
     case certificate(CertificateOperation)
-    /// Of what this node leaves out.
+    /// Re-enables work that this node has quarantined.
     case retry(String)
-    /// Of all nodes' file.
+    /// A request about the configuration of the whole cluster.
     case configuration(ChangeRequest)
 
-    /// Words of the paths below `/admin/`.
+    /// The path components below `/admin/`.
     static let verbs = [
         [
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
@@ -32,10 +32,10 @@ package enum AdminRequest: Sendable, Equatable {
     ].flatMap(\.self)
 
     static let forceMeaning =
-        "it makes that node own the VIP without a majority, and is meant for the last survivor when the other nodes are "
-        + "dead for good or for long. If one of them still runs and merely can't be reached, two nodes own the VIP at the "
-        + "same time. Make sure that the others are off. It ends by itself when a majority is in touch again, and when "
-        + "the node stops"
+        "it makes that node own the VIP without a quorum, and is meant for the last survivor when the other nodes are "
+        + "down permanently or for a long time. If one of them is still running and is only unreachable, two nodes own the VIP "
+        + "at the same time (split brain). Make sure that the others are off. Forced ownership ends when the quorum is back "
+        + "or the node stops"
 
     /// What is wrong with a request's body.
     package struct Problem: Error, Equatable {
@@ -75,7 +75,7 @@ package enum AdminRequest: Sendable, Equatable {
         try fields.finish()
     }
 
-    /// What the commands send.
+    /// The path to which the commands post this request.
     package var path: String {
         switch self {
         case .setAdmin(_, let state): "/admin/\(state.rawValue)"

@@ -4,10 +4,10 @@ package import NodeBase
 import Proxy
 
 package struct AdminResponse {
-    /// A node responds when its `timeouts.drain` is over at the latest; if it crashes, the connection ends.
+    /// A node responds at the latest when its `timeouts.drain` expires. If it crashes, the connection closes.
     static let moveTimeoutMs = Int(StatusServer.Limit.moveNs / 1_000_000) + 5000
     private static let moveNotice =
-        "the leader lets its clients finish first, for timeouts.drain at most; Ctrl-C ends this waiting, not the move"
+        "the leader is draining its connections, for at most timeouts.drain; Ctrl-C stops waiting, but the handover continues"
     private static let changeNotice = "waiting for the nodes (a canary can take a minute); Ctrl-C cancels"
 
     package let status: Int
@@ -19,7 +19,7 @@ package struct AdminResponse {
     package var isOK: Bool { (200..<300).contains(status) && json["ok"].flag }
 
     /// Sends the request and waits.
-    /// - Parameter command: its name, for messages.
+    /// - Parameter command: the command's name, for messages.
     package init(to request: AdminRequest, _ command: String, _ arguments: Arguments, _ url: StatusURL)
         throws(HTTPProblem)
     {
@@ -59,7 +59,7 @@ package struct AdminResponse {
             Console.out(Printable.lines(text))
         } else {
             Console.error("triad \(command): \(Printable.lines(text))")
-            if status == 503 { Console.error("'triad status' shows what this node hears, and what is wrong") }
+            if status == 503 { Console.error("run 'triad status' to see which nodes are reachable and what is wrong") }
         }
         return isOK ? 0 : 1
     }

@@ -1,4 +1,4 @@
-// CertificatesCommand: `triad certificates`: lists what clients meet and what the cluster orders, and changes what it keeps.
+// CertificatesCommand: `triad certificates`, which lists served and ordered certificates and changes the shared ones.
 
 import Proxy
 package import NodeBase
@@ -6,20 +6,20 @@ import NodeCertificates
 
 package enum CertificatesCommand {
     package static let command = Subcommand(
-        name: "certificates", summary: "lists certificates; adds, removes or renews those that the cluster keeps",
+        name: "certificates", summary: "lists TLS certificates; adds, removes or renews those stored in the cluster",
         positionals: [
             .init(name: "ACTION", required: false, values: .words(["add", "remove", "renew"])),
             .init(name: "FILE|NAME", required: false, values: .file),
         ],
         options: AdminCommands.options + [
-            .value("key", "FILE", "add: the file with the key; else it is in the certificate's", .file)
+            .value("key", "FILE", "reads the private key for add from this file instead of the certificate's", .file)
         ],
         details: [
-            "add FILE     gives all nodes a certificate: PEM, with those of its issuers and its key",
-            "remove NAME  makes them forget the one for that host name",
-            "renew NAME   has the leader order a new one now",
+            "add FILE     distributes a certificate to all nodes: a PEM file with its chain and private key",
+            "remove NAME  removes the certificate for that host name from all nodes",
+            "renew NAME   makes the leader order a new certificate now",
             "",
-            "Any node will do; done means that all live nodes have it, and that it survives a restart of all.",
+            "Works through any node. On success, all reachable nodes have the change, which survives a restart of all nodes.",
         ],
         run: { (arguments) throws(UsageProblem) in
             let what = arguments["FILE|NAME"]
@@ -57,7 +57,7 @@ package enum CertificatesCommand {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         guard url.isPrivate else {
             Console.error(
-                "triad certificates: the private key would cross the network in clear text; run this on a node, or switch on "
+                "triad certificates: the private key would cross the network in clear text; run this on a node, or set "
                     + "status: { tls: true }")
             return 1
         }

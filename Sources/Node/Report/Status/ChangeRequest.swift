@@ -1,25 +1,25 @@
-// ChangeRequest: what operators and other nodes ask of the cluster's configuration, as it comes to the status port. A file may be long, so
-// the control thread leaves the body to the thread that carries it out.
+// ChangeRequest: a request about the cluster's configuration, sent to the status port by an operator or another node.
+// The body can be large, so the control thread passes it unparsed to the thread that executes the request.
 
 package struct ChangeRequest: Sendable, Equatable {
     package enum Verb: String, Sendable, CaseIterable {
         case apply, rollback, confirm, show, restart, invite, plan, explain, cancel
-        /// Another node's, which is sealed and needs no token.
+        /// A request from another node. It is sealed and needs no token.
         case question
-        /// A machine's that joins, which needs a code.
+        /// A request from a joining machine. It needs an invitation code.
         case join
 
-        /// Words of the paths below `/admin/`.
+        /// The path components below `/admin/`.
         package static let admin = allCases.filter { ![.question, .join].contains($0) }.map(\.rawValue)
     }
 
-    /// Where nodes ask each other.
+    /// The path for requests between nodes.
     package static let nodesPath = "/nodes"
-    /// Where machines ask that join.
+    /// The path for requests from joining machines.
     package static let joinPath = "/join"
-    /// A configuration, and files that travel with it: only from those who may change it.
+    /// The size limit for a configuration with its attached files. Only authorized clients may send this much.
     package static let bytesMax = 8 << 20
-    /// All nodes look at a file, one tries it with clients for a minute at most, and all take it.
+    /// The timeout of a change: all nodes validate it, a canary runs for up to a minute, and all nodes apply it.
     package static let patienceNs: UInt64 = 180_000_000_000
 
     package var verb: Verb

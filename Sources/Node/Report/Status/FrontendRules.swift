@@ -1,22 +1,22 @@
-// FrontendRules: what a frontend does with which requests, as people read it: rules, routes, the way to HTTPS, and the backend for the
-// rest, in the order in which requests meet them.
+// FrontendRules: describes a frontend's request handling for display, in evaluation order: rules, routes, the redirect
+// to HTTPS, and the default backend.
 
 import Proxy
 import NodeConfiguration
 
 extension StatusReport {
     struct Rule: Sendable, Equatable {
-        /// Which requests: `POST shop.example/admin, not from 10.0.0.0/8`.
+        /// The condition: `POST shop.example/admin, not from 10.0.0.0/8`.
         var asked: String
-        /// What becomes of them: `answered with 403`.
+        /// The action: `answered with 403`.
         var outcome: String
-        /// Where they go, if they go anywhere.
+        /// The backend that receives the requests, if any.
         var backend: String?
     }
 }
 
 extension Configuration {
-    /// - Returns: the rules of the file, and whatever none of them and no route decides.
+    /// - Returns: the configured rules, and the default for requests that match no rule or route.
     func rules(of frontend: Frontend) -> (rules: [StatusReport.Rule], rest: StatusReport.Rule) {
         let rules = frontend.requestRules.map { rule in
             StatusReport.Rule(

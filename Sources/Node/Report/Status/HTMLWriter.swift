@@ -1,4 +1,4 @@
-// HTMLWriter: HTML under way. Markup of our own goes in as it is; everybody else's text is escaped, wherever it stands.
+// HTMLWriter: builds HTML. Triad's own markup is appended verbatim, and all other text is escaped.
 
 import Proxy
 import NodeBase
@@ -6,10 +6,10 @@ import NodeBase
 struct HTMLWriter {
     private(set) var html = ""
 
-    /// Markup of our own.
+    /// Appends trusted markup.
     mutating func raw(_ markup: String) { html += markup }
 
-    /// Anybody's text: between tags, or in a quoted attribute.
+    /// Appends untrusted text, escaped for use between tags or in a quoted attribute.
     mutating func text(_ text: String) {
         for character in text.unicodeScalars {
             switch character {
@@ -18,14 +18,14 @@ struct HTMLWriter {
             case "&": html += "&amp;"
             case "\"": html += "&quot;"
             case "'": html += "&#39;"
-            // A line of an event stream is a line of the page: neither may end early.
+            // The live page is sent as one line of an event stream, so a line break would end it early.
             case _ where Printable.isSteering(character): html += " "
             default: html.unicodeScalars.append(character)
             }
         }
     }
 
-    /// - Parameter attributes: names and anybody's values, in order.
+    /// - Parameter attributes: trusted names and untrusted values, in order.
     mutating func open(_ tag: String, _ attributes: KeyValuePairs<String, String> = [:]) {
         html += "<\(tag)"
         for (name, value) in attributes where !value.isEmpty || name == "role" {
@@ -44,7 +44,7 @@ struct HTMLWriter {
         close(tag)
     }
 
-    /// Anybody's text, in which `triad status` stands for something to type.
+    /// Appends untrusted text, and renders spans in backticks as code.
     mutating func sentence(_ text: String) {
         let parts = text.split(separator: "`", omittingEmptySubsequences: false)
         guard parts.count % 2 == 1 else { return self.text(text) }
@@ -53,7 +53,7 @@ struct HTMLWriter {
         }
     }
 
-    // MARK: Tables. Their roles are said aloud, since the style makes cards of rows on a small screen.
+    // MARK: Tables. ARIA roles are explicit, because the style turns rows into cards on a small screen.
 
     mutating func table(_ label: String, _ titles: [(String, String)], _ body: (inout HTMLWriter) -> Void) {
         open("table", ["role": "table", "aria-label": label])
@@ -74,7 +74,7 @@ struct HTMLWriter {
         cell(title, kind) { $0.text(value) }
     }
 
-    /// A word that stands out. - Parameter kind: `up`, `down`, `odd`, or none.
+    /// A highlighted badge. - Parameter kind: `up`, `down`, `odd`, or empty.
     mutating func mark(_ word: String, _ kind: String) {
         element("span", word, ["class": kind.isEmpty ? "mark" : "mark \(kind)"])
     }
@@ -91,9 +91,9 @@ struct HTMLWriter {
         html += "</button>"
     }
 
-    // MARK: Pictures
+    // MARK: Graphs
 
-    /// What happened per second, and in red when there were errors.
+    /// A sparkline of requests per second, with red ticks where there were errors.
     mutating func spark(_ trace: Trace, _ what: String) {
         let (wide, high) = (120.0, 28.0)
         let highest = Double(trace.requests.max() ?? 0)
@@ -102,7 +102,8 @@ struct HTMLWriter {
             "svg",
             [
                 "class": "spark", "viewBox": "0 0 120 28", "preserveAspectRatio": "none", "role": "img",
-                "aria-label": "\(what) over \(seconds) s, \(JSONWriter.text(highest, decimals: 0)) at most",
+                "aria-label":
+                    "\(what) over \(StatusText.span(Double(seconds))), peak \(JSONWriter.text(highest, decimals: 0))",
             ])
         if trace.requests.count > 1 {
             let step = wide / Double(Trace.samplesMax - 1)
@@ -121,7 +122,7 @@ struct HTMLWriter {
         close("svg")
     }
 
-    /// How much is left of something.
+    /// A bar that is filled to the fraction `part`.
     mutating func bar(_ part: Double, isLow: Bool) {
         let left = JSONWriter.text(100 * max(0, min(1, part)), decimals: 0)
         raw(

@@ -1,5 +1,5 @@
-// LocalNode: where commands find this machine's own node and its admin token, when nobody says: in the configuration that the
-// package and the service use.
+// LocalNode: the default URL, admin token and certificates for commands. They come from the configuration in /etc/triad,
+// which the package and the service use.
 
 import Proxy
 import NodeBase
@@ -9,7 +9,7 @@ package enum LocalNode {
     private static let folder = "/etc/triad"
     static let tokenFile = "\(folder)/admin.token"
 
-    /// The certificates that the cluster's status ports may show, by their fingerprints, as far as this user may read them.
+    /// The fingerprints of the certificates that the status ports may present, as far as this user can read them.
     static var certificates: [String] {
         configuration["certificates"].elements.flatMap { entry -> [String] in
             guard let name = entry["file"].text else { return [] }
@@ -23,7 +23,7 @@ package enum LocalNode {
         }
     }
 
-    /// Of nothing where there is no such file, or it can't be read.
+    /// The parsed configuration; a missing value if the file doesn't exist or can't be read.
     private static var configuration: JSONValue {
         guard let bytes = try? Disk().read("\(folder)/triad.json5", limit: 4 << 20),
             let text = try? SavedText.decode(bytes)
@@ -31,7 +31,7 @@ package enum LocalNode {
         return JSONValue(JSON5.parse(Array(text.utf8)).value)
     }
 
-    /// Its status port; the standard one where nothing else is said.
+    /// The URL of the local node's status port, with defaults for anything that isn't configured.
     package static var url: String {
         let status = configuration["status"]
         let port = UInt16(clamping: status["port"].count)

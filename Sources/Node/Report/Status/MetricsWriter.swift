@@ -7,7 +7,7 @@ import NodeBase
 struct MetricsWriter {
     enum Kind: String { case counter, gauge, histogram }
 
-    /// Labels as they stand in a sample: those of a server are escaped once for all its samples.
+    /// Rendered labels, so that a server's labels are escaped only once for all its samples.
     struct Labels: ExpressibleByDictionaryLiteral {
         fileprivate var bytes: [UInt8] = []
 
@@ -77,7 +77,7 @@ struct MetricsWriter {
         line(String(count), labels, suffix: "_count")
     }
 
-    /// The metrics that these metrics have, each with the samples of all subjects.
+    /// Writes a family for each of `metrics` that has a Prometheus name, with the samples of all subjects.
     mutating func families<Subject>(
         _ metrics: [Metric<Subject>], ofEach subjects: [(subject: Subject, labels: Labels)]
     ) {
@@ -93,7 +93,7 @@ struct MetricsWriter {
         }
     }
 
-    /// The same for the one thing of its kind.
+    /// Writes the families of a single subject without labels.
     mutating func families<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
         let none: Labels = [:]
         families(metrics, ofEach: [(subject, none)])

@@ -1,19 +1,19 @@
-// NodeTrust: by what a command knows that it speaks with a node, where status ports speak HTTPS.
+// NodeTrust: how a command authenticates a node whose status port uses HTTPS.
 //
-// The nodes' certificates are those of the sites that they serve, and say nothing of the nodes' addresses. So on a machine with the
-// cluster's configuration a command expects exactly those certificates. Elsewhere the certificate has to be good for the URL.
+// A node presents the certificates of the sites that it serves, which don't cover the node's address. On a machine with
+// the cluster's configuration, a command therefore pins those certificates. Elsewhere the certificate must match the URL.
 
 import Proxy
 import NodeBase
 
 struct NodeTrust {
-    static let remedy = "name its authority, or the certificate itself: TRIAD_CA=FILE"
+    static let remedy = "to trust it, set TRIAD_CA=FILE to its CA or to the certificate itself"
 
     let settings: TLSClientSettings
-    /// Fingerprints; nil: what `settings` accept.
+    /// The pinned fingerprints; nil: any certificate that `settings` accept.
     private var expected: [String]?
 
-    /// The ways to try, one after the other.
+    /// The verification methods to try, in order.
     static func known(for url: StatusURL) -> [NodeTrust?] {
         var verified = TLSClientSettings(name: url.host)
         if let file = Environment.variable("TRIAD_CA"), !file.isEmpty {
@@ -34,7 +34,7 @@ struct NodeTrust {
         expected = fingerprints
     }
 
-    /// After the handshake, and before anything is said.
+    /// Checks the pin. Call it after the handshake and before sending anything.
     func accepts(_ peer: TLSPeer?) -> Bool {
         guard let expected else { return true }
         return peer.map { expected.contains($0.fingerprint) } ?? false

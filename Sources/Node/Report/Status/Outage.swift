@@ -1,17 +1,17 @@
-// Outage: a backend that has servers of which none can serve: its clients get errors, which people have to read first.
+// Outage: detects backends that have servers but no usable one, so that their clients get errors.
 
 import Proxy
 package import NodeConfiguration
 
 extension ActiveServer {
-    /// It gets requests, as far as the cluster has agreed; see `ServerList.table`.
+    /// The server gets requests according to the agreed state; see `ServerList.table`.
     func canServe(isPanicking: Bool) -> Bool {
         weight > 0 && (isPanicking ? isJudged : health == .up && admin == .ready)
     }
 }
 
 extension StatusReport.Server {
-    /// The same, from a status.
+    /// Like `ActiveServer.canServe`, but from a status report.
     func canServe(isPanicking: Bool) -> Bool {
         weight > 0 && admin == "ready" && (health == "up" || isPanicking && health == "down")
     }
@@ -28,10 +28,10 @@ extension StatusReport.Backend {
 }
 
 extension ServerList {
-    /// Why clients of a backend get errors, for the first one that is so; nil: each has a server that can serve.
+    /// The outage message of the first backend without a usable server; nil if there is none.
     /// - Parameters:
-    ///   - used: numbers of the backends that frontends send requests to.
-    ///   - held: names of those that former servers still serve.
+    ///   - used: the indices of the backends that frontends send requests to.
+    ///   - held: the names of the backends whose servers from before a reload still get the requests.
     package func outage(used: Set<Int>, held: Set<String>) -> String? {
         for index in names.indices where used.contains(index) && !held.contains(names[index]) {
             if let why = whyNobodyServes(index) { return BackendFact.outage(of: names[index], why) }
@@ -39,7 +39,7 @@ extension ServerList {
         return nil
     }
 
-    /// What keeps each of a backend's servers from serving, and what would help; nil when one can.
+    /// Why none of a backend's servers is usable, with a remedy; nil if one is.
     func whyNobodyServes(_ backend: Int) -> String? {
         let isPanicking = panics[backend] != nil
         let servers = backends[backend]
@@ -57,15 +57,15 @@ extension ServerList {
             take("with weight 0") { _ in true },
         ]
         let said = Set(servers.lazy.filter { $0.health == .down && $0.admin == .ready }.map(\.reason)).subtracting([""])
-        let reasons = said.isEmpty ? "" : "; their checks say: \(said.sorted().listed(atMost: 2))"
+        let reasons = said.isEmpty ? "" : "; health checks report: \(said.sorted().listed(atMost: 2))"
         let idle = servers.first { $0.admin != .ready && $0.health == .up && $0.weight > 0 }
-        let remedy = idle.map { "; `triad ready \($0.name)` puts one back into use" } ?? ""
+        let remedy = idle.map { "; `triad ready \($0.name)` puts one back into service" } ?? ""
         return "no server can serve (\(why.compactMap(\.self).joined(separator: ", ")))\(reasons)\(remedy)"
     }
 }
 
 extension Configuration {
-    /// Numbers of the backends that a frontend sends requests to.
+    /// The indices of the backends that a frontend sends requests to.
     package var backendsInUse: Set<Int> {
         Set(
             frontends.flatMap { frontend in
@@ -76,12 +76,12 @@ extension Configuration {
 }
 
 extension StatusReport.VIP {
-    /// Without its prefix.
+    /// The address without its prefix length.
     var host: String { String(address.prefix { $0 != "/" }) }
 
-    /// What is known of a VIP without a known owner. Only a node that hears a majority knows that nobody has it.
+    /// The text to show when no owner is known. Only a node with a quorum can be sure that there is none.
     func missingOwner(hasQuorum: Bool) -> String {
-        if hasQuorum { return "nobody" }
-        return lastOwner.map { "unknown; last seen at \($0)" } ?? "unknown"
+        if hasQuorum { return "none" }
+        return lastOwner.map { "unknown (last seen on \($0))" } ?? "unknown"
     }
 }

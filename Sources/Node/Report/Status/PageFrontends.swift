@@ -1,12 +1,12 @@
-// PageFrontends: where clients come in, and what becomes of their requests: a row for each rule and route, in the order in which requests
-// meet them, the last for whatever fits none.
+// PageFrontends: the status page's table of frontends. It has a row for each rule and route in evaluation order, and a
+// last row for the default.
 
 enum PageFrontends {
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         let frontends = report.traffic.frontends
         guard !frontends.isEmpty else { return }
         page.raw("<h2>Frontends</h2>")
-        let titles = [("frontend", ""), ("requests for", ""), ("go to", ""), ("clients here", "n")]
+        let titles = [("frontend", ""), ("requests for", ""), ("go to", ""), ("clients on this node", "n")]
         var room = StatusPage.routesMax
         var hidden = 0
         page.table("Frontends", titles) { page in
@@ -42,7 +42,7 @@ enum PageFrontends {
             if let backend = rule.backend { page.element("a", backend, ["href": "#backend-\(backend)"]) }
             page.text(rule.backend == nil || rule.outcome.isEmpty ? rule.outcome : ", \(rule.outcome)")
         }
-        page.cell("clients here", "n") { page in
+        page.cell("clients on this node", "n") { page in
             page.text(String(frontend.metrics[.connections]))
             if frontend.maxConnections > 0 { page.element("small", "of \(frontend.maxConnections)") }
         }

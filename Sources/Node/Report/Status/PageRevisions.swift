@@ -1,5 +1,5 @@
-// PageRevisions: the last changes of the cluster's configuration on the status page, with a way back. Texts are for `triad show`, which needs
-// the admin token.
+// PageRevisions: the latest configuration revisions on the status page, with buttons to confirm or roll back. Their
+// content is available only through `triad show`, which needs the admin token.
 
 import NodeBase
 
@@ -39,7 +39,7 @@ enum PageRevisions {
                 }
                 page.cell("when", "\(StatusText.date(revision.atMs)) UTC")
                 page.cell("changed", revision.changed)
-                page.cell("by", revision.from.isEmpty ? revision.node : "\(revision.from) at \(revision.node)")
+                page.cell("by", revision.from.isEmpty ? revision.node : "\(revision.from) on \(revision.node)")
                 page.cell("note", revision.note, "wide")
                 page.cell("", "acts") { page in
                     let act = revision.isUnconfirmed ? "confirm" : revision == last ? "" : "rollback"

@@ -1,9 +1,9 @@
-// PageScript: the status page's script. Without it the page is whole, and loads itself again every two seconds; with it
-// the node sends a new <main> each second and whenever something happens, and operators can act.
+// PageScript: the status page's script. Without it the page is complete and reloads every two seconds. With it the node
+// pushes a new <main> every second and after every event, and the admin buttons work.
 //
-// It knows nothing of what the page says: it makes the old tree into the new one, node by node, so that focus, selection
-// and what a screen reader has read stay. The token is kept for the tab and goes nowhere but into a header of requests
-// to this node, which no other site can make a browser send.
+// The script knows nothing about the page's content. It morphs the old DOM into the new one, which preserves focus,
+// selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this node,
+// in a header that no other site can make a browser send.
 
 enum PageScript {
     static let text = #"""
@@ -11,8 +11,8 @@ enum PageScript {
         const byId = id => document.getElementById(id);
         document.documentElement.classList.add("live");
 
-        /* Make `old` like `fresh`: attributes, then children. As many of the children stay as can stay in their order; none is
-           moved, since whatever is moved loses the focus. What was found by searching stays. */
+        /* Updates `old` to match `fresh`: attributes, then children. Keeps as many children as possible and never moves one,
+           because a moved element loses the focus. Search results are left alone. */
         function morph(old, fresh) {
           if (old.id === "found") return;
           for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
@@ -31,7 +31,7 @@ enum PageScript {
           }
         }
         const kind = node => `${node.nodeName}#${node.id}`;
-        /* [i][j]: how many of `now` from i on can stay for those of `wanted` from j on (longest common subsequence). */
+        /* [i][j]: the length of the longest common subsequence of `now` from i on and `wanted` from j on. */
         function common(now, wanted) {
           const lengths = Array.from({ length: now.length + 1 }, () => new Uint16Array(wanted.length + 1));
           for (let i = now.length - 1; i >= 0; i--)
@@ -40,7 +40,7 @@ enum PageScript {
           return lengths;
         }
 
-        /* The node's word, as it comes; and how long it has not come. */
+        /* Applies the node's updates, and warns when they stop. */
         let heard = performance.now();
         const source = new EventSource("live");
         source.addEventListener("main", event => {
@@ -48,7 +48,7 @@ enum PageScript {
           const fresh = new DOMParser().parseFromString(event.data, "text/html").querySelector("main");
           const held = document.activeElement;
           morph(document.querySelector("main"), fresh);
-          /* Its row went to the top of the table, or from there. */
+          /* The focused button's row moved to or from the top of the table. */
           if (!held.isConnected && held.dataset.server)
             document.querySelector(`[data-act="${held.dataset.act}"][data-server="${CSS.escape(held.dataset.server)}"]`)
               ?.focus({ preventScroll: true });
@@ -58,12 +58,12 @@ enum PageScript {
           const stale = byId("stale");
           stale.hidden = seconds < 3;
           document.documentElement.classList.toggle("old", seconds >= 3);
-          const text = `No word from this node for ${seconds} s. What you see below is old.`;
+          const text = `No update from this node for ${seconds}s. The data below is stale.`;
           if (!stale.hidden && stale.textContent !== text) stale.textContent = text;
-          document.title = (stale.hidden ? "" : "⚠ old: ") + document.querySelector("main").dataset.title;
+          document.title = (stale.hidden ? "" : "⚠ stale: ") + document.querySelector("main").dataset.title;
         }, 500);
 
-        /* Servers, also those that the page has no room for. */
+        /* Searches all servers, including those that the page omits. */
         document.addEventListener("input", async ({ target: find }) => {
           if (find.id !== "find") return;
           const asked = find.value, words = asked.toLowerCase().split(/\s+/).filter(Boolean);
@@ -77,7 +77,7 @@ enum PageScript {
             Object.assign(document.createElement("li"), { textContent: line })));
         });
 
-        /* What an operator may do: a button says what, a dialog asks whether, the answer is said aloud. */
+        /* Admin actions: a button opens a confirmation dialog, and the result goes to an ARIA live region. */
         const dialog = byId("ask"), form = dialog.querySelector("form");
         let action = null;
         document.addEventListener("click", event => {
@@ -87,16 +87,16 @@ enum PageScript {
           const subject = action.server || action.to || (action.revision ? `revision ${action.revision}` : "the pending change");
           byId("ask-title").textContent = `${button.textContent.trim()}: ${subject}`;
           byId("ask-what").textContent = {
-            drain: "It gets no new requests, from any node; those under way end.",
-            ready: "It gets requests again when it is up.",
-            maint: "It gets no requests, and its checks decide nothing.",
-            weight: "Its share of the requests.",
-            handover: "Leadership and VIP move there. No connection breaks where the gate keeps them.",
-            rollback: "All nodes return to that configuration at once.",
+            drain: "No node sends new requests to the server. Requests in flight finish.",
+            ready: "The server gets requests again when it is up.",
+            maint: "The server gets no requests, and its health checks are ignored.",
+            weight: "The weight sets the server's share of the requests.",
+            handover: "Leadership and the VIP move to that node. With the gate, open connections survive the move.",
+            rollback: "All nodes return to that configuration immediately.",
             cancel: "All nodes keep the last confirmed configuration, or return to it.",
-            confirm: "It stays. Otherwise all nodes go back to the one before it.",
+            confirm: "The revision stays in use. Without confirmation, all nodes return to the previous one.",
           }[action.act] + (action.last && action.act !== "ready"
-            ? " It is the last server that can serve: without it, clients get errors." : "");
+            ? " This is the backend's last usable server: without it, clients get errors." : "");
           form.elements.weight.value = action.weight || "";
           byId("ask-weight").hidden = form.elements.weight.disabled = action.act !== "weight";
           form.elements.token.value = sessionStorage.getItem("triad-token") || "";
@@ -128,7 +128,7 @@ enum PageScript {
               dialog.close();
             } else problem = text;
           } catch (error) {
-            problem = `no answer from this node (${error.message}); the change may or may not have been made`;
+            problem = `no response from this node (${error.message}); the change may or may not have been made`;
           }
           form.elements.go.disabled = false;
           byId("ask-problem").textContent = problem;

@@ -1,4 +1,4 @@
-// PageStyle: how the status page looks: light and dark, wide and on a phone, where each row of a table becomes a card.
+// PageStyle: the status page's CSS: light and dark themes, and a phone layout in which table rows become cards.
 
 enum PageStyle {
     static let text = """

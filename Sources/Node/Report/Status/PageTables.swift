@@ -1,4 +1,4 @@
-// PageTables: the status page's tables of nodes and servers, and its time line.
+// PageTables: the status page's tables of nodes and servers, and its event timeline.
 
 import NodeBase
 import NodeConfiguration
@@ -9,7 +9,7 @@ enum PageTables {
     static func writeNodes(_ report: StatusReport, to page: inout HTMLWriter) {
         page.raw("<h2>Nodes</h2>")
         let titles = [
-            ("node", ""), ("state", ""), ("heard", "n"), ("round trip", "n"), ("gossip lost", "n"),
+            ("node", ""), ("state", ""), ("last seen", "n"), ("round trip", "n"), ("gossip loss", "n"),
             ("state index", "n"),
             ("digest", ""), ("version", ""), ("configuration", ""), ("requests/s", "n"), ("clients", "n"),
             ("stats age", "n"),
@@ -27,23 +27,22 @@ enum PageTables {
         if let url = node.url, !isSelf {
             page.element("a", node.id, ["href": url])
         } else {
-            page.text(isSelf ? "\(node.id) (this one)" : node.id)
+            page.text(isSelf ? "\(node.id) (this node)" : node.id)
         }
         page.close("th")
         page.cell("state") { page in
-            page.mark(node.alive ? "alive" : "silent", node.alive ? "up" : "down")
+            page.mark(node.alive ? "alive" : "unreachable", node.alive ? "up" : "down")
             if node.alive, node.role != "follower" { page.mark(node.role, "") }
             if node.draining { page.mark("draining", "odd") }
             if node.gate == false { page.mark("no gate", "odd") }
             for fault in node.unfit { page.mark("unfit: \(fault)", "down") }
         }
-        page.cell("heard", isSelf ? "–" : node.lastHeardMs.map { "\(StatusText.age($0)) ago" } ?? "never", "n")
-        page.cell("round trip", isSelf ? "–" : node.rttMs.map { JSONWriter.text($0, decimals: 2) + " ms" } ?? "–", "n")
-        let loss = node.loss.map { JSONWriter.text(100 * $0, decimals: 1) + " %" } ?? "–"
-        page.cell("gossip lost", loss, (node.loss ?? 0) > 0.02 ? "n odd" : "n")
+        page.cell("last seen", isSelf ? "–" : node.lastHeardMs.map { "\(StatusText.age($0)) ago" } ?? "never", "n")
+        page.cell("round trip", isSelf ? "–" : node.rttMs.map { StatusText.latency($0 / 1000) } ?? "–", "n")
+        page.cell("gossip loss", node.loss.map(StatusText.share) ?? "–", (node.loss ?? 0) > 0.02 ? "n odd" : "n")
         page.cell("state index", String(node.index), node.alive && node.index != report.state.index ? "n odd" : "n")
         writeDigest(node, report, to: &page)
-        // Worth a word only while it is not what all speak.
+        // The wire version is shown only if it differs from the cluster's.
         let wire = node.wireVersion.flatMap { $0 == report.state.wireVersion ? nil : ", wire \($0)" } ?? ""
         page.cell("version", (node.version ?? "–") + wire, node.version == report.version ? "" : "odd")
         writeConfiguration(node, report, to: &page)
@@ -91,9 +90,9 @@ enum PageTables {
         page.text("Backend \(backend.name)")
         let cookie = backend.stickCookie.map { ", cookie \($0)" } ?? ""
         let failed = backend.minute.failedShare.map { ", \(StatusText.share($0)) failed in the last minute" } ?? ""
-        let count = "\(backend.servers.count) server\(backend.servers.count == 1 ? "" : "s")"
+        let count = StatusText.count(backend.servers.count, "server")
         page.element("small", " \(count), \(backend.balance)\(cookie)\(Self.rules(backend))\(failed)")
-        if backend.panic { page.mark("panic: verdicts are ignored", "down") }
+        if backend.panic { page.mark("panic: health checks are ignored", "down") }
         page.raw("</h2>")
         if let scaling = backend.autoscale {
             page.element("p", scaling.text, ["class": scaling.problem == nil ? "soft" : "odd"])
@@ -114,10 +113,10 @@ enum PageTables {
         page.element("p", "… and \(backend.servers.count - rows) more: see JSON.", ["class": "soft"])
     }
 
-    /// What else is configured, as far as it changes who gets requests.
+    /// The backend's other settings that affect which servers get requests.
     private static func rules(_ backend: StatusReport.Backend) -> String {
         let slow = backend.slowStartMs.map { ", slow start \(StatusText.span(Double($0) / 1000))" }
-        let outlier = backend.outlier.map { ", set aside after \($0.errors) errors in a row" }
+        let outlier = backend.outlier.map { ", set aside after \(StatusText.count($0.errors, "error")) in a row" }
         return (slow ?? "") + (outlier ?? "")
     }
 
@@ -140,7 +139,7 @@ enum PageTables {
         page.cell("sessions", isFull ? "n odd" : "n") { page in
             page.text(String(work[.sessions]))
             if server.maxConnections > 0 {
-                page.element("small", "here \(server.metrics[.sessions]) of \(server.maxConnections)")
+                page.element("small", "this node: \(server.metrics[.sessions]) of \(server.maxConnections)")
             }
         }
         page.cell("requests", "n") { page in
@@ -151,14 +150,14 @@ enum PageTables {
         page.cell("failed", "n \((failed ?? 0) >= 0.5 ? "bad" : (failed ?? 0) > 0 ? "odd" : "")") { page in
             page.text(failed.map(StatusText.share) ?? "–")
             let all = work[.errors] + work[.responses5]
-            if all > 0 { page.element("small", "\(StatusText.short(all)) in all") }
+            if all > 0 { page.element("small", "\(StatusText.short(all)) total") }
         }
         page.cell("last check", server.reason, "why wide")
         writeActions(server, "\(backend)/\(server.id)", isLast: isLast, canChange: canChange, to: &page)
         page.close("tr")
     }
 
-    /// The agreed verdict; each node's own view only where they differ.
+    /// The agreed health, and each node's own view if the views differ.
     private static func writeHealth(_ server: StatusReport.Server, to page: inout HTMLWriter) {
         func tone(_ health: String) -> String { ["up", "down"].contains(health) ? health : "odd" }
         page.cell("health") { page in
@@ -180,8 +179,8 @@ enum PageTables {
     }
 
     /// - Parameters:
-    ///   - isLast: without it, clients get errors: whoever takes it away is told.
-    ///   - canChange: without a majority nothing is agreed on. The buttons stay, since an election takes a moment.
+    ///   - isLast: this is the backend's last usable server, so the dialog warns before taking it away.
+    ///   - canChange: false without a quorum. The buttons are then disabled, not removed, since elections are brief.
     private static func writeActions(
         _ server: StatusReport.Server, _ name: String, isLast: Bool, canChange: Bool, to page: inout HTMLWriter
     ) {
@@ -199,7 +198,7 @@ enum PageTables {
         page.cell("state", "acts-state") { page in
             if server.admin != "ready" { page.mark(server.admin, "odd") }
             if server.isBackup { page.element("small", "backup") }
-            // The script finds it again by its id when a mark comes to stand before it.
+            // The id lets the script match this element when a badge is inserted before it.
             page.open(
                 "span", ["id": "act-\(name)", "class": "act", "role": "group", "aria-label": "Admin state of \(name)"])
             for (label, verb) in [("Ready", "ready"), ("Drain", "drain"), ("Maint", "maint")] {
@@ -215,9 +214,9 @@ enum PageTables {
         }
     }
 
-    // MARK: - The time line
+    // MARK: - The timeline
 
-    /// What several nodes noted alike within a moment is one line.
+    /// One line of the timeline: an event that one or more nodes logged at about the same time.
     struct Moment {
         var event: StatusEvent
         var nodes: [String]
@@ -241,8 +240,8 @@ enum PageTables {
     }
 
     static func writeEvents(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<h2>What happened <small>latest first, UTC</small></h2><ol class=\"events\">")
-        // The script finds a line again by its id, and several of a kind may share their millisecond.
+        page.raw("<h2>Events <small>latest first, UTC</small></h2><ol class=\"events\">")
+        // The script matches lines by id, so events of one kind in the same millisecond need distinct ids.
         var alike: [String: Int] = [:]
         for moment in moments(report).prefix(StatusPage.eventsMax) {
             let event = moment.event
@@ -274,7 +273,7 @@ enum PageTables {
 }
 
 extension StatusEvent {
-    /// What it is about: each node words a problem with metrics of its own.
+    /// The part of the text by which events are merged. The numbers in a problem's message differ between nodes.
     fileprivate var subject: String {
         switch EventKind(rawValue: kind) {
         case .problem: Problem(.notice, text).what
@@ -285,17 +284,17 @@ extension StatusEvent {
 }
 
 extension StatusReport.Server {
-    /// Nodes that have a view of it don't agree.
+    /// The nodes disagree about the server's health.
     var isSeenDifferently: Bool { Set(views.map(\.health)).subtracting(["unknown"]).count > 1 }
 
-    /// Something other than a verdict of "down" is the matter with it.
+    /// The server needs attention, even if it isn't down.
     fileprivate var isOdd: Bool {
         health != "up" || isSeenDifferently || admin != "ready" || isAside || isSlow
     }
 }
 
 extension StatusReport.Backend {
-    /// Those that are down stand first. The others keep their places, so that no row leaves whoever has just changed it.
+    /// Servers that are down come first. The rest keep their order, so that a row doesn't jump after an admin action.
     fileprivate var worstFirst: [StatusReport.Server] {
         servers.filter { $0.health == "down" } + servers.filter { $0.health != "down" }
     }

@@ -1,25 +1,25 @@
-// PageWay: the picture on top of the page: the way of requests from clients over the VIP and its node to backends and servers, with traffic
-// and errors on the lines. A tree of lists, which style draws from left to right, and on a phone from top to bottom.
+// PageWay: the request flow diagram at the top of the status page: clients, VIP, nodes, backends and servers, with
+// traffic and errors on the edges. It is a tree of lists, which the CSS draws left to right, or top down on a phone.
 
 import Proxy
 import NodeBase
 
 enum PageWay {
-    /// What is shown at most; the tables have the rest.
+    /// Limits of the diagram. The tables show the rest.
     private static let backendsMax = 8
     private static let serversMax = 6
 
-    /// What runs along a line.
+    /// The traffic on one edge.
     private struct Flow {
         var perSecond: Double
-        /// In the last ten to twenty seconds, 0 to 1.
+        /// The error rate in the last ten to twenty seconds, 0 to 1.
         var failed: Double?
-        /// Nothing can come through.
+        /// No traffic can pass.
         var isCut = false
     }
 
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<section class=\"way\" aria-label=\"The way of requests\">")
+        page.raw("<section class=\"way\" aria-label=\"Request flow\">")
         hop("Clients", "\(report.work[.connections]) connected", "", to: &page)
         let total = Flow(perSecond: report.work.requestsPerSecond, failed: report.work.failedShare(seconds: 16))
         if report.vips.isEmpty {
@@ -35,10 +35,10 @@ enum PageWay {
             write(Flow(perSecond: total.perSecond, failed: total.failed, isCut: isCut), to: &page)
             let state =
                 owner == nil
-                ? ": \(report.vips[0].missingOwner(hasQuorum: report.quorum))"
+                ? " owner: \(report.vips[0].missingOwner(hasQuorum: report.quorum))"
                 : (strayed ?? platforms.first).map { ", \($0.text)" } ?? ""
             hop(report.vips.map(\.host).listed(atMost: 2), "VIP\(state)", isCut ? "bad" : "", to: &page)
-            // Without an owner, what could be reached is shown behind the leader, or this node.
+            // Without an owner, the backends are drawn behind the leader, or else behind this node.
             let shown = owner ?? report.leader ?? report.node
             list(report.nodes.filter { $0.id == shown }, to: &page) { node, page in
                 writeNode(
@@ -81,7 +81,7 @@ enum PageWay {
 
     // MARK: Nodes
 
-    /// - Parameter others: that could take its place; nil: each node has clients of its own, and backends are shown behind this one.
+    /// - Parameter others: the standby nodes; nil without a VIP, where the backends are drawn behind the local node.
     private static func writeNode(
         _ node: StatusReport.Peer, _ report: StatusReport, isOwner: Bool, others: [StatusReport.Peer]? = nil,
         to page: inout HTMLWriter
@@ -92,7 +92,7 @@ enum PageWay {
         if isOwner, others != nil { flow.failed = report.work.failedShare(seconds: 16) }
         write(flow, to: &page)
         page.raw("<div class=\"nodes\">")
-        write(node, others == nil ? "serves" : isOwner ? "has the VIP" : nil, isOwner ? "owner" : "", to: &page)
+        write(node, others == nil ? "serving" : isOwner ? "owns the VIP" : nil, isOwner ? "owner" : "", to: &page)
         page.raw("<div class=\"others\">")
         for other in others ?? [] { write(other, nil, other.alive && other.unfit.isEmpty ? "spare" : "", to: &page) }
         page.raw("</div></div>")
@@ -100,19 +100,19 @@ enum PageWay {
         page.close("li")
     }
 
-    /// - Parameter state: of one that works; nil: it stands by.
+    /// - Parameter state: the label of an active node; nil for a standby.
     private static func write(
         _ node: StatusReport.Peer, _ state: String?, _ kind: String, to page: inout HTMLWriter
     ) {
         let mark = !node.alive ? "bad" : node.unfit.isEmpty ? "" : "odd"
-        let what = !node.alive ? "silent" : state ?? (node.unfit.isEmpty ? "stands by" : "unfit")
+        let what = !node.alive ? "unreachable" : state ?? (node.unfit.isEmpty ? "standby" : "unfit")
         hop(node.id, what, "\(mark) \(kind)", "node-\(node.id)", to: &page)
     }
 
     // MARK: Backends
 
     private static func writeBackends(_ report: StatusReport, isReached: Bool, to page: inout HTMLWriter) {
-        // What needs a look isn't what is left out.
+        // Sorted so that backends with problems aren't the ones that are omitted.
         let sorted = report.worstFirst
         page.raw("<ul>")
         for backend in sorted.prefix(backendsMax) {
@@ -121,13 +121,14 @@ enum PageWay {
             let rate = backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
             write(Flow(perSecond: rate, failed: backend.lately.failedShare, isCut: !isReached), to: &page)
             let serving =
-                backend.serving == backend.servers.count ? "" : "\(backend.serving) of \(backend.servers.count) serve"
+                backend.serving == backend.servers.count ? "" : "\(backend.serving) of \(backend.servers.count) usable"
             hop(backend.name, serving, kind, "backend-\(backend.name)", to: &page)
             writeServers(backend, isReached: isReached, to: &page)
             page.close("li")
         }
         if sorted.count > backendsMax {
-            page.element("li", "and \(sorted.count - backendsMax) more backends", ["class": "more soft"])
+            page.element(
+                "li", "and \(StatusText.count(sorted.count - backendsMax, "more backend"))", ["class": "more soft"])
         }
         page.raw("</ul>")
     }
@@ -149,12 +150,12 @@ enum PageWay {
         if sorted.count > serversMax {
             let rest = sorted.dropFirst(serversMax)
             let areWell = rest.allSatisfy { $0.kind.isEmpty }
-            page.element("li", "and \(rest.count) more\(areWell ? ", all well" : "")", ["class": "more soft"])
+            page.element("li", "and \(rest.count) more\(areWell ? ", all healthy" : "")", ["class": "more soft"])
         }
         page.raw("</ul>")
     }
 
-    /// In a word or two: the row in the table has the rest.
+    /// A short label for the server. Its table row has the details.
     private static func state(of server: StatusReport.Server) -> String {
         if server.admin != "ready" { return server.admin }
         if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.health }
@@ -164,7 +165,7 @@ enum PageWay {
     }
 }
 
-/// How picture and tables mark what they show: `bad`, `odd`, or not at all.
+/// `mark` is the CSS class for the diagram and the tables: `bad`, `odd` (a warning), or empty.
 extension StatusReport.Server {
     var mark: String {
         if admin != "ready" { return "" }
@@ -174,7 +175,7 @@ extension StatusReport.Server {
 }
 
 extension StatusReport {
-    /// Backends that need a look come first.
+    /// The backends, those with problems first.
     var worstFirst: [Backend] {
         let marked = backends.map { ($0, $0.mark) }
         return ["bad", "odd", ""].flatMap { mark in marked.lazy.filter { $0.1 == mark }.map(\.0) }

@@ -1,5 +1,5 @@
-// ProcessMetrics: what this process costs the machine, and what it gets. Asked of the kernel without touching a disk, so that the
-// control thread may do it.
+// ProcessMetrics: this process's memory and CPU usage, and its CPU limit. Reading them touches no disk, so the control
+// thread may do it.
 
 import Glibc
 
@@ -8,11 +8,11 @@ package struct ProcessMetrics: Sendable, Equatable {
     var residentBytesMax: UInt64 = 0
     /// User and system time of all threads.
     package var cpuSeconds: Double = 0
-    /// Processors that it may use: its limit, or all that the machine has.
+    /// The CPUs that the process may use: its cgroup limit, or all CPUs of the machine.
     var cpuLimit: Double = 0
-    /// How often the kernel made it stand still at that limit; grows as long as the limit's group stays.
+    /// How often the kernel throttled the process at that limit, counted over the cgroup's lifetime.
     var cpuStandstills = 0
-    /// The part of the machine's time that its host took of late, 0 to 1.
+    /// Recent steal time as a fraction, 0 to 1.
     var cpuStolen: Double = 0
 
     /// - Parameter processor: what ProcessorLimit found.

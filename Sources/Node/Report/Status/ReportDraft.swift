@@ -1,7 +1,7 @@
-// ReportDraft: a report without what grows with the number of servers, and what the rest is made from.
+// ReportDraft: a partial status report, with the inputs for the parts that grow with the number of servers.
 //
-// The control thread takes one in next to no time: it shares its values and makes no text. The reporter completes it on its
-// own thread (see Reporter), where nobody waits for a heartbeat.
+// A draft is cheap for the control thread to create: it shares copy-on-write values and renders no text. The reporter
+// completes it on its own thread (see Reporter), where the work can't delay a heartbeat.
 
 package import Gossip
 package import Proxy
@@ -9,10 +9,10 @@ package import NodeCertificates
 package import NodeConfiguration
 
 package struct ReportDraft: Sendable {
-    /// Of certificates, for each frontend.
+    /// The maximum number of certificate names listed per frontend.
     private static let namesMax = 20
 
-    /// Complete but for each backend's servers and queue, the traffic and the certificates.
+    /// Complete except for each backend's servers and queue, the traffic and the certificates.
     var report: StatusReport
     let now: Instant
     /// The time of day, milliseconds since 1970.
@@ -24,7 +24,7 @@ package struct ReportDraft: Sendable {
     let checks: Prober.Views
     /// The certificates that the cluster has agreed on.
     var agreed: AgreedState
-    /// What may be wrong.
+    /// The facts from which problems are derived.
     var situation: Situation
 
     package init(
@@ -39,9 +39,9 @@ package struct ReportDraft: Sendable {
 
     /// The whole report.
     /// - Parameters:
-    ///   - metrics: of this node's data plane.
-    ///   - work: all nodes' work with the servers.
-    ///   - certificates: what is wrong with them.
+    ///   - metrics: the metrics of this node's data plane.
+    ///   - work: all nodes' per-server metrics.
+    ///   - certificates: the evaluation of the certificates.
     func complete(_ metrics: Metrics, _ work: ClusterMetrics, _ certificates: CertificateFact) -> StatusReport {
         var whole = report
         let nodes = configuration.nodes.map(\.id)
@@ -71,7 +71,7 @@ package struct ReportDraft: Sendable {
         from server: ActiveServer, of backend: Configuration.Backend, _ metrics: ServerMetrics,
         _ work: StatusReport.ServerWork, nodes: [String], silent: Set<String>
     ) -> StatusReport.Server {
-        // What a node saw before it fell silent is no view of now.
+        // The last view of an unreachable node is stale, so it is shown as unknown.
         let views = nodes.enumerated().filter { !$0.element.isEmpty }.map { index, node in
             let view = silent.contains(node) ? nil : core.view(of: server.id, by: MemberID(index))
             return StatusReport.View(node: node, health: (view?.health ?? .unknown).rawValue)
@@ -94,8 +94,8 @@ package struct ReportDraft: Sendable {
         return shown
     }
 
-    /// The agreed verdict's reason, and this node's own where its check says otherwise; without a verdict, why this node has
-    /// nothing to say.
+    /// The reason for the agreed health, plus this node's own if its check disagrees. Without an agreed health, the
+    /// reason why this node has no result yet.
     private func reason(of server: ActiveServer, _ check: ProbeView?) -> String {
         guard let check, !check.reason.isEmpty else {
             return server.reason.isEmpty ? "not checked yet" : server.reason

@@ -1,7 +1,7 @@
 // StatusCSV: this node's metrics in the columns of haproxy's `/stats;csv`, for the checks and exporters that read those.
 //
-// Columns are found by name or place, so all of them are there, in haproxy's order; those that mean nothing here stay
-// empty. As with haproxy the metrics are this process's own. RFC 4180 quoting.
+// Consumers find columns by name or position, so all columns are present in haproxy's order, and those that don't apply
+// stay empty. As in haproxy, the metrics cover only this process. RFC 4180 quoting.
 
 import NodeBase
 
@@ -17,14 +17,14 @@ enum StatusCSV {
         "check_fall", "check_health", "agent_rise", "agent_fall", "agent_health", "addr", "cookie", "mode",
     ]
 
-    /// What a row is about, in haproxy's numbers.
+    /// The values of haproxy's `type` column.
     private enum Kind: Int { case frontend, backend, server }
 
     static func text(_ report: StatusReport) -> [UInt8] {
         var text = Array("# \(columns.joined(separator: ",")),\n".utf8)
         let frontends = report.traffic.frontends
         for (index, frontend) in frontends.enumerated() {
-            // What is counted for all frontends together is that of a frontend only when there is just one.
+            // Counters that are kept only for the whole node can be attributed to a frontend only if there is just one.
             var values = frontends.count == 1 ? cells(MetricTables.traffic, of: report.traffic.totals) : [:]
             values.merge(cells(MetricTables.frontend, of: frontend)) { _, own in own }
             values["mode"] = frontend.mode
@@ -64,7 +64,7 @@ enum StatusCSV {
         text.append(UInt8(ascii: "\n"))
     }
 
-    /// Metrics by their columns.
+    /// The metrics' values by column name.
     private static func cells<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) -> [String: String] {
         sums(metrics, of: [subject])
     }

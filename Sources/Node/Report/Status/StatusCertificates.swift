@@ -1,4 +1,4 @@
-// StatusCertificates: the certificates that clients meet, and those that are ordered, in `/status`, `/metrics` and on the page.
+// StatusCertificates: served and ordered certificates in `/status`, in `/metrics` and on the status page.
 
 import Gossip
 import Proxy
@@ -6,7 +6,7 @@ import NodeBase
 import NodeCertificates
 
 extension TLSCertificate {
-    /// Until it expires; negative afterwards.
+    /// Seconds until the certificate expires; negative afterwards.
     var secondsLeft: Int { validUntil - Int(System.wallMilliseconds() / 1_000) }
 
     func write(to writer: inout JSONWriter) {
@@ -23,7 +23,7 @@ extension TLSCertificate {
 
 extension SitePlan {
 
-    /// For people: `renews 2027-01-30`.
+    /// The order's state for display: `renews 2027-01-30`.
     var text: String {
         if failures > 0 { return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC" }
         if isUnderWay || certificate == nil { return "is being ordered" }
@@ -47,7 +47,7 @@ extension SitePlan {
 
 enum StatusCertificates {
     static func write(_ report: StatusReport, to writer: inout MetricsWriter) {
-        // A name may have a certificate for each kind of key: the first that ends counts.
+        // A name may have one certificate per key type. The earliest expiry counts.
         var ends: [String: TLSCertificate] = [:]
         for certificate in report.certificates {
             for name in certificate.names where (ends[name]?.validUntil ?? .max) > certificate.validUntil {
@@ -59,12 +59,12 @@ enum StatusCertificates {
         for (name, certificate) in sorted { writer.sample(certificate.secondsLeft, ["name": name]) }
         writer.family(
             "certificate_due", .gauge,
-            "1 when it should be renewed: 21 days before its end, or in the last quarter of a shorter life.")
+            "1 when renewal is due: 21 days before expiry, or in the last quarter of a shorter lifetime.")
         let now = Int(System.wallMilliseconds() / 1_000)
         for (name, certificate) in sorted { writer.sample(certificate.isDue(now: now), ["name": name]) }
         writer.family(
             "certificate_order_failures", .gauge,
-            "Attempts in a row to get a certificate for that name that failed; 0 after one that didn't.")
+            "Consecutive failed orders of a certificate for that name; 0 after a success.")
         for order in report.orders { writer.sample(order.failures, ["name": order.site.names[0]]) }
     }
 

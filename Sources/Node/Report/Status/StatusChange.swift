@@ -9,7 +9,7 @@ extension StatusReport {
         }
 
         package var phase: Phase
-        /// When it began, in milliseconds since 1970.
+        /// When the change began, in milliseconds since 1970.
         package var atMs: Int64
         /// The node that coordinates it.
         package var node: String

@@ -1,26 +1,26 @@
-// StatusCommand: `triad status` and what all client commands share: their options and their one-line failures.
+// StatusCommand: `triad status`, and the URL option, HTTP client and status request that other commands share.
 
 import Proxy
 package import NodeBase
 
 package enum StatusCommand {
     package static let urlOption = Subcommand.Option.value(
-        "url", "URL", "the status port of any node (\(StatusURL.standard))", variable: "TRIAD_URL")
+        "url", "URL", "connects to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
 
     package static let command = Subcommand(
         name: "status", summary: "shows one node's view of the cluster",
         options: [urlOption, .flag("json", "prints the status as JSON")],
         details: [
-            "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… where reading needs them. Without a port: 8084.",
-            "Lines that begin with `!` say what is wrong, the worst first. Servers have the metrics of all nodes; FAILED is the part of the",
-            "last minute's requests that got status 500 and above, or no answer.",
-            "VIEWS has a sign for each node, in the nodes' order: + up, - down, ~ asks to be drained, ? unknown.",
+            "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… if the status needs a password. The default port is 8084.",
+            "Lines that begin with `!` are problems, the most severe first. Server metrics are totals over all nodes.",
+            "FAILED is the percentage of the last minute's requests that got status 500 and above, or no response.",
+            "VIEWS shows each node's own health check result, in node order: + up, - down, ~ drain, ? unknown.",
         ],
         run: { (arguments) throws(UsageProblem) in
             return run(try client(arguments), asJSON: arguments.has("json"))
         })
 
-    /// For reading. This machine's own node shows everything to whoever may read its admin token; another one to whoever names it.
+    /// A client for reading. It sends the admin token only to a loopback address, or if `--token-file` is given.
     static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageProblem) -> HTTPClient {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         let isOwn = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
@@ -49,12 +49,13 @@ package enum StatusCommand {
     package static func fetch(_ client: HTTPClient) throws(HTTPProblem) -> (StatusReport, [UInt8]) {
         let answer = try client.send("/status")
         guard answer.status == 200 else {
-            let hint = answer.status == 401 ? " (put them into the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
+            let hint =
+                answer.status == 401 ? " (put the user and password in the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
             throw HTTPProblem(
                 description: "\(client.url.text) answered \(answer.status): \(firstLine(answer.text))\(hint)")
         }
         guard let report = StatusReport(json: answer.body) else {
-            throw HTTPProblem(description: "what \(client.url.text) answered isn't a node's status")
+            throw HTTPProblem(description: "the response from \(client.url.text) isn't a node's status")
         }
         return (report, answer.body)
     }

@@ -29,18 +29,18 @@ struct StatusConnection {
 
     enum Phase: Equatable {
         case reading
-        /// Its token or password is looked at later, since others from there were wrong.
+        /// Authentication is delayed, because the source recently sent wrong credentials.
         case waitingForTurn(StatusRequest, since: UInt64)
         /// The head is authenticated, and another upload is in progress.
         case waitingToUpload(StatusRequest, since: UInt64)
         case uploading(StatusRequest)
         case waitingForView(StatusView)
-        /// It is being made.
+        /// The reporter is rendering the view.
         case takenView(StatusView)
         case waitingForAnswer
         case writing
         case streaming
-        /// A page that is shown live.
+        /// The client receives the live page's updates.
         case watching
         case lingering
     }
@@ -48,7 +48,7 @@ struct StatusConnection {
     var generation: UInt32 = 0
     /// -1: the slot is free.
     var channel = Channel.none
-    /// Whose places it counts among: an address, or a network of IPv6.
+    /// The source whose slots this connection counts toward: an IPv4 address or an IPv6 /64.
     var source = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
     var origin: RequestOrigin?
     /// The client has closed its side of the connection.
@@ -58,27 +58,27 @@ struct StatusConnection {
     var phase = Phase.reading
     var input: [UInt8] = []
     var output: [UInt8] = []
-    /// Follows `output`. Shared with all who get the same answer, which has a number.
+    /// Sent after `output`. Shared by all clients that get the same response, which `answer` identifies.
     var body: [UInt8] = []
     var answer = 0
-    /// Of both.
+    /// Bytes sent of `output` and `body` together.
     var sent = 0
     var keepsAlive = false
     var omitsBody = false
-    /// Of an event stream: clients' paths and addresses, too.
+    /// For an event stream: events include clients' paths and addresses.
     var seesClients = false
     var toldToContinue = false
     /// The digest of an upload so far. Hashing it at the end would delay the heartbeats.
     var uploadDigest = SHA256()
     var refused = false
-    /// A request isn't looked for before the input has that many bytes; below it, `searched` were in vain.
+    /// Parsing waits until the input has this many bytes. The first `searched` bytes contain no end of a head.
     var neededBytes = 1
     var searched = 0
-    /// Bytes read only to be forgotten.
+    /// Bytes that were read and discarded.
     var forgotten = 0
-    /// It stopped in the middle for the sake of others.
+    /// The connection yielded to others with work left to do.
     var goesOn = false
-    /// Its TLS handshake isn't complete.
+    /// The TLS handshake is in progress.
     var isShaking = false
     var deadlineNs: UInt64 = .max
 
@@ -104,7 +104,7 @@ struct StatusConnection {
     var unsent: Int { output.count + body.count - sent }
     var isIdle: Bool { isOpen && phase == .reading && input.isEmpty && !isShaking }
 
-    /// It waits for something that is being made, or done.
+    /// The request is being uploaded or processed.
     fileprivate var isServed: Bool {
         switch phase {
         case .uploading, .waitingForView, .takenView, .waitingForAnswer: true
@@ -114,7 +114,7 @@ struct StatusConnection {
 }
 
 extension [StatusConnection] {
-    /// Whose place of this kind a newcomer gets when all are taken; nil: nobody's.
+    /// The slot in `pool` to evict for a new client when all are taken; nil if none may be evicted.
     func whoGivesWay(to source: SocketAddress, in pool: StatusConnection.Pool) -> Int? {
         var places: [SocketAddress: Int] = [:]
         for client in self where client.isOpen { places[client.source, default: 0] += 1 }
@@ -122,7 +122,7 @@ extension [StatusConnection] {
         let others = indices.filter { slot in
             let client = self[slot]
             guard client.isOpen, client.pool == pool, !client.isServed else { return false }
-            // Whose request was taken gives way only to a source that has clearly less.
+            // A client whose request was accepted is evicted only for a source with clearly fewer connections.
             return client.phase == .reading || places[client.source, default: 0] > own
         }
         return others.max { rank($0, places) < rank($1, places) }
@@ -138,6 +138,6 @@ extension [StatusConnection] {
 }
 
 extension SocketAddress {
-    /// Who a client is to the status port. An IPv6 client has at least a /64 to choose addresses from.
+    /// The client's identity for the status port's limits. An IPv6 client can choose from at least a /64.
     var source: SocketAddress { SocketAddress(high: high, low: 0, port: 0, isIPv6: isIPv6) }
 }

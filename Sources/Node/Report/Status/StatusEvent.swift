@@ -1,4 +1,4 @@
-// StatusEvent: something that happened on a node, as reports and streams tell it.
+// StatusEvent: one entry of a node's event log, as it appears in reports and streams.
 
 import NodeBase
 

@@ -1,21 +1,21 @@
-// StatusGuesses: wrong admin tokens and passwords, by where they came from: how long the next ones wait, and what the log says. Pure.
+// StatusGuesses: throttles and logs wrong admin tokens and passwords per source. Pure.
 //
-// A source that was wrong gets one try looked at after the other, with a pause in between that grows with each wrong one. The pause
-// is the source's, however many connections it has. A right token from there, of an operator behind the same router, waits in the
-// same row: for no more than the places of the port times `pauseNsMax`, which is 3 seconds. Rejected: locking a source out, which
-// would give whoever guesses a way to keep operators away.
+// After a failure, a source's attempts are checked one at a time, with a delay that grows with each failure. The delay
+// applies to the source, however many connections it has. A correct token from the same source, such as an operator's
+// behind the same NAT, waits in the same queue: at most the port's slots times `pauseNsMax`, which is 3 seconds.
+// Rejected: locking a source out, which would let an attacker lock out operators.
 
 import Proxy
 
 struct StatusGuesses {
     enum Limit {
-        /// What each wrong one adds to the pause.
+        /// Each failure adds this to the delay.
         static let stepNs: UInt64 = 1_000_000
         static let pauseNsMax: UInt64 = 40_000_000
-        /// A source without another wrong one for so long is forgotten.
+        /// A source is forgotten after this long without a failure.
         static let memoryNs: UInt64 = 600_000_000_000
         static let sources = 1024
-        /// Between two events.
+        /// The minimum interval between two `denied` events.
         static let silenceNs: UInt64 = 60_000_000_000
     }
 
@@ -28,10 +28,10 @@ struct StatusGuesses {
 
     private var sources: [SocketAddress: Source] = [:]
     private var nextNewsNs: UInt64 = 0
-    /// Since the start.
+    /// Failures since the process started.
     private(set) var count: UInt64 = 0
 
-    /// When the next try from there is looked at; past or 0: at once.
+    /// The earliest time at which the source's next attempt is checked; 0 or a past time: immediately.
     func turnNs(of source: SocketAddress) -> UInt64 { sources[source]?.turnNs ?? 0 }
 
     mutating func note(wrongOneFrom address: SocketAddress, now: UInt64) {
@@ -46,14 +46,15 @@ struct StatusGuesses {
         sources[address] = source
     }
 
-    /// Those that were wrong long ago; if there are none, the one that was silent for longest.
+    /// Drops expired sources. If the table is still full, drops the source whose last failure is the oldest.
     private mutating func forget(now: UInt64) {
         sources = sources.filter { $0.value.lastNs +| Limit.memoryNs >= now }
         guard sources.count >= Limit.sources else { return }
         if let oldest = sources.min(by: { $0.value.lastNs < $1.value.lastNs }) { sources[oldest.key] = nil }
     }
 
-    /// What to log: the first wrong one at once, and what came since then once a minute.
+    /// The message to log: for the first failure immediately, then a summary at most once a minute. StatusPrivacy cuts
+    /// it at " from ", so the address must come after that word.
     mutating func takeNews(now: UInt64) -> String? {
         guard now >= nextNewsNs else { return nil }
         let untold = sources.filter { $0.value.untold > 0 }
@@ -63,7 +64,7 @@ struct StatusGuesses {
         let sum = untold.values.reduce(0) { $0 + $1.untold }
         let others = untold.count > 1 ? " and \(untold.count - 1) more" : ""
         return
-            "\(sum == 1 ? "a wrong admin token or password" : "\(sum) wrong admin tokens or passwords") came to the status "
-            + "port from \(worst.key.host)\(others): somebody guesses, or a program there has an old one"
+            "the status port received \(sum == 1 ? "a wrong admin token or password" : "\(sum) wrong admin tokens or passwords") "
+            + "from \(worst.key.host)\(others): someone is guessing, or a client there uses outdated credentials"
     }
 }

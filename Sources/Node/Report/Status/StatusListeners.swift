@@ -1,4 +1,4 @@
-// StatusListeners: the listening sockets of the status port, on the control thread's reactor. They come and go while the node runs.
+// StatusListeners: the status port's listening sockets, on the control thread's reactor. They can change at run time.
 
 import CLinux
 import Glibc
@@ -9,7 +9,7 @@ package struct StatusListeners: ~Copyable {
     /// Listening stops this long when the process is out of descriptors.
     private static let pauseNs: UInt64 = 200_000_000
 
-    /// Of their tokens, whose slots are their descriptors.
+    /// The kind of the listeners' reactor tokens. A token's slot is the descriptor.
     let kind: UInt8
     private var open: [(address: SocketAddress, descriptor: Int32)] = []
     private(set) var pausedUntilNs: UInt64?
@@ -23,11 +23,11 @@ package struct StatusListeners: ~Copyable {
     /// For tests, which bind port 0.
     var ports: [UInt16] { open.map { System.localPort($0.descriptor) } }
 
-    /// An event may be of one that was closed in the same turn.
+    /// Whether the listener is still open. An event may belong to one that was closed in the same loop iteration.
     func has(_ descriptor: Int32) -> Bool { open.contains { $0.descriptor == descriptor } }
 
-    /// Listens at these addresses and no others; accepted connections go on. Port 0 takes any free port.
-    /// - Returns: for each that it can't have, a sentence that names it and what is wrong.
+    /// Listens on exactly these addresses. Accepted connections aren't affected. Port 0 picks any free port.
+    /// - Returns: a problem for each address that can't be bound.
     package mutating func listen(at wanted: [SocketAddress], reactor: borrowing Reactor) -> [StatusProblem] {
         for listener in open where !wanted.contains(listener.address) {
             reactor.unregister(listener.descriptor)
@@ -71,12 +71,12 @@ package struct StatusListeners: ~Copyable {
         for listener in open { reactor.unregister(listener.descriptor) }
     }
 
-    /// When the pause is over.
+    /// Resumes accepting if the pause has ended.
     mutating func resume(now: UInt64, reactor: borrowing Reactor) {
         guard let until = pausedUntilNs, until <= now else { return }
         pausedUntilNs = nil
         for listener in open {
-            // A failure here would be a lost listener; the next pause's end tries again.
+            // On failure, pause again and retry, so that the listener isn't lost.
             do { try register(listener.descriptor, reactor: reactor) } catch { pausedUntilNs = now + Self.pauseNs }
         }
     }

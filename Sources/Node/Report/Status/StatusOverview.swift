@@ -1,10 +1,10 @@
-// StatusOverview: the parts of a report that are about all nodes' work: what each node last said, added up, and how old
-// it is. Their JSON, too; names are a promise (see StatusReport), and those of counted things are the same as for one node.
+// StatusOverview: the cluster-wide parts of a report and their JSON: each node's latest metrics, their sums and their
+// age. Field names are stable (see StatusReport), and counters have the same names as for a single node.
 
 import NodeBase
 
 extension StatusReport {
-    /// What a node last said of its own work.
+    /// The latest metrics that a node sent about itself.
     package struct PeerSample: Sendable, Equatable {
         var ageMs: Int
         var metrics: NodeRow
@@ -12,7 +12,7 @@ extension StatusReport {
         var errorsPerSecond: Double
     }
 
-    /// What a node last said of its work with one server.
+    /// The latest metrics that a node sent about one server.
     struct ServerSample: Sendable, Equatable {
         var node: String
         var ageMs: Int
@@ -20,12 +20,12 @@ extension StatusReport {
         var requestsPerSecond: Double
     }
 
-    /// All nodes' work with one server. Counters since each node's start; of nodes that fell silent, up to their last word.
+    /// One server's totals over all nodes. Counters run from each node's start; unreachable nodes add their last values.
     package struct ServerWork: Sendable, Equatable {
         var metrics = ServerRow()
         var requestsPerSecond = 0.0
         var errorsPerSecond = 0.0
-        /// How long its answers took in the last ten to twenty seconds; nil when there were none.
+        /// Response time percentiles for the last ten to twenty seconds; nil without responses.
         var p50Seconds: Double?
         var p99Seconds: Double?
         /// In the last ten to twenty seconds, and in the last minute.
@@ -38,18 +38,18 @@ extension StatusReport {
         package subscript(place: ServerPlace) -> UInt64 { metrics[place] }
     }
 
-    /// All nodes' work together.
+    /// Traffic totals over all nodes.
     package struct ClusterWork: Sendable, Equatable {
         var metrics = NodeRow()
         var requestsPerSecond = 0.0
         var errorsPerSecond = 0.0
-        /// Of the oldest word that is in it; nil when a node that is alive has said nothing yet.
+        /// The age of the oldest row in the totals; nil if a reachable node hasn't sent one yet.
         var ageMs: Int?
         var trace = Trace()
 
         subscript(place: NodePlace) -> UInt64 { metrics[place] }
 
-        /// The part of the requests that got errors, as clients saw it; nil when there were none.
+        /// The error rate that clients saw in the last `seconds`; nil without requests.
         func failedShare(seconds: Double) -> Double? {
             let samples = Int(seconds * 1000 / ClusterMetrics.samplePeriod.milliseconds)
             let requests = trace.requests.suffix(samples).reduce(0, +)
@@ -59,7 +59,7 @@ extension StatusReport {
 }
 
 extension StatusReport.PeerSample {
-    /// Named as in `traffic`, with the rates behind what they are rates of.
+    /// The fields, named as in `traffic`. Each rate follows its counter.
     private static let counted: [Metric<Self>] =
         NodeRow.metrics(MetricTables.traffic, named: \.json).flatMap { told -> [Metric<Self>] in
             let count = Metric<Self>(told.kind, told.json) { told.value($0.metrics) }
@@ -125,10 +125,10 @@ extension StatusReport.Backend {
         for id in ids { if let place = servers.firstIndex(where: { $0.id == id }) { servers[place].isSlow = true } }
     }
 
-    /// What became of its requests lately, as clients saw it.
+    /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.
     var lately: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.lately)).felt }
 
-    /// The same for the last minute.
+    /// The backend's outcomes in the last minute, as clients saw them.
     var minute: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.minute)).felt }
 }
 

@@ -1,6 +1,6 @@
-// StatusPage: the page at `/` and `/stats`: one self-contained HTML document, made here as a whole. Without JavaScript it
-// loads itself again every two seconds; with it, a stream at `/live` brings a new <main> (see PageScript). Everything
-// that comes from a configuration, a server or a peer is escaped, and the browser is told to run no other script.
+// StatusPage: renders the page at `/` and `/stats` as one self-contained HTML document. Without JavaScript it reloads
+// every two seconds; with it, a stream at `/live` delivers a new <main> (see PageScript). All text from a configuration,
+// a server or a peer is escaped, and the Content-Security-Policy forbids other scripts.
 
 import Gossip
 import Proxy
@@ -11,10 +11,10 @@ enum StatusPage {
     static let serversMax = 200
     static let eventsMax = 60
     static let routesMax = 100
-    /// With fewer servers the browser's own search does.
+    /// The search box appears above this number of servers. Below it, the browser's own search is enough.
     private static let findFrom = 20
 
-    /// The header field that lets exactly our script and style in.
+    /// The header that allows only the page's own script and style.
     static let policy: String = {
         func hash(_ text: String) -> String { "'sha256-\(Base64.encode(SHA256.digest(Array(text.utf8))))'" }
         return "Content-Security-Policy: default-src 'none'; script-src \(hash(PageScript.text)); "
@@ -40,7 +40,7 @@ enum StatusPage {
         return Array(page.html.utf8)
     }
 
-    /// What changes, on one line.
+    /// The <main> element, which is the part that changes, on one line.
     static func main(_ report: StatusReport) -> String {
         var page = HTMLWriter()
         page.open("main", ["data-title": title(report)])
@@ -63,34 +63,34 @@ enum StatusPage {
         PageRevisions.write(report, to: &page)
         PageTables.writeEvents(report, to: &page)
         page.raw("<footer>")
-        page.text("triad \(report.version), this node up \(StatusText.span(report.uptimeSeconds)); ")
+        page.text("Triad \(report.version), this node up \(StatusText.span(report.uptimeSeconds)); ")
         page.raw("<a href=\"status\">JSON</a>, <a href=\"metrics\">metrics</a>, <a href=\"stats;csv\">CSV</a>")
         page.raw("</footer></main>")
         return page.html
     }
 
-    /// Also finds servers that there is no room for.
+    /// The search box. It also finds servers that the page omits.
     private static let find =
         "<section id=\"finder\" class=\"act\"><label>Find servers: name, address, state or reason "
         + "<input id=\"find\" type=\"search\"></label><ul id=\"found\" aria-live=\"polite\"></ul></section>"
 
-    /// Asked before anything is changed.
+    /// The confirmation dialog for admin actions.
     private static let ask = """
         <dialog id="ask" aria-labelledby="ask-title"><form method="dialog"><h2 id="ask-title"></h2><p id="ask-what"></p>
         <label id="ask-weight">Weight, 0 to 256<input name="weight" type="number" min="0" max="256" required></label>
         <label>Admin token<input name="token" type="password" autocomplete="current-password" required></label>
         <p id="ask-problem" role="alert"></p><p class="go"><button value="cancel" formnovalidate>Cancel</button>
-        <button name="go" value="go">Do it</button></p></form></dialog>
+        <button name="go" value="go">Confirm</button></p></form></dialog>
         """
 
     private static func title(_ report: StatusReport) -> String {
         guard let first = report.worst else {
-            return "✓ \(report.cluster): \(report.leader.map { "\($0) leads" } ?? "")"
+            return "✓ \(report.cluster): \(report.leader.map { "leader \($0)" } ?? "")"
         }
         return "\(first.level == .outage ? "✗" : "⚠") \(report.cluster): \(first.what)"
     }
 
-    // MARK: - What is to be seen in five seconds
+    // MARK: - The summary at the top
 
     private static func writeHead(_ report: StatusReport, to page: inout HTMLWriter) {
         page.raw("<header>")
@@ -124,7 +124,7 @@ enum StatusPage {
 
     private static func write(_ problem: Problem, in tag: String, to page: inout HTMLWriter) {
         page.element(tag, problem.what)
-        // Why, and what to do, each on a line.
+        // The cause and the remedy each get a line.
         for part in problem.why.split(separator: "; ") {
             page.raw(" <span>")
             page.sentence(String(part))
@@ -132,25 +132,25 @@ enum StatusPage {
         }
     }
 
-    /// Who serves, and how many.
+    /// A summary of the leader, the quorum and the usable servers.
     private static func state(_ report: StatusReport) -> String {
         var parts: [String] = []
         if let leader = report.leader {
-            let span = report.leaderSinceSeconds.map { " for \(StatusText.span($0))" } ?? ""
+            let span = report.leaderSinceSeconds.map { " (for \(StatusText.span($0)))" } ?? ""
             let owned = report.vips.filter { $0.owner == leader }.map(\.host)
-            parts.append("\(leader) leads\(owned.isEmpty ? "" : " and has \(owned.listed)")\(span)")
+            parts.append("\(leader) is the leader\(span)\(owned.isEmpty ? "" : " and owns \(owned.listed)")")
         } else {
             parts.append("no leader")
         }
         if !report.quorum { parts.append("no quorum") }
         let servers = report.backends.flatMap(\.servers)
         let serving = report.backends.reduce(0) { $0 + $1.serving }
-        return (parts + ["\(serving) of \(servers.count) servers serve"]).joined(separator: "; ")
+        return (parts + ["\(serving) of \(StatusText.count(servers.count, "server")) usable"]).joined(separator: "; ")
     }
 
     private static func writeFacts(_ report: StatusReport, to page: inout HTMLWriter) {
         page.raw("<dl class=\"facts\">")
-        if report.forced { fact("FORCED", "owner without a majority", bad: true, to: &page) }
+        if report.forced { fact("FORCED", "owner without a quorum", bad: true, to: &page) }
         let work = report.work
         fact("requests/s, all nodes", rate(work.requestsPerSecond), to: &page) {
             $0.spark(work.trace, "Requests per second")
@@ -160,21 +160,21 @@ enum StatusPage {
             guard work[.errors] + work[.retries] > 0 else { return }
             $0.element(
                 "small",
-                "\(StatusText.short(work[.errors])) without an answer in all, \(StatusText.short(work[.retries])) retries"
+                "total: \(StatusText.short(work[.errors])) without a response, \(StatusText.short(work[.retries])) retried"
             )
         }
         let lately = ServerOutcomes(sum: report.backends.flatMap(\.servers).map(\.work.lately)).latency
-        fact("answers take", lately.percentile(0.5).map(StatusText.latency) ?? "–", to: &page) { page in
+        fact("median response time", lately.percentile(0.5).map(StatusText.latency) ?? "–", to: &page) { page in
             guard let most = lately.percentile(0.99) else { return }
-            page.element("small", "one in a hundred more than \(StatusText.latency(most))")
+            page.element("small", "p99 \(StatusText.latency(most))")
         }
         fact("clients", String(work[.connections]), to: &page) {
-            $0.element("small", "\(work[.inFlight]) requests under way")
+            $0.element("small", "\(StatusText.count(work[.inFlight], "request")) in flight")
         }
         page.raw("</dl>")
     }
 
-    /// What keeps the nodes of one mind, and the VIP with one of them.
+    /// The lease, the agreed state and the fencing mode.
     private static func writeAgreement(_ report: StatusReport, to page: inout HTMLWriter) {
         page.raw("<dl class=\"facts\">")
         writeLease(report, to: &page)
@@ -185,14 +185,14 @@ enum StatusPage {
         page.raw("</dl>")
     }
 
-    /// As the leader says it: how close the lease came to its end in the last second.
+    /// How close the lease came to expiring in the last second, as the leader reports it.
     private static func writeLease(_ report: StatusReport, to page: inout HTMLWriter) {
         guard let word = report.nodes.first(where: { $0.id == report.leader })?.word, word.metrics[.leaseLowMs] > 0
         else { return }
         let (low, whole) = (word.metrics[.leaseLowMs], max(report.leaseMs, 1))
-        fact("lease", "≥ \(low) ms", bad: low * 4 < UInt64(whole), to: &page) {
+        fact("lease", "≥ \(StatusText.age(Int(clamping: low)))", bad: low * 4 < UInt64(whole), to: &page) {
             $0.bar(Double(low) / Double(whole), isLow: low * 4 < UInt64(whole))
-            $0.element("small", "left of \(whole) ms before each renewal")
+            $0.element("small", "left of \(StatusText.age(whole)) before each renewal")
         }
     }
 

@@ -1,18 +1,18 @@
-// StatusPlatforms: where a platform leads a VIP (`vip.platform`), in a report.
+// StatusPlatforms: where a cloud platform routes a VIP (`vip.platform`), in a status report.
 
 import NodeBase
 
 extension StatusReport.VIP {
-    /// As its platform says.
+    /// The VIP's route, as the platform reports it.
     package struct Platform: Sendable, Equatable {
         package enum Place: String, Sendable { case here, elsewhere, nowhere, unknown }
 
         /// `here` is the node whose report this is.
         package var leads: Place
-        /// To whom, in the platform's words.
+        /// The platform's name for the machine that the VIP is routed to.
         var name: String?
         package var sinceSeconds: Double?
-        /// Why the latest call failed, or what keeps the next move from working.
+        /// Why the latest call failed, or why the next move would fail.
         var problem: String?
 
         package init(leads: Place, name: String? = nil, sinceSeconds: Double? = nil, problem: String? = nil) {
@@ -39,25 +39,25 @@ extension StatusReport.VIP.Platform {
             problem: json["problem"].text)
     }
 
-    /// After `leads it`.
+    /// The destination, worded to follow `routes it`.
     package var place: String {
         switch leads {
         case .here: "here"
         case .elsewhere: "to \(name ?? "another machine")"
         case .nowhere: "nowhere"
-        case .unknown: "to a place that it doesn't name"
+        case .unknown: "to an unknown destination"
         }
     }
 
-    /// For people: `led here for 5 min 2 s`.
-    var text: String { "led \(place)" + (sinceSeconds.map { " for \(StatusText.span($0))" } ?? "") }
+    /// For display: `routed here for 5m2s`.
+    var text: String { "routed \(place)" + (sinceSeconds.map { " for \(StatusText.span($0))" } ?? "") }
 }
 
 extension StatusMetrics {
     static func writePlatforms(_ report: StatusReport, to writer: inout MetricsWriter) {
         writer.family(
             "vip_leads_seconds", .gauge,
-            "On the node that has the address: how long the platform has led it there, or has been to lead it here.")
+            "On the VIP's owner: how long the platform has routed the VIP here, or how long the move has been pending.")
         for vip in report.vips where vip.heldHere {
             guard let platform = vip.platform, let seconds = platform.sinceSeconds else { continue }
             writer.sample(seconds, ["address": vip.address, "to": platform.leads.rawValue])

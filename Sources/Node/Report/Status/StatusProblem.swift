@@ -1,4 +1,4 @@
-// StatusProblem: why the status port can't be opened, with what helps.
+// StatusProblem: why the status port can't be opened, with a remedy.
 
 import Glibc
 package import Proxy
@@ -10,10 +10,10 @@ package struct StatusProblem: Error, Equatable, CustomStringConvertible {
         let place = "status port \(address)"
         description =
             switch error.code {
-            case EADDRINUSE: "\(place): the port is in use by another process; choose another as status.port"
+            case EADDRINUSE: "\(place): the port is in use by another process; set status.port to a free port"
             case EADDRNOTAVAIL:
-                "\(place): this machine doesn't have the address; see the node's address or status.address"
-            case EACCES: "\(place): not allowed; ports below 1024 need CAP_NET_BIND_SERVICE"
+                "\(place): this machine doesn't have the address; check the node's address or status.address"
+            case EACCES: "\(place): permission denied; ports below 1024 need CAP_NET_BIND_SERVICE"
             default: "\(place): \(error)"
             }
     }

@@ -1,12 +1,14 @@
-// StatusQueues: what is told of requests for which there is no place at a server, and of full frontends.
+// StatusQueues: reports requests that are queued because all servers are at `maxConnections`, and frontend limits.
 
+import NodeBase
 import Proxy
 
 extension StatusReport.Backend {
-    /// For people; nil when nobody waits.
+    /// The queue's state for display; nil if it is empty.
     var queueText: String? {
         let waiting = queue[.queued]
-        return waiting == 0 ? nil : "\(waiting) waiting for a place, the first for \(queue.longestWaitMs) ms"
+        if waiting == 0 { return nil }
+        return "\(StatusText.count(waiting, "request")) queued, the oldest for \(StatusText.age(queue.longestWaitMs))"
     }
 }
 
@@ -14,7 +16,8 @@ extension StatusMetrics {
     static func writeQueues(_ report: StatusReport, to writer: inout MetricsWriter) {
         writer.families(MetricTables.backend, ofEach: report.backends.map { ($0, ["backend": $0.name]) })
         writer.family(
-            "server_sessions_max", .gauge, "Requests this node may have under way at the server; 0: any number.")
+            "server_sessions_max", .gauge,
+            "Limit on requests in flight from this node to the server; 0 means unlimited.")
         for backend in report.backends {
             for server in backend.servers {
                 writer.sample(server.maxConnections, ["backend": backend.name, "server": server.id])

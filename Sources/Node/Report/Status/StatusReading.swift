@@ -1,12 +1,12 @@
-// StatusReading: makes a report out of the JSON of `/status`, for the commands. Lenient: a field that is missing, as in
-// the answer of another version, becomes empty or zero; what isn't a status at all is nil.
+// StatusReading: parses the JSON of `/status` into a report, for the commands. Missing fields, as in a response from
+// another version, become empty or zero. JSON that isn't a status at all gives nil.
 
 import Proxy
 import NodeBase
 
 extension StatusReport {
     package init?(json bytes: [UInt8]) {
-        // A client takes no longer answer, and one of thousands of servers is longer than any file.
+        // Use the HTTP client's size limit: a status with thousands of servers exceeds the limit for configuration files.
         let parsed = JSON5.parse(bytes, bytesMax: HTTPClient.bodyBytesMax, valuesMax: HTTPClient.bodyBytesMax)
         guard let root = parsed.value, let node = root["node"].text, !root["role"].isMissing else {
             return nil
@@ -90,7 +90,7 @@ extension StatusReport.Peer {
 }
 
 extension StatusReport.Server {
-    /// What commands show of a server's work.
+    /// The server counters that commands show.
     private static let counted: [(String, ServerMetric)] = [
         ("sessions", .sessions), ("requests", .requests), ("retries", .retries), ("errors", .errors),
     ]
@@ -114,7 +114,7 @@ extension StatusReport.Server {
 }
 
 extension Row {
-    /// What a status has of the sums over all nodes.
+    /// Reads the sums over all nodes from a status.
     fileprivate init<Subject>(sums metrics: [Metric<Subject>], in json: JSONValue) {
         self.init()
         for figure in metrics {

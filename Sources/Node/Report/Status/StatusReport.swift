@@ -1,8 +1,8 @@
-// StatusReport: everything one node says about itself and the cluster at one moment, as plain values.
+// StatusReport: a snapshot of everything one node reports about itself and the cluster, as plain values.
 //
-// The control thread begins it when the status server asks, the reporter completes it (ReportDraft); `/status`, `/metrics`,
-// `/ready`, the page and the commands show it. Scripts rely on the names of JSON fields: add, never rename. Nothing here reads
-// a clock or a socket.
+// The control thread starts a report on demand, and the reporter completes it (ReportDraft). `/status`, `/metrics`,
+// `/ready`, the page and the commands display it. Scripts rely on the JSON field names: add, never rename. Nothing here
+// reads a clock or a socket.
 
 package import Proxy
 import NodeBase
@@ -20,16 +20,16 @@ package struct StatusReport: Sendable, Equatable {
     package var term: UInt64
     /// nil while none is known.
     package var leader: String?
-    /// Whether this node is in touch with a majority.
+    /// Whether this node can reach a majority.
     package var quorum: Bool
     package var vips: [VIP] = []
     /// 0 for a node that holds no lease.
     package var leaseRemainingMs: Int = 0
-    /// The least that was left of it before it was renewed, in the last second; 0 without one.
+    /// The minimum remaining lease time in the last second; 0 without a lease.
     var leaseLowMs: Int { nodes.first { $0.id == node }?.word.map { Int(clamping: $0.metrics[.leaseLowMs]) } ?? 0 }
     /// The whole lease, as configured.
     package var leaseMs: Int = 0
-    /// How long the leader has led, as far as this node knows; nil without a leader.
+    /// How long the leader has been in office, as far as this node knows; nil without a leader.
     package var leaderSinceSeconds: Double?
     package var state: State
     /// Every node of the configuration, this one too, by id.
@@ -37,22 +37,22 @@ package struct StatusReport: Sendable, Equatable {
     package var backends: [Backend] = []
     /// Oldest first.
     package var events: [StatusEvent] = []
-    /// Every kind, since this process started.
+    /// A count for every event kind, since this process started.
     package var eventCounts: [EventCount] = []
-    /// Lines of the log that stderr had no room for.
+    /// Log lines dropped because stderr was full.
     package var logLinesDropped: UInt64 = 0
 
-    // Beyond the promised fields.
+    // `writeExtras` writes the following fields.
 
-    /// What keeps the VIP from having two owners now: `gate`, `wait` or `trust`; nil without a VIP.
+    /// The fencing mode in effect: `gate`, `wait` or `trust`; nil without a VIP.
     package var fencing: String?
-    /// This node owns the VIP by an operator's order, without a majority.
+    /// This node owns the VIP without a quorum, because of `triad force-leader`.
     package var forced = false
-    /// What is wrong right now, the worst first; empty when all is well.
+    /// The current problems, the most severe first.
     package var problems: [Problem] = []
-    /// Why no server of a backend answers clients; nil: each that they use has one that does.
+    /// Why no server of some backend responds; nil if every backend in use has a server that does.
     package var unserved: String?
-    /// Checks, names and orders that this node leaves out because they ended their process: `check api/api_1`.
+    /// Health checks, DNS lookups and certificate orders quarantined after crashes: `check api/api_1`.
     package var leftOut: [String] = []
     package var elections = Elections()
     package var gossip = Gossip()
@@ -60,21 +60,21 @@ package struct StatusReport: Sendable, Equatable {
     package var storage = Storage()
     package var commands = EventCommandMetrics()
     package var process = ProcessMetrics()
-    /// The longest turns of its control thread in the last one to two minutes.
+    /// The longest iterations of the control loop in the last one to two minutes.
     package var control = TurnMeter.Turn()
     package var statusPort = StatusPort()
-    /// All nodes' work.
+    /// Traffic totals over all nodes.
     package var work = ClusterWork()
-    /// Events of the other nodes, as they told them. Oldest first.
+    /// The events received from the other nodes, oldest first.
     package var eventsElsewhere: [StatusEvent] = []
-    /// The latest request, response and failed connection of each cause that this node refused or lacked something for. Newest
-    /// first.
+    /// For each cause, the latest request, response or connection that this node refused or lacked resources for.
+    /// Newest first.
     package var refusals: [StatusEvent] = []
-    /// Those that clients may meet.
+    /// The certificates that can be presented to clients.
     var certificates: [TLSCertificate] = []
-    /// Those that the file has the cluster order.
+    /// The certificates that the cluster is configured to order.
     var orders: [SitePlan] = []
-    /// Where this node's configuration stands, and which of the cluster's revisions it is; 0: none of them.
+    /// The path of this node's configuration file, and the cluster revision that it matches; 0: none.
     package var configurationFile = ""
     package var revision = 0
     /// The last changes of the cluster's configuration, the newest last.
@@ -99,9 +99,9 @@ package struct StatusReport: Sendable, Equatable {
         var lastOwner: String?
         /// The address is on this node's interface now.
         package var heldHere: Bool
-        /// How long the owner has had it, as far as this node knows; nil without an owner.
+        /// How long the owner has held the VIP, as far as this node knows; nil without an owner.
         var sinceSeconds: Double?
-        /// Where a platform leads it; nil: there is none, or this node hasn't got the VIP.
+        /// Where a cloud platform routes the VIP; nil without a platform, or if this node doesn't hold the VIP.
         package var platform: Platform?
 
         package init(
@@ -117,7 +117,7 @@ package struct StatusReport: Sendable, Equatable {
         package var index: UInt64
         package var digest: String
         package var configDigest: String
-        /// The wire version of what goes into the log: what every node reads, as far as this one knows.
+        /// The wire version of new log entries: the highest that all nodes are known to read.
         var wireVersion: Int
 
         package init(index: UInt64, digest: String, configDigest: String, wireVersion: Int = 0) {
@@ -127,40 +127,40 @@ package struct StatusReport: Sendable, Equatable {
     }
 
     package struct Peer: Sendable, Equatable {
-        /// What may keep a node from being fit to lead: a VIP's interface has no link, it can't serve clients for another reason, or
-        /// it doesn't reach the gateway or most servers.
+        /// The reasons why a node can be unfit to lead: a VIP's interface has no link, the node can't serve clients for
+        /// another reason, it can't reach the gateway, or it can't reach most servers.
         static let faults = ["link", "clients", "gateway", "servers"]
 
         package var id: String
-        /// Its status page.
+        /// The URL of the node's status page.
         var url: String?
         package var alive: Bool
         /// 0 for this node itself; nil: never since the start.
         package var lastHeardMs: Int?
         var rttMs: Double?
-        /// `unknown` before it was heard.
+        /// `unknown` until the node has been reachable.
         package var role: String
         package var index: UInt64
         var configDigest: String
         /// The sections in which its configuration differs from this node's.
         var configDiffers: [String]
-        /// It still serves connections of a VIP that it gave away in a planned move.
+        /// The node still serves connections of a VIP that it has handed over.
         var draining: Bool
-        /// Whether the kernel's gate stands before the VIP there; nil: not heard, or there is no VIP.
+        /// Whether the node has the gate (nftables rules that expire with the lease); nil if unknown or without a VIP.
         var gate: Bool?
-        /// What keeps it from being fit to lead, of `faults`; empty when nothing does.
+        /// The entries of `faults` that apply to the node.
         var unfit: [String]
-        /// What it last said of its work; nil: nothing yet.
+        /// The node's latest metrics; nil if none have arrived.
         var word: PeerSample?
-        /// The part of its gossip that doesn't get here, 0 to 1; nil: not known yet.
+        /// The packet loss of the node's gossip to this node, 0 to 1; nil: not known yet.
         var loss: Double?
-        /// At the same index it has another state than this node.
+        /// The node has a different state than this node at the same log index.
         var disagrees: Bool
-        /// Of the binary it runs; nil: not told yet, or one too old to tell.
+        /// The version of the node's binary; nil if not received yet, or if that version doesn't send it.
         var version: String?
-        /// The wire version that it speaks; nil: not told since it started.
+        /// The node's wire version; nil if not received since the node started.
         var wireVersion: Int?
-        /// It never owns the VIP.
+        /// The node never owns the VIP.
         var votesOnly = false
 
         package init(
@@ -180,18 +180,18 @@ package struct StatusReport: Sendable, Equatable {
     package struct Backend: Sendable, Equatable {
         package var name: String
         var balance: String
-        /// The name of the cookie that keeps a client with its server.
+        /// The name of the cookie for sticky sessions.
         var stickCookie: String?
         package var servers: [Server]
-        /// Requests that wait at this node for a place at a server.
+        /// This node's queue of requests that wait for a server below `maxConnections`.
         var queue = BackendMetrics()
-        /// Too few servers are up to believe it: all that are ready get requests.
+        /// Panic mode: so few servers are up that health is ignored, and all ready servers get requests.
         var panic: Bool
-        /// How long a server that came up takes to get its whole weight; nil: it has it at once.
+        /// How long a server takes to reach its full weight after coming up; nil: no slow start.
         var slowStartMs: Int?
-        /// nil: no server is set aside for its errors.
+        /// nil: outlier detection is off.
         var outlier: Outlier?
-        /// nil: it isn't scaled.
+        /// nil: autoscaling is off.
         package var autoscale: Autoscale?
 
         package init(
@@ -206,31 +206,31 @@ package struct StatusReport: Sendable, Equatable {
     package struct Server: Sendable, Equatable {
         package var id: String
         package var address: String
-        /// The agreed verdict: `up`, `down`, `drain`, `unknown`.
+        /// The agreed health: `up`, `down`, `drain`, `unknown`.
         package var health: String
         /// `ready`, `drain`, `maint`.
         package var admin: String
         package var weight: Int
         /// Gets requests only while no other server of its backend is usable.
         package var isBackup = false
-        /// Sessions it may have from each node; 0: any number.
+        /// The limit on sessions from each node; 0: unlimited.
         var maxConnections: Int = 0
         var reason: String
-        /// Since the verdict last changed.
+        /// The time since the agreed health last changed.
         var sinceSeconds: Double
         /// Each node's own view, by node id.
         package var views: [View]
-        /// This node's work with it.
+        /// This node's traffic to the server.
         package var metrics = ServerMetrics()
-        /// nil when it is over, or there is none.
+        /// nil unless a slow start is in progress.
         package var slowStart: SlowStart?
-        /// The nodes that set it aside now for errors in a row; nil where none would.
+        /// The nodes that have ejected the server for consecutive errors; nil without outlier detection.
         package var setAsideBy: [String]?
-        /// Of this node's last finished probe; nil before the first.
+        /// The duration of this node's last health check; nil before the first.
         var checkSeconds: Double?
-        /// All nodes' work with it.
+        /// All nodes' traffic to the server.
         package var work = ServerWork()
-        /// It takes much longer than the others of its backend.
+        /// The server responds much more slowly than the others in its backend.
         var isSlow = false
     }
 
@@ -241,7 +241,7 @@ package struct StatusReport: Sendable, Equatable {
 
     /// Counters since this process started.
     package struct Elections: Sendable, Equatable {
-        /// Campaigns this node began.
+        /// Elections that this node started.
         package var campaigns: UInt64
         /// Times this node became leader.
         package var won: UInt64
@@ -288,7 +288,7 @@ package struct StatusReport: Sendable, Equatable {
         package init(reason: String, count: UInt64) { (self.reason, self.count) = (reason, count) }
     }
 
-    /// What this node's data plane did.
+    /// The metrics of this node's data plane.
     package struct Traffic: Sendable, Equatable {
         var totals = Tally<WorkerMetric>()
         var accessLog = AccessLogMetrics()
@@ -298,18 +298,18 @@ package struct StatusReport: Sendable, Equatable {
     package struct Frontend: Sendable, Equatable {
         var name: String
         var address: String
-        /// For what neither a rule nor a route decides; nil: that is redirected, or answered here.
+        /// The default backend; nil if unmatched requests are redirected or answered by Triad itself.
         var backend: String?
         /// `http` or `tcp`.
         var mode = "http"
-        /// What is decided before the routes.
+        /// The rules, which are evaluated before the routes.
         var rules: [Rule] = []
         var routes: [Route] = []
-        /// What becomes of the rest.
+        /// The action for requests that match no rule or route.
         var rest = Rule(asked: "anything", outcome: "")
-        /// That its certificates are for; nil: clients speak clear text.
+        /// The names that the frontend's certificates cover; nil without TLS.
         var certifiedNames: [String]?
-        /// Clients that it may have at this node; 0: any number.
+        /// The limit on client connections at this node; 0: unlimited.
         var maxConnections = 0
         package var metrics = Tally<FrontendMetric>()
     }
@@ -321,11 +321,11 @@ package struct StatusReport: Sendable, Equatable {
         var backend: String
     }
 
-    /// Of this node's, since its start.
+    /// The status port's counters since this process started.
     package struct StatusPort: Sendable, Equatable {
         /// Wrong admin tokens and passwords.
         var denied: UInt64
-        /// Connections that there was no place for.
+        /// Connections rejected because all slots were taken.
         var turnedAway: UInt64
 
         package init(denied: UInt64 = 0, turnedAway: UInt64 = 0) {
@@ -336,7 +336,7 @@ package struct StatusReport: Sendable, Equatable {
     package struct Storage: Sendable, Equatable {
         package var writes: UInt64
         package var failures: UInt64
-        /// Of the last one.
+        /// The duration of the last write.
         package var syncSeconds: Double?
 
         package init(writes: UInt64 = 0, failures: UInt64 = 0, syncSeconds: Double? = nil) {
@@ -355,20 +355,20 @@ extension StatusReport {
             outage: unserved)
     }
 
-    /// What people have to read first; nil: nothing that can't wait is wrong.
+    /// The most severe problem; nil if there are only notices.
     var worst: Problem? { problems.first { $0.level != .notice } }
 
-    /// An operator's change of a server would be agreed on.
+    /// The cluster can commit an operator's change.
     var canChange: Bool { quorum && leader != nil && !forced }
 
-    /// The sentences of those that are as bad.
+    /// The messages of the problems at this level.
     func problems(_ level: Problem.Level) -> [String] { problems.filter { $0.level == level }.map(\.text) }
 
     /// - Parameters:
     ///   - unreachable: why clients can't reach this node, if they can't.
     ///   - outage: why clients get errors, if they do.
     package static func unready(quorum: Bool, unreachable: String?, hasServers: Bool, outage: String?) -> String? {
-        if !quorum { return "no quorum: this node isn't in touch with a majority of the cluster" }
+        if !quorum { return "no quorum: this node can't reach a majority of the cluster" }
         if let unreachable { return unreachable }
         return hasServers ? outage : "no server is configured"
     }
@@ -560,10 +560,10 @@ extension StatusReport.Rule {
     }
 }
 
-/// What became of the commands so far.
+/// The outcomes of the `notify` command since this process started.
 package struct EventCommandMetrics: Sendable, Equatable {
     package var done: UInt64
-    /// Ended with another status than 0, or could not be started.
+    /// Exited with a nonzero status, or could not be started.
     package var failed: UInt64
     /// Killed at the timeout.
     package var killed: UInt64

@@ -1,4 +1,4 @@
-// StatusRevision: one of the last changes of the cluster's configuration, as a status report tells it.
+// StatusRevision: one revision of the cluster's configuration in a status report.
 
 import NodeBase
 
@@ -6,16 +6,16 @@ extension StatusReport {
     package struct Revision: Sendable, Equatable {
         package var number: Int
         package var atMs: Int64
-        /// The node that was asked for it.
+        /// The node that received the request.
         package var node: String
-        /// Who asked, and why.
+        /// The author and the author's note.
         package var from: String
         package var note: String
-        /// What it changed.
+        /// The configuration sections that the revision changed.
         package var sections: [String]
         /// The files that it replaced.
         package var files: [String]
-        /// It is taken back unless it is confirmed.
+        /// The revision will be rolled back unless it is confirmed.
         package var isUnconfirmed = false
 
         package init(

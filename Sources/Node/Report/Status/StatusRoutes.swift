@@ -1,4 +1,4 @@
-// StatusRoutes: which request to the status port gets what. Pure: what needs the runtime is handed back as a route.
+// StatusRoutes: routes the status port's requests and renders its views. Pure: work for the runtime is returned as a route.
 
 import NodeBase
 import NodeConfiguration
@@ -6,20 +6,20 @@ import NodeConfiguration
 /// What to do with a request.
 enum StatusRoute: Sendable, Equatable {
     case reply(StatusResponse)
-    /// Needs a report to be made from.
+    /// A response that is rendered from a report.
     case view(StatusView)
     /// An authorized change for the runtime.
     case change(AdminRequest)
 }
 
-/// What is made from a report.
+/// One rendering of a report.
 package struct StatusView: Sendable, Equatable {
     enum Kind: Sendable {
         case json, ready, metrics, page, csv, events, live
     }
 
     var kind: Kind
-    /// It has what clients asked for and where they are. Without, it is for everybody.
+    /// The view includes clients' paths and addresses. Otherwise it is redacted for anonymous readers.
     var seesClients = false
 
     static let (json, page) = (StatusView(kind: .json), StatusView(kind: .page))
@@ -28,13 +28,13 @@ package struct StatusView: Sendable, Equatable {
         StatusView(kind: .ready), StatusView(kind: .metrics), StatusView(kind: .csv)
     )
 
-    /// It takes no report: a word, or events, which a stream must begin with where the next ones follow.
+    /// The view needs no report. An event stream must also start at once, so that it misses and repeats no event.
     package var isBrief: Bool { kind == .ready || kind == .events }
 
-    /// It goes on until the client leaves.
+    /// The response continues until the client disconnects.
     var isStream: Bool { kind == .events || kind == .live }
 
-    /// Nothing of clients is in the others anyway, and so all their readers share one answer.
+    /// The kinds that can contain client data. All readers of any other kind share one response.
     private static let tellingOfClients: [Kind] = [.json, .page, .events, .live]
 
     fileprivate func shown(to caller: StatusAccess.Caller) -> StatusView {
@@ -61,7 +61,7 @@ package struct StatusResponse: Sendable, Equatable {
         self.body = body
     }
 
-    /// What an admin request gets: `{"ok": …, "text": …}`.
+    /// The response to an admin request: `{"ok": …, "text": …}`.
     package static func admin(_ status: Int, _ text: String, fields: [String] = []) -> StatusResponse {
         var writer = JSONWriter()
         writer.object { writer in
@@ -121,7 +121,7 @@ extension StatusRoute {
         guard let view = Self.views[request.path] else {
             self = .reply(
                 StatusResponse(
-                    404, "no such page; there are /, /status, /metrics, /stats;csv, /events, /health, /ready"))
+                    404, "no such page; available: /, /status, /metrics, /stats;csv, /events, /health, /ready"))
             return
         }
         guard request.method == "GET" || request.method == "HEAD" else {
@@ -141,7 +141,7 @@ extension StatusRoute {
         }
     }
 
-    /// nil: needs no report (`/health`: the process runs, says the very answer).
+    /// The view for each path. `/health` has none: any response shows that the process is running.
     private static let views: [String: StatusView?] = [
         "/": .page, "/stats": .page, "/status": .json, "/metrics": .metrics, "/events": .events, "/ready": .ready,
         "/live": .live, "/stats;csv": .csv, "/;csv": .csv, "/stats;csv;norefresh": .csv,
@@ -196,15 +196,15 @@ extension StatusView {
         }
     }
 
-    /// - Parameter why: it isn't; nil: it is.
+    /// - Parameter why: why the node isn't ready; nil if it is.
     package static func ready(_ why: String?) -> StatusResponse {
         why.map { StatusResponse(503, $0) } ?? StatusResponse(200, "ready")
     }
 
-    /// How a stream of events begins, for everybody.
+    /// The start of an event stream for anonymous readers.
     static func stream(of events: [StatusEvent]) -> StatusResponse { StatusView.events.start(with: events) }
 
-    /// How a stream of events begins.
+    /// The start of an event stream.
     package func start(with events: [StatusEvent]) -> StatusResponse {
         let body = Array("retry: 2000\n\n".utf8) + Self.messages(events, seesClients: seesClients)
         return StatusResponse(200, type: "text/event-stream", body: body)

@@ -1,4 +1,4 @@
-// StatusScaling: how many servers a backend should have, in a report.
+// StatusScaling: a backend's autoscaling state in a status report.
 
 import NodeBase
 
@@ -7,18 +7,18 @@ extension StatusReport {
     package struct Autoscale: Sendable, Equatable {
         var min: Int
         var max: Int
-        /// What one server is meant to take, of `unit`: `requests/s` or `sessions`.
+        /// The target load per server, in `unit`: `requests/s` or `sessions`.
         var perServer: Int
         var unit: String
-        /// Servers that are up, ready and no backups: what there is now.
+        /// The number of servers that are up, ready and not backups.
         var serving: Int
         /// nil while nothing is decided.
         package var desired: Int?
         var reason: String
         var sinceSeconds: Double?
-        /// The mean of the window; nil while it isn't full.
+        /// The mean load over the window; nil until the window is full.
         package var load: Double?
-        /// Why nothing is decided now; nil when nothing stands against it.
+        /// Why autoscaling is paused; nil if it isn't.
         var problem: String?
 
         package init(
@@ -60,32 +60,32 @@ extension StatusReport.Autoscale {
             load: json["load"].isMissing ? nil : json["load"].number, problem: json["problem"].text)
     }
 
-    /// For people: `5 servers wanted for 2 min 5 s (2 to 9), 4 serve; 412 requests/s, 100 a server`.
+    /// For display: `5 servers desired for 2m5s (2 to 9), 4 serving; 412 requests/s, 100 per server`.
     package var text: String {
-        let wanted = desired.map { "\($0) server\($0 == 1 ? "" : "s") wanted" } ?? "undecided"
+        let wanted = desired.map { "\(StatusText.count($0, "server")) desired" } ?? "no desired count"
         let span = sinceSeconds.map { " for \(StatusText.span($0))" } ?? ""
-        let why = problem.map { "not decided now: \($0)" } ?? reason
-        let have = "\(serving) serve\(serving == 1 ? "s" : "")"
-        return "\(wanted)\(span) (\(min) to \(max)), \(have)\(why.isEmpty ? "" : "; \(why)")"
+        let why = problem.map { "autoscaling is paused: \($0)" } ?? reason
+        return "\(wanted)\(span) (\(min) to \(max)), \(serving) serving\(why.isEmpty ? "" : "; \(why)")"
     }
 }
 
 extension StatusMetrics {
     static func writeScaling(_ report: StatusReport, to writer: inout MetricsWriter) {
         let scaled = report.backends.filter { $0.autoscale != nil }
-        writer.family("backend_desired_servers", .gauge, "Servers the cluster wants a backend to have for its load.")
+        writer.family("backend_desired_servers", .gauge, "With autoscale: desired number of servers for the load.")
         for backend in scaled {
             if let desired = backend.autoscale?.desired { writer.sample(desired, ["backend": backend.name]) }
         }
-        writer.family("backend_serving_servers", .gauge, "With autoscale: servers that are up, ready and no backups.")
+        writer.family("backend_serving_servers", .gauge, "With autoscale: servers that are up, ready and not backups.")
         for backend in scaled { writer.sample(backend.autoscale?.serving ?? 0, ["backend": backend.name]) }
-        writer.family("backend_scaling_servers_max", .gauge, "With autoscale: servers it may want at most.")
+        writer.family("backend_scaling_servers_max", .gauge, "With autoscale: maximum number of servers.")
         for backend in scaled { writer.sample(backend.autoscale?.max ?? 0, ["backend": backend.name]) }
-        writer.family("backend_scaling_load", .gauge, "What that is decided by: requests a second, or sessions.")
+        writer.family(
+            "backend_scaling_load", .gauge, "With autoscale: measured load, in requests per second or sessions.")
         for backend in scaled {
             if let load = backend.autoscale?.load { writer.sample(load, ["backend": backend.name]) }
         }
-        writer.family("backend_scaling_decided", .gauge, "1 while it is decided, 0 while something stands against it.")
+        writer.family("backend_scaling_decided", .gauge, "With autoscale: 1 while active, 0 while paused.")
         for backend in scaled { writer.sample(backend.autoscale?.problem == nil, ["backend": backend.name]) }
     }
 }

@@ -5,15 +5,15 @@ import NodeConfiguration
 extension StatusServer {
     enum Limit {
         static let connections = 64
-        /// Beyond those, for checks of balancers, and as many for the machine itself.
+        /// Additional slots reserved for health checks, and as many again for the local machine.
         static let connectionsKept = 8
-        /// Of those, event streams.
+        /// How many of `connections` may be event streams.
         static let streams = 24
         static let requestNs: UInt64 = 5_000_000_000
         static let idleNs: UInt64 = 30_000_000_000
         static let answerNs: UInt64 = 15_000_000_000
-        /// A planned move first lets what is in flight finish; the node says in time how that ended (`requestMove`), so this
-        /// only has to be later.
+        /// The timeout of a handover, which drains first. The node reports the outcome in time (`requestMove`), so this
+        /// only has to be longer.
         static let moveNs = UInt64(Configuration.Timeouts.drainMax.nanoseconds) + answerNs
         static let uploadNs: UInt64 = 60_000_000_000
         /// How long an upload waits for those before it.
@@ -24,14 +24,14 @@ extension StatusServer {
         static let streamBeatNs: UInt64 = 15_000_000_000
         /// A stream whose reader is this far behind is closed.
         static let streamBacklogBytes = 64 << 10
-        /// What the kernel takes of an answer at once, and so what one turn of a connection sends at most.
+        /// The socket's send buffer, which also bounds what one connection sends per loop iteration.
         static let socketBytes: Int32 = 128 << 10
-        /// Of answers that aren't read yet, each counted once however many readers it has. Beyond it the readers of the oldest
-        /// are cut off.
+        /// The total size of unread responses, each counted once however many readers it has. Above it, the readers of
+        /// the oldest response are disconnected.
         static let unreadBytes = 64 << 20
         /// What a client may send after a refusal or on a stream, where nothing is expected.
         static let forgottenBytes = 64 << 10
-        /// Turns of one connection before others, and the heartbeats, get theirs.
+        /// The steps that one connection may take before it yields to other connections and the heartbeats.
         static let turns = 32
         static let handshakesPerTurn = 4
     }

@@ -1,5 +1,5 @@
-// StatusShares: servers that get less than their share for a while, in a report: those that came up a moment ago
-// (`slowStart`), and those that fail clients (`outlier`).
+// StatusShares: reports servers that temporarily get less than their share of the requests, because they have just come
+// up (`slowStart`) or are failing (`outlier`).
 
 import Proxy
 import NodeBase
@@ -7,9 +7,9 @@ import NodeBase
 extension StatusReport {
     /// A server's slow start, while it lasts.
     package struct SlowStart: Sendable, Equatable {
-        /// Of its weight, 10 to 100.
+        /// The current percentage of the server's weight, 10 to 100.
         package var percent: Int
-        /// Until it has the whole.
+        /// The time until the server has its full weight.
         var remainingMs: Int
 
         /// nil when it is over.
@@ -34,13 +34,13 @@ extension StatusReport {
             }
         }
 
-        /// For people: `at 37 %, whole in 18 s`.
-        var text: String { "at \(percent) %, whole in \(StatusText.span(Double(remainingMs) / 1000))" }
+        /// For display: `at 37%, full weight in 18s`.
+        var text: String { "at \(percent)%, full weight in \(StatusText.span(Double(remainingMs) / 1000))" }
     }
 
-    /// When a node sets a server aside.
+    /// A backend's outlier detection settings.
     package struct Outlier: Sendable, Equatable {
-        /// In a row.
+        /// The number of consecutive errors after which a node sets a server aside.
         var errors: Int
         /// Responses with status 500 and above count as errors.
         var statusErrors: Bool
@@ -54,7 +54,7 @@ extension StatusReport {
             }
         }
 
-        /// The nodes that set a server aside now, by what they said lately.
+        /// The nodes that currently set a server aside, according to their fresh samples.
         func nodesAside(_ words: [ServerSample]) -> [String] {
             let freshMs = Int(ClusterMetrics.freshFor.milliseconds)
             return words.filter { $0.metrics[.errorsInRow] >= errors && $0.ageMs <= freshMs }.map(\.node)
@@ -63,10 +63,10 @@ extension StatusReport {
 }
 
 extension StatusReport.Server {
-    /// It would get requests, and nodes set it aside for its errors.
+    /// The server is up and ready, but some nodes have set it aside for its errors.
     var isAside: Bool { health == "up" && admin == "ready" && !(setAsideBy ?? []).isEmpty }
 
-    /// For people: why it gets less than its share now; nil when it gets all of it, or nothing.
+    /// For display: why the server gets less than its share; nil if it gets its full share or no requests.
     var shareText: String? {
         guard health == "up", admin == "ready" else { return nil }
         if isAside, let setAsideBy { return "set aside by \(setAsideBy.joined(separator: ", "))" }
@@ -76,14 +76,15 @@ extension StatusReport.Server {
 
 extension StatusMetrics {
     static func writeShares(_ report: StatusReport, to writer: inout MetricsWriter) {
-        writer.family("server_slow_start_ratio", .gauge, "With slowStart: the part of its weight that it has, 0 to 1.")
+        writer.family(
+            "server_slow_start_ratio", .gauge, "With slowStart: the server's current fraction of its weight, 0 to 1.")
         for backend in report.backends where backend.slowStartMs != nil {
             for server in backend.servers {
                 let ratio = Double(server.slowStart?.percent ?? 100) / 100
                 writer.sample(ratio, ["backend": backend.name, "server": server.id])
             }
         }
-        writer.family("server_set_aside", .gauge, "With outlier: 1 while this node sets it aside for its errors.")
+        writer.family("server_set_aside", .gauge, "With outlier: 1 while this node has ejected the server for errors.")
         for backend in report.backends where backend.outlier != nil {
             for server in backend.servers {
                 let isAside = server.setAsideBy?.contains(report.node) ?? false

@@ -1,21 +1,21 @@
-// StatusTable: a report as lines of text for a terminal or a pipe. Pure: width, height and colour are told.
+// StatusTable: lays out a report as lines of text for a terminal or a pipe. Pure: size and colour are parameters.
 
 import NodeBase
 
 struct StatusTable {
-    /// Cells beyond are cut; nil: as wide as it gets (a pipe).
+    /// Longer lines are truncated; nil: no limit (a pipe).
     var width: Int?
-    /// Lines at most: events give way first, then servers that are well, and a line says so. nil: no limit.
+    /// The maximum number of lines; nil: no limit. Events are dropped first, then healthy servers, with a note.
     var height: Int?
     var usesColour = false
-    /// Events shown when the height doesn't decide.
+    /// The number of events to show when `height` is nil.
     var eventsMax = 10
 
     /// One piece of a line.
     private struct Cell {
         var text: String
         var mark = Mark.none
-        /// Never cut.
+        /// The cell is never truncated.
         var isWhole = false
 
         init(_ text: String, _ mark: Mark = .none, isWhole: Bool = false) {
@@ -31,7 +31,7 @@ struct StatusTable {
     /// - Parameter notice: a line about the report itself, above it.
     func lines(_ report: StatusReport, notice: String? = nil) -> [String] {
         var rows: [[Cell]] = (notice.map { [[Cell($0, .bad)]] } ?? [])
-        // What people have to know first, and other outages; the rest of the problems stands below.
+        // Outages and the most severe problem go above the heading, the other problems below it.
         let first = report.problems.filter { $0.level == .outage || $0 == report.worst }
         rows += first.flatMap(problem) + heading(report) + change(report)
         rows += report.problems.filter { !first.contains($0) }.flatMap(problem)
@@ -51,7 +51,7 @@ struct StatusTable {
         return rows.map(line)
     }
 
-    /// The rows of the servers that there is room for: when not for all, first those that something is the matter with.
+    /// The server rows that fit. If not all do, servers with problems take priority.
     private func fitting(_ report: StatusReport, after used: Int) -> [[Cell]] {
         let whole = aligned(servers(report, withSums: true))
         guard let height, used + whole.count > height else { return whole }
@@ -70,7 +70,7 @@ struct StatusTable {
         return [titles] + shown.sorted().map { table[$0 + 1] } + [[note]]
     }
 
-    /// What `/status` says of certificates: those that clients meet, and those that are ordered.
+    /// The table of served and ordered certificates, from the JSON of `/status`.
     func certificates(in status: JSONValue) -> [String] {
         let orders = status["certificateOrders"].elements
         func names(_ entry: JSONValue) -> String { entry["names"].elements.compactMap(\.text).joined(separator: ", ") }
@@ -92,7 +92,7 @@ struct StatusTable {
         return aligned(rows).map(line)
     }
 
-    /// The newest first.
+    /// The table of revisions, newest first.
     func revisions(of report: StatusReport) -> [String] {
         let pending = change(report).map(line)
         if report.revisions.isEmpty { return pending + ["no revision yet: `triad apply FILE` makes the first one"] }
@@ -109,7 +109,7 @@ struct StatusTable {
             + aligned([titles("REVISION", "", "WHEN (UTC)", "NODE", "BY", "CHANGED", "NOTE")] + rows).map(line)
     }
 
-    // MARK: - What is shown
+    // MARK: - Content
 
     private func change(_ report: StatusReport) -> [[Cell]] {
         report.change.map { [[Cell("\($0.text);", .odd, isWhole: true), Cell($0.commands, isWhole: true)]] } ?? []
@@ -119,33 +119,36 @@ struct StatusTable {
         var first = [Cell(report.cluster, .strong), Cell("seen from \(report.node):")]
         if report.worst == nil { first.append(Cell("all is well,", .good)) }
         if let leader = report.leader {
-            first.append(Cell("\(leader) leads,"))
+            first.append(Cell("leader \(leader),"))
         } else {
             first.append(Cell("no leader,", .bad))
         }
         first.append(report.quorum ? Cell("quorum,", .good) : Cell("NO QUORUM,", .bad))
         first += [Cell("term \(report.term), state \(report.state.index) \(report.state.digest.prefix(8)),")]
-        first += [Cell("up \(StatusText.span(report.uptimeSeconds))"), Cell("(triad \(report.version))", .faint)]
+        first += [Cell("up \(StatusText.span(report.uptimeSeconds))"), Cell("(Triad \(report.version))", .faint)]
         var rows = [first]
         for vip in report.vips {
-            let owner = vip.owner.map { Cell($0, .good) } ?? Cell(vip.missingOwner(hasQuorum: report.quorum), .bad)
-            var row = [Cell("VIP \(vip.address) on \(vip.interface):"), owner]
-            if vip.heldHere { row.append(Cell("(held here)", vip.owner == report.node ? .none : .odd)) }
-            if let platform = vip.platform { row.append(Cell(platform.text, platform.leads == .here ? .none : .bad)) }
-            if report.leaseRemainingMs > 0 { row.append(Cell("lease \(report.leaseRemainingMs) ms", .faint)) }
-            if report.forced, vip.heldHere { row.append(Cell("FORCED, without a majority", .bad)) }
-            if let fencing = report.fencing { row.append(Cell("fencing \(fencing)", .faint)) }
-            rows.append(row)
+            let owner = vip.owner ?? vip.missingOwner(hasQuorum: report.quorum)
+            var parts = [Cell("owner \(owner)", vip.owner == nil ? .bad : .good)]
+            if vip.heldHere { parts.append(Cell("held by this node", vip.owner == report.node ? .none : .odd)) }
+            if let platform = vip.platform { parts.append(Cell(platform.text, platform.leads == .here ? .none : .bad)) }
+            if report.leaseRemainingMs > 0 {
+                parts.append(Cell("lease expires in \(StatusText.age(report.leaseRemainingMs))", .faint))
+            }
+            if report.forced, vip.heldHere { parts.append(Cell("FORCED without a quorum", .bad)) }
+            if let fencing = report.fencing { parts.append(Cell("fencing: \(fencing)", .faint)) }
+            for index in parts.indices.dropLast() { parts[index].text += "," }
+            rows.append([Cell("VIP \(vip.address) on \(vip.interface):")] + parts)
         }
         let here = report.traffic.totals
         let work = report.work
         rows.append([
-            Cell(
-                "all nodes: \(StatusPage.rate(work.requestsPerSecond)) requests/s, \(StatusText.short(work[.requests])) in all,"
-            ),
-            Cell("\(StatusText.short(work[.errors])) errors,", work.errorsPerSecond > 0 ? .bad : .none),
-            Cell("\(work[.connections]) clients;"),
-            Cell("here: \(here[.requests]) requests, \(here[.connections]) clients", .faint),
+            Cell("all nodes: \(StatusPage.rate(work.requestsPerSecond)) requests/s,"),
+            Cell("\(StatusText.count(work[.requests], "request")),"),
+            Cell("\(StatusText.count(work[.errors], "error")),", work.errorsPerSecond > 0 ? .bad : .none),
+            Cell("\(StatusText.count(work[.connections], "client"));"),
+            Cell("this node: \(StatusText.count(here[.requests], "request")),", .faint),
+            Cell(StatusText.count(here[.connections], "client"), .faint),
         ])
         for backend in report.backends {
             if let scaling = backend.autoscale {
@@ -156,8 +159,8 @@ struct StatusTable {
         return rows
     }
 
-    /// The whole sentence, since it ends with what helps. A terminal breaks a long line by itself, and what is copied from there stays
-    /// whole; only where each line has its place it is broken here.
+    /// A problem is never truncated, because it ends with the remedy. Normally the terminal wraps it, which keeps a
+    /// copied command intact. It is wrapped here only when the height is limited and lines must be counted.
     private func problem(_ problem: Problem) -> [[Cell]] {
         let mark: Mark =
             switch problem.level {
@@ -182,17 +185,17 @@ struct StatusTable {
         let differs = node.configDiffers.isEmpty ? "differs" : "differs: \(node.configDiffers.joined(separator: ", "))"
         return [
             Cell(isSelf ? "\(node.id) *" : node.id),
-            !node.alive ? Cell("silent", .bad) : node.draining ? Cell("draining", .odd) : Cell("alive", .good),
+            !node.alive ? Cell("unreachable", .bad) : node.draining ? Cell("draining", .odd) : Cell("alive", .good),
             Cell(node.role, node.role == "leader" ? .strong : .none),
             Cell(isSelf ? "-" : node.lastHeardMs.map(StatusText.age) ?? "never"),
-            Cell(isSelf ? "-" : node.rttMs.map { JSONWriter.text($0, decimals: 2) + " ms" } ?? "-"),
+            Cell(isSelf ? "-" : node.rttMs.map { StatusText.latency($0 / 1000) } ?? "-"),
             Cell(String(node.index), node.alive && node.index != report.state.index ? .odd : .none),
             Cell(node.version ?? "-", node.version == report.version ? .none : .odd),
             node.configDigest.isEmpty ? Cell("-") : agrees ? Cell("same") : Cell(differs, .bad),
         ]
     }
 
-    /// Metrics of all nodes.
+    /// The server table, with totals over all nodes.
     /// - Parameter withSums: a row for each backend with several servers, too.
     private func servers(_ report: StatusReport, withSums: Bool) -> [[Cell]] {
         var rows = [
@@ -233,14 +236,14 @@ struct StatusTable {
         ]
     }
 
-    /// The part of the last minute's requests that got an error.
+    /// The error rate of the last minute.
     private func failed(_ minute: ServerOutcomes) -> Cell {
         guard let share = minute.failedShare else { return Cell("-") }
         return Cell(StatusText.share(share), share >= 0.5 ? .bad : share > 0 ? .odd : .none)
     }
 
     private func lastCheck(_ server: StatusReport.Server) -> String {
-        if server.isSlow { return "slow beside the others; \(server.reason)" }
+        if server.isSlow { return "slower than the others; \(server.reason)" }
         guard let share = server.shareText else { return server.reason }
         return server.isAside ? "\(share); \(server.reason)" : "\(server.reason); \(share)"
     }
@@ -285,7 +288,7 @@ struct StatusTable {
             line += String(repeating: " ", count: gap) + coloured(text, cell.mark)
             used += gap + text.count
         }
-        // Nobody wants to select trailing blanks; with colour they are inside the codes and harmless.
+        // Trailing spaces get in the way of copying. With colour they are inside the escape codes and harmless.
         while line.hasSuffix(" ") { line.removeLast() }
         return line
     }

@@ -1,4 +1,4 @@
-// StatusURL: where a command finds a node's status port. Names are asked of the system's resolver, so only commands may use it.
+// StatusURL: the URL of a node's status port. Names go to the blocking system resolver, so only commands may use this.
 
 import Proxy
 package import NodeBase
@@ -10,7 +10,7 @@ package struct StatusURL: Sendable, Equatable {
     var addresses: [SocketAddress]
     /// For the Host field.
     var authority: String
-    /// Put before every path; empty unless the port stands behind something that adds one.
+    /// Prepended to every path; empty unless the port is behind a reverse proxy that adds a prefix.
     var prefix: String
     /// The port speaks HTTPS.
     var isSecure = false
@@ -21,14 +21,14 @@ package struct StatusURL: Sendable, Equatable {
     static let standardPort: UInt16 = 8084
 
     /// Reads `[http[s]://][USER:PASSWORD@]ADDRESS[:PORT][/PREFIX]`.
-    /// - Parameter lookUp: the address of a host name; nil: it has none.
+    /// - Parameter lookUp: resolves a host name; nil if that fails.
     package init(_ given: String, lookUp: (String) -> String? = { NameLookup.address(of: $0) }) throws(UsageProblem) {
         let shown = (given.contains("://") ? given : "http://\(given)").printable
         var rest = Substring(given)
         if let end = rest.firstRange(of: "://") {
             let scheme = rest.prefix(upTo: end.lowerBound).lowercased()
             guard scheme == "http" || scheme == "https" else {
-                throw UsageProblem("--url \(shown): http:// or https:// is needed")
+                throw UsageProblem("--url \(shown): the scheme must be http:// or https://")
             }
             isSecure = scheme == "https"
             rest = rest.suffix(from: end.upperBound)
@@ -47,15 +47,15 @@ package struct StatusURL: Sendable, Equatable {
         let isPlain = prefix.utf8.allSatisfy { $0 > 32 && $0 < 127 }
         guard !addresses.isEmpty, isPlain else {
             throw UsageProblem(
-                "--url \(shown): http://ADDRESS[:PORT] is needed, as in \(Self.standard), with an IP address or a name that can be looked up"
+                "--url \(shown): expected http://ADDRESS[:PORT], as in \(Self.standard), with an IP address or a name that resolves"
             )
         }
     }
 
-    /// Nobody on the way can read what is sent.
+    /// The traffic can't be read on the network: it uses TLS or loopback.
     package var isPrivate: Bool { isSecure || addresses.allSatisfy(\.isLoopback) }
 
-    /// Without its port.
+    /// The host without the port.
     var host: String {
         if authority.hasPrefix("[") { return String(authority.dropFirst().prefix { $0 != "]" }) }
         return String(authority.prefix { $0 != ":" })
@@ -71,7 +71,7 @@ package struct StatusURL: Sendable, Equatable {
         let isBracketed = authority.hasPrefix("[") && authority.hasSuffix("]")
         let bare = isBracketed ? String(authority.dropFirst().dropLast()) : authority
         let address = SocketAddress(address: bare, port: standardPort) ?? SocketAddress(authority)
-        // Without brackets nobody can tell ::1 with port 80 from ::1:80.
+        // An IPv6 address needs brackets: ::1 with port 80 can't be told from ::1:80.
         if address?.isIPv6 == true, !authority.hasPrefix("[") { return [] }
         if let address { return address.port > 0 ? [address] : [] }
         let parts = authority.split(separator: ":", omittingEmptySubsequences: false)

@@ -1,6 +1,6 @@
-// WatchCommand: `triad watch`: the status table, live. On a terminal it redraws in place (the other screen, so that what
-// was there comes back); in a pipe, and on a terminal that can't (TERM=dumb), it prints a block each time. A node that stops
-// answering is shown as such and asked again; only when the first question already fails does the command.
+// WatchCommand: `triad watch`, the live status table. On a terminal it redraws in place, on the alternate screen. In a
+// pipe or with TERM=dumb it prints one block per update. If the node stops responding, the command shows that and keeps
+// polling; it fails at once only if the first request fails.
 
 import CLinux
 import Glibc
@@ -11,10 +11,10 @@ package enum WatchCommand {
     package static let command = Subcommand(
         name: "watch", summary: "shows the status live, until Ctrl-C",
         options: [
-            StatusCommand.urlOption, .value("interval", "MS", "milliseconds between two looks (1000)"),
-            .value("count", "N", "ends after N looks"),
+            StatusCommand.urlOption, .value("interval", "MS", "sets the milliseconds between updates (1000)"),
+            .value("count", "N", "exits after N updates"),
         ],
-        details: ["In a pipe each look is a block that begins with a line `--- TIME`."],
+        details: ["In a pipe, each update is a block that begins with a line `--- TIME`."],
         run: { (arguments) throws(UsageProblem) in
             let client = try StatusCommand.client(arguments, timeoutMs: 2000)
             let intervalMs = try arguments.integer("interval", in: 100...3_600_000) ?? 1000
@@ -30,7 +30,7 @@ package enum WatchCommand {
         }
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM, SIGHUP, SIGWINCH])) ?? -1
         let redraws = Terminal.canRedraw
-        // The other screen, without cursor; and back.
+        // Switch to the alternate screen and hide the cursor; undo both on exit.
         if redraws { Console.raw("\u{1b}[?1049h\u{1b}[?25l") }
         defer { if redraws { Console.raw("\u{1b}[?25h\u{1b}[?1049l") } }
         var seenMs = System.wallMilliseconds()
@@ -44,7 +44,7 @@ package enum WatchCommand {
             next = max(next + UInt64(intervalMs) * 1_000_000, System.bootNanoseconds())
             while let came = waitForSignals(signals, until: next) {
                 guard came.allSatisfy({ $0 == SIGWINCH }) else { return 0 }
-                // Another size; what was looked at is the same.
+                // The window was resized: redraw the same report.
                 guard !redraws || draw(last, problem, redraws) else { return 0 }
             }
             do throws(HTTPProblem) {
@@ -57,7 +57,7 @@ package enum WatchCommand {
         }
     }
 
-    /// False when nobody looks any more.
+    /// Returns false if the output has been closed.
     private static func draw(_ report: StatusReport, _ problem: String?, _ redraws: Bool) -> Bool {
         let size = Terminal.size
         let table = StatusTable(
@@ -67,8 +67,8 @@ package enum WatchCommand {
             lines.insert("--- \(WallTime.text(ms: System.wallMilliseconds()))", at: 0)
             return Console.out(lines.joined(separator: "\n"))
         }
-        // Overwrites line by line, which doesn't flicker as clearing the screen first would. A line is cleared before it is
-        // written: after its last column the cursor still stands on that, and clearing would take the character away.
+        // Overwrite line by line, because clearing the screen would flicker. Each line is cleared before it is written:
+        // after a full line the cursor stays in the last column, and clearing then would erase that character.
         var text = "\u{1b}[H" + lines.map { "\u{1b}[K" + $0 }.joined(separator: "\r\n")
         if let size, lines.count < size.rows { text += "\r\n\u{1b}[J" }
         return Console.raw(text)
