@@ -53,6 +53,7 @@ def test_the_tutorial_leads_to_its_end(cluster):
             # test_packages.py covers the package itself, which takes minutes to build.
             if script.startswith("apt install ./triad_"):
                 machines[name] = install(cluster, int(name[1:]))
+                machines[name].sh("sh -s", (ROOT / "cluster/run-as-triad").read_text()).expect()
                 continue
             if "systemctl kill" in script:
                 # A busy test machine may have moved leadership since `triad init`.
