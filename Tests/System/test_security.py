@@ -77,7 +77,7 @@ def test_a_request_through_a_frontend_a_check_or_a_proxy_is_not_local(cluster, n
         remote(cluster, "apply", cluster.save(**SCRIPT), "--at-once", url=f"{VIP}:{port}").expect("privileged", code=1)
 
     request = f"POST /admin/invite HTTP/1.0\r\nAuthorization: Bearer {TOKEN}\r\n\r\n"
-    check = {"type": "tcp", "send": request, "expect": "HTTP/1.1 200"}
+    check = {"type": "tcp", "send": request, "receive": "HTTP/1.1 200"}
     backends += [{"name": "own", "check": check, "servers": [{"id": "a", "address": "127.0.0.1:8084"}]}]
     remote(cluster, "apply", cluster.save(), "--at-once").expect("revision")
     wait("the check to be refused", lambda: "409" in node.servers("own")[0]["reason"])

@@ -35,7 +35,7 @@ package enum Load {
         do {
             var engine = try LoadEngine(options)
             let rate =
-                options.isClosedLoop ? "as many requests as are answered" : "closed-loop load"
+                options.isClosedLoop ? "closed-loop load" : "\(options.rate.formatted) requests/s"
             LabSystem.say(
                 "\(rate) to \(options.target)\(options.path), "
                     + (options.usesNewConnections ? "each on a new connection" : "\(options.connections) connections")
