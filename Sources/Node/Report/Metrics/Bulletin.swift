@@ -1,9 +1,9 @@
 // Bulletin: a datagram in which a node reports its metrics and events, so that every node's status shows the whole
 // cluster. Bulletins are never retransmitted on request: a lost one only makes the metrics older.
 //
-// A bulletin is sealed like any gossip datagram but never reaches the consensus core, because no `Message` has its first
-// byte. Each is self-contained. A node sends at most `Limit.datagramsPerSecond` to each peer. With more servers than fit,
-// each server is reported less often, and the displayed age grows.
+// A bulletin is sealed like any gossip datagram but never reaches the consensus core, because no `Message` has its
+// first byte. Each is self-contained. A node sends at most `Limit.datagramsPerSecond` to each peer. With more servers
+// than fit, each server is reported less often, and the displayed age grows.
 
 import Gossip
 import Proxy
@@ -92,7 +92,8 @@ package enum Bulletin: Equatable, Sendable {
         }
     }
 
-    /// Encodes the rows from `start` on, wrapping around, until one second's datagrams are full or every row is included.
+    /// Encodes the rows from `start` on, wrapping around, until one second's datagrams are full or every row is
+    /// included.
     /// - Returns: the datagrams' payloads, and how many rows they hold.
     static func metrics(of rows: [MetricRow], from start: Int) -> (payloads: [[UInt8]], count: Int) {
         var payloads: [[UInt8]] = []

@@ -26,8 +26,8 @@ struct Metric<Subject>: Sendable {
     /// The two parts of `json`.
     let object: String?
     let field: String?
-    /// The Prometheus name without `triad_`. If nil, a metric with labels is another sample of the preceding metric, and
-    /// one without labels isn't exported.
+    /// The Prometheus name without `triad_`. If nil, a metric with labels is another sample of the preceding metric,
+    /// and one without labels isn't exported.
     let metric: String?
     let help: String
     let value: @Sendable (Subject) -> MetricValue

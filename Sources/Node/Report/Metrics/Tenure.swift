@@ -1,5 +1,5 @@
-// Tenure: tracks the leader and the VIP's owner as this node sees them, the duration of the last failover, and how close
-// the lease came to expiring. For display only. Pure. Control thread.
+// Tenure: tracks the leader and the VIP's owner as this node sees them, the duration of the last failover, and how
+// close the lease came to expiring. For display only. Pure. Control thread.
 
 package import Gossip
 

@@ -1,7 +1,8 @@
 // TurnMeter: measures the longest iterations (turns) of the control loop, which delay heartbeats. Pure. Control thread.
 //
-// A turn is long because it computes, or because the machine stalls. The thread's CPU time distinguishes the two. Reading
-// it costs a system call, so it is read only after a long turn and once a second; short turns count as all CPU time.
+// A turn is long because it computes, or because the machine stalls. The thread's CPU time distinguishes the two.
+// Reading it costs a system call, so it is read only after a long turn and once a second; short turns count as all CPU
+// time.
 
 import Glibc
 package import Gossip

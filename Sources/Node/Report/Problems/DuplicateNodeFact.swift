@@ -1,4 +1,5 @@
-// DuplicateNodeFact: two machines that run as one node, such as a copy of its disk that was started in the same network.
+// DuplicateNodeFact: two machines that run as one node, such as a copy of its disk that was started in the same
+// network.
 
 import NodeBase
 

@@ -1,4 +1,5 @@
-// PeerFact: problems with another node: gossip that doesn't get through, and differences in configuration, state or key.
+// PeerFact: problems with another node: gossip that doesn't get through, and differences in configuration, state or
+// key.
 
 import Glibc
 package import Gossip

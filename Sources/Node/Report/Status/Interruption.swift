@@ -1,7 +1,7 @@
 // Interruption: lets Ctrl-C cancel the request that a command is waiting for.
 //
-// The first SIGINT or SIGTERM half-closes the connection. The node takes that as a cancellation and still sends its response, so the
-// operator learns whether anything changed. A second signal ends the command.
+// The first SIGINT or SIGTERM half-closes the connection. The node takes that as a cancellation and still sends its
+// response, so the operator learns whether anything changed. A second signal ends the command.
 
 import Glibc
 import Synchronization

@@ -1,5 +1,5 @@
-// LocalNode: the default URL, admin token and certificates for commands. They come from the configuration in /etc/triad,
-// which the package and the service use.
+// LocalNode: the default URL, admin token and certificates for commands. They come from the configuration in
+// /etc/triad, which the package and the service use.
 
 import Proxy
 import NodeBase

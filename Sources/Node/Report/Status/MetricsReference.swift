@@ -1,5 +1,5 @@
-// MetricsReference: the table of all metrics for the manual. It is read from the `/metrics` text of an example report, so
-// names, types, labels and help are those that Prometheus gets.
+// MetricsReference: the table of all metrics for the manual. It is read from the `/metrics` text of an example report,
+// so names, types, labels and help are those that Prometheus gets.
 
 import NodeBase
 import NodeConfiguration

@@ -1,5 +1,5 @@
-// MetricsWriter: writes Prometheus' text format (version 0.0.4) line by line: HELP and TYPE for each family, names with the
-// prefix `triad_`.
+// MetricsWriter: writes Prometheus' text format (version 0.0.4) line by line: HELP and TYPE for each family, names with
+// the prefix `triad_`.
 
 import Proxy
 import NodeBase

@@ -1,7 +1,8 @@
 // NodeTrust: how a command authenticates a node whose status port uses HTTPS.
 //
 // A node presents the certificates of the sites that it serves, which don't cover the node's address. On a machine with
-// the cluster's configuration, a command therefore pins those certificates. Elsewhere the certificate must match the URL.
+// the cluster's configuration, a command therefore pins those certificates. Elsewhere the certificate must match the
+// URL.
 
 import Proxy
 import NodeBase

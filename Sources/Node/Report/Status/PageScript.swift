@@ -2,8 +2,8 @@
 // pushes a new <main> every second and after every event, and the admin buttons work.
 //
 // The script knows nothing about the page's content. It morphs the old DOM into the new one, which preserves focus,
-// selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this node,
-// in a header that no other site can make a browser send.
+// selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this
+// node, in a header that no other site can make a browser send.
 
 enum PageScript {
     static let text = #"""

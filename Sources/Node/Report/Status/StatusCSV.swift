@@ -1,4 +1,5 @@
-// StatusCSV: this node's metrics in the columns of haproxy's `/stats;csv`, for the checks and exporters that read those.
+// StatusCSV: this node's metrics in the columns of haproxy's `/stats;csv`, for the checks and exporters that read
+// those.
 //
 // Consumers find columns by name or position, so all columns are present in haproxy's order, and those that don't apply
 // stay empty. As in haproxy, the metrics cover only this process. RFC 4180 quoting.

@@ -1,8 +1,9 @@
-// StatusConnection: a client of the status port, and which client is evicted when all slots are taken. StatusServer drives its phases.
+// StatusConnection: a client of the status port, and which client is evicted when all slots are taken. StatusServer
+// drives its phases.
 //
-// No source has a limit of its own while slots are free. When all are taken, a new client evicts one that is idle, hasn't finished its
-// request, or belongs to the source with the most connections. Some slots are reserved: for the other nodes, for the machine itself,
-// and for health checks.
+// No source has a limit of its own while slots are free. When all are taken, a new client evicts one that is idle,
+// hasn't finished its request, or belongs to the source with the most connections. Some slots are reserved: for the
+// other nodes, for the machine itself, and for health checks.
 
 import Gossip
 import Proxy

@@ -20,7 +20,8 @@ extension StatusReport {
         var requestsPerSecond: Double
     }
 
-    /// One server's totals over all nodes. Counters run from each node's start; unreachable nodes add their last values.
+    /// One server's totals over all nodes. Counters run from each node's start; unreachable nodes add their last
+    /// values.
     package struct ServerWork: Sendable, Equatable {
         var metrics = ServerRow()
         var requestsPerSecond = 0.0

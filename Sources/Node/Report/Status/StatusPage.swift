@@ -1,6 +1,6 @@
 // StatusPage: renders the page at `/` and `/stats` as one self-contained HTML document. Without JavaScript it reloads
-// every two seconds; with it, a stream at `/live` delivers a new <main> (see PageScript). All text from a configuration,
-// a server or a peer is escaped, and the Content-Security-Policy forbids other scripts.
+// every two seconds; with it, a stream at `/live` delivers a new <main> (see PageScript). All text from a
+// configuration, a server or a peer is escaped, and the Content-Security-Policy forbids other scripts.
 
 import Gossip
 import Proxy

@@ -6,7 +6,8 @@ import NodeBase
 
 extension StatusReport {
     package init?(json bytes: [UInt8]) {
-        // Use the HTTP client's size limit: a status with thousands of servers exceeds the limit for configuration files.
+        // Use the HTTP client's size limit: a status with thousands of servers exceeds the limit for configuration
+        // files.
         let parsed = JSON5.parse(bytes, bytesMax: HTTPClient.bodyBytesMax, valuesMax: HTTPClient.bodyBytesMax)
         guard let root = parsed.value, let node = root["node"].text, !root["role"].isMissing else {
             return nil

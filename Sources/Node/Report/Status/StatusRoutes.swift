@@ -1,4 +1,5 @@
-// StatusRoutes: routes the status port's requests and renders its views. Pure: work for the runtime is returned as a route.
+// StatusRoutes: routes the status port's requests and renders its views. Pure: work for the runtime is returned as a
+// route.
 
 import NodeBase
 import NodeConfiguration
