@@ -59,18 +59,17 @@ package struct HTTPCall {
     }
 
     /// - Parameters:
-    ///   - head: with the empty line at its end.
     ///   - tls: nil: clear text.
     ///   - accepts: says after the handshake, before anything is sent, why the other side isn't the right one.
     ///   - deadline: by `System.bootNanoseconds`.
     package func send(
-        _ head: String, _ body: [UInt8]?, to address: SocketAddress, over tls: TLSClient?, deadline: UInt64,
+        _ request: [UInt8], to address: SocketAddress, over tls: TLSClient?, deadline: UInt64,
         accepts: (TLSPeer?) -> String? = { _ in nil }
     ) throws(HTTPProblem) -> HTTPAnswer {
         var channel = try connect(address, deadline)
         defer { channel.close() }
         if let tls { try secure(&channel, tls, address, deadline, accepts) }
-        try write(&channel, [Array(head.utf8), body ?? []].flatMap(\.self), deadline)
+        try write(&channel, request, deadline)
         onSent?(channel.descriptor)
         do { return try read(&channel, deadline) } catch {
             var problem = error

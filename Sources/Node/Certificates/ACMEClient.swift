@@ -184,10 +184,9 @@ struct ACMEClient {
             throw ACMEProblem(
                 description: "\(directoryURL) returned a URL that isn't a valid https URL: \(text.printable)")
         }
-        var head = "\(body == nil ? "GET" : "POST") \(url.path) HTTP/1.1\r\nHost: \(url.authority)\r\n"
-        head += "User-Agent: triad/\(Version.text)\r\nAccept: application/json, application/pem-certificate-chain\r\n"
-        if let body { head += "Content-Type: application/jose+json\r\nContent-Length: \(body.count)\r\n" }
-        head += "Connection: close\r\n\r\n"
+        let accepted = "application/json, application/pem-certificate-chain"
+        let fields = [("User-Agent", "triad/\(Version.text)"), ("Accept", accepted)]
+        let request = clientRequest(url.path, host: url.authority, fields, body: body, type: "application/jose+json")
         var last = "its name has no IP address"
         do throws(LookupProblem) {
             let client = try connection(to: url.host)
@@ -196,7 +195,7 @@ struct ACMEClient {
                     // Each address gets its own timeout, because one may be unreachable.
                     let deadline = HTTPCall.deadline(afterMs: Limit.timeoutMs)
                     let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
-                        head, body, to: address, over: client, deadline: deadline)
+                        request, to: address, over: client, deadline: deadline)
                     if let fresh = answer.field("replay-nonce") { nonce = fresh }
                     return answer
                 } catch {

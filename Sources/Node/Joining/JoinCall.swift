@@ -108,13 +108,11 @@ extension HTTPCall {
     static func post(
         _ body: [UInt8], to path: String, at address: SocketAddress, usesTLS: Bool, timeoutMs: Int
     ) throws -> HTTPAnswer {
-        let head =
-            "POST \(path) HTTP/1.1\r\nHost: \(address)\r\nContent-Type: application/octet-stream\r\n"
-            + "Content-Length: \(body.count)\r\nConnection: close\r\n\r\n"
+        let request = clientRequest(path, host: "\(address)", body: body, type: "application/octet-stream")
         var settings = TLSClientSettings()
         settings.trust = .anyone
         return try HTTPCall(timeoutMs: timeoutMs).send(
-            head, body, to: address, over: usesTLS ? try TLSClient(settings) : nil,
+            request, to: address, over: usesTLS ? try TLSClient(settings) : nil,
             deadline: HTTPCall.deadline(afterMs: timeoutMs))
     }
 }

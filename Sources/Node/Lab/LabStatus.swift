@@ -43,11 +43,11 @@ enum LabHTTP {
     static func get(
         _ path: String, of address: SocketAddress, from host: LabHost, timeoutMs: Int = 500
     ) -> (status: Int, body: [UInt8])? {
-        let request = "GET \(path) HTTP/1.1\r\nHost: \(address)\r\nConnection: close\r\n\r\n"
+        let request = clientRequest(path, host: "\(address)")
         return try? LabSystem.inside(host.descriptor) { () throws(LabProblem) in
             do throws(HTTPProblem) {
                 let answer = try HTTPCall(timeoutMs: timeoutMs).send(
-                    request, nil, to: address, over: nil, deadline: HTTPCall.deadline(afterMs: timeoutMs))
+                    request, to: address, over: nil, deadline: HTTPCall.deadline(afterMs: timeoutMs))
                 return (answer.status, answer.body)
             } catch {
                 throw LabProblem(error.description)

@@ -97,9 +97,8 @@ struct LoadEngine: ~Copyable {
 
     init(_ options: LoadOptions) throws {
         self.options = options
-        requestBytes = Array(
-            ("GET \(options.path) HTTP/1.1\r\nHost: \(options.host)\r\nUser-Agent: triad-load\r\nAccept: */*\r\n"
-                + (options.usesNewConnections ? "Connection: close\r\n" : "") + "\r\n").utf8)
+        let fields = [("User-Agent", "triad-load"), ("Accept", "*/*")]
+        requestBytes = clientRequest(options.path, host: options.host, fields, closes: options.usesNewConnections)
         let connector = try LoadConnector(isSecure: options.isSecure, serverName: options.serverName)
         let reactor = try Reactor()
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM])) ?? -1

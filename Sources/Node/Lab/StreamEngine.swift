@@ -189,7 +189,7 @@ struct StreamEngine: ~Copyable {
             case .failed(let outcome): return end(slot, outcome)
             case .ready:
                 clients[slot].state = .head
-                return send(slot, Array(request(clients[slot]).utf8))
+                return send(slot, request(clients[slot]))
             }
         }
         let generation = clients[slot].generation
@@ -206,12 +206,11 @@ struct StreamEngine: ~Copyable {
         }
     }
 
-    private func request(_ client: Client) -> String {
-        if client.isWebSocket {
-            return "GET /echo HTTP/1.1\r\nHost: \(options.host)\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-                + "Sec-WebSocket-Key: \(Self.key)\r\nSec-WebSocket-Version: 13\r\n\r\n"
-        }
-        return "GET /slow?bytes=\(options.bytes)&seconds=\(options.seconds) HTTP/1.1\r\nHost: \(options.host)\r\n\r\n"
+    private func request(_ client: Client) -> [UInt8] {
+        let target = client.isWebSocket ? "/echo" : "/slow?bytes=\(options.bytes)&seconds=\(options.seconds)"
+        let upgrade = [("Upgrade", "websocket"), ("Connection", "Upgrade")]
+        let fields = upgrade + [("Sec-WebSocket-Key", Self.key), ("Sec-WebSocket-Version", "13")]
+        return clientRequest(target, host: options.host, client.isWebSocket ? fields : [], closes: false)
     }
 
     private mutating func send(_ slot: Int, _ bytes: [UInt8]) {

@@ -52,13 +52,10 @@ public struct HTTPCheck: Sendable, Equatable {
     func request(to address: SocketAddress, name: String? = nil, isSecure: Bool = false) -> [UInt8] {
         // Omit the default port, as other clients do.
         let called = name.map { address.port == (isSecure ? 443 : 80) ? $0 : "\($0):\(address.port)" }
-        var fields = [CheckField(name: "Host", value: host ?? called ?? address.description)]
-        fields += [CheckField(name: "User-Agent", value: "triad-check"), CheckField(name: "Accept", value: "*/*")]
-            .filter { own in !headers.contains { $0.name.lowercased() == own.name.lowercased() } }
-        fields.append(contentsOf: headers)
-        fields.append(CheckField(name: "Connection", value: "close"))
-        let lines = fields.map { "\($0.name): \($0.value)\r\n" }.joined()
-        return Array("\(method) \(path) HTTP/1.1\r\n\(lines)\r\n".utf8)
+        var fields = [("User-Agent", "triad-check"), ("Accept", "*/*")]
+            .filter { own in !headers.contains { $0.name.lowercased() == own.0.lowercased() } }
+        fields.append(contentsOf: headers.map { ($0.name, $0.value) })
+        return clientRequest(method: method, path, host: host ?? called ?? address.description, fields)
     }
 
     /// Why a complete response fails the check, apart from `sameContent`; nil if it passes.

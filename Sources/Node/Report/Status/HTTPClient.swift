@@ -56,11 +56,12 @@ package struct HTTPClient {
         let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
         var call = HTTPCall(timeoutMs: timeoutMs, onSilence: onSilence)
         call.onSent = onSent
+        let (target, fields) = ("\(url.prefix)\(path)", [("User-Agent", "triad"), ("Authorization", authorization)])
+        let request = clientRequest(target, host: url.authority, fields, body: body, type: "application/json")
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
             do throws(HTTPProblem) {
                 let tls = try trust.map(Self.client)
-                return try call.send(head(path, body, authorization), body, to: address, over: tls, deadline: deadline)
-                { peer in
+                return try call.send(request, to: address, over: tls, deadline: deadline) { peer in
                     trust?.accepts(peer) == false ? "its certificate isn't one of this machine's configuration" : nil
                 }
             } catch {
@@ -77,14 +78,6 @@ package struct HTTPClient {
         var failure = HTTPProblem(description: "no answer from \(url.text): \(problem)")
         failure.wasSent = problem.wasSent
         throw failure
-    }
-
-    private func head(_ path: String, _ body: [UInt8]?, _ authorization: String?) -> String {
-        var head = "\(body == nil ? "GET" : "POST") \(url.prefix)\(path) HTTP/1.1\r\nHost: \(url.authority)\r\n"
-        head += "User-Agent: triad\r\nConnection: close\r\n"
-        if let authorization { head += "Authorization: \(authorization)\r\n" }
-        if let body { head += "Content-Type: application/json\r\nContent-Length: \(body.count)\r\n" }
-        return head + "\r\n"
     }
 
     private static func client(_ trust: NodeTrust) throws(HTTPProblem) -> TLSClient {
