@@ -1,5 +1,5 @@
-// CanaryAnalysis: whether the canary node's clients fare worse than the owner's do at the same time, and whether there is enough
-// traffic to tell. Pure.
+// CanaryAnalysis: whether the canary node's clients fare worse than the owner's do at the same time, and whether there
+// is enough traffic to tell. Pure.
 
 import NodeBase
 import Proxy
@@ -17,7 +17,8 @@ struct CanaryAnalysis {
         /// An address with a larger share of all requests is much more than one client in twenty.
         static let busiestClientShare = 0.1
         static let regressionsMin = 5.0
-        /// Some requests are always waiting, especially the first ones. They count from this time on, and from this share.
+        /// Some requests are always waiting, especially the first ones. They count from this time on, and from this
+        /// share.
         static let stall = Duration.seconds(5)
         static let unansweredShareMin = 0.05
         /// Nobody notices less.
@@ -29,7 +30,8 @@ struct CanaryAnalysis {
     /// Both count from the start of the canary.
     var baseline: TrafficStats
     var canary: TrafficStats
-    /// Whether redirects and failed TLS handshakes count. The counters don't tell which of these the configuration asks for.
+    /// Whether redirects and failed TLS handshakes count. The counters don't tell which of these the configuration asks
+    /// for.
     var judgesRefusals = true
 
     /// Why a canary couldn't tell anything about this traffic; nil: it could.

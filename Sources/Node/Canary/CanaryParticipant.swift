@@ -1,8 +1,8 @@
-// CanaryParticipant: a node's part in a canary: it serves with the proposed configuration, or diverts clients to the node that does.
-// Pure.
+// CanaryParticipant: a node's part in a canary: it serves with the proposed configuration, or diverts clients to the
+// node that does. Pure.
 //
-// A part lasts only while the coordinator renews it, the change is pending and the node has a quorum. A part that has ended can't be
-// resumed, so a delayed request doesn't bring back a configuration that was rejected.
+// A part lasts only while the coordinator renews it, the change is pending and the node has a quorum. A part that has
+// ended can't be resumed, so a delayed request doesn't bring back a configuration that was rejected.
 
 import Gossip
 

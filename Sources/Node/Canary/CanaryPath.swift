@@ -5,7 +5,8 @@
 //
 //   off ── wanted ──▶ checking for local clients ──▶ serving ⇄ draining ── no connection is left ──▶ off
 //
-// The owner diverts new connections while a split is wanted. It forwards the diverted ones until their target has drained.
+// The owner diverts new connections while a split is wanted. It forwards the diverted ones until their target has
+// drained.
 
 import Gossip
 import NodeFence
@@ -81,7 +82,8 @@ struct CanaryPath {
     }
 }
 
-/// A node's part in canaries, which it sends to its peers once a second (`NodePlace.canary`). Older versions send none of it.
+/// A node's part in canaries, which it sends to its peers once a second (`NodePlace.canary`). Older versions send none
+/// of it.
 struct CanaryFlags: OptionSet {
     let rawValue: UInt64
 

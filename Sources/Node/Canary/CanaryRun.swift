@@ -1,4 +1,5 @@
-// CanaryRun: the coordinator's side of a canary: one standby node serves one client in twenty, and is compared with the owner. Pure.
+// CanaryRun: the coordinator's side of a canary: one standby node serves one client in twenty, and is compared with the
+// owner. Pure.
 //
 //   offering ── the owner names a node ──▶ starting ── it is ready ──▶ running ──▶ passed, failed or skipped
 //

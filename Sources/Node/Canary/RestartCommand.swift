@@ -1,5 +1,5 @@
-// RestartCommand: `triad restart` restarts the nodes one at a time, the leader last. The command drives the sequence, because the node
-// that it talks to restarts, too.
+// RestartCommand: `triad restart` restarts the nodes one at a time, the leader last. The command drives the sequence,
+// because the node that it talks to restarts, too.
 
 import Glibc
 import NodeBase

@@ -1,8 +1,8 @@
 // Runtime+Canary: carries out a `CanaryDemand`. Control thread.
 //
-// Only the data plane of the canary node gets the proposed configuration (the candidate). The node itself keeps the agreed one, so its
-// admin token, its checks and everything that it tells its peers stay as they are. The data plane's agreed settings are kept ready,
-// so that the node can return to them within one turn, before it takes the VIP.
+// Only the data plane of the canary node gets the proposed configuration (the candidate). The node itself keeps the
+// agreed one, so its admin token, its checks and everything that it tells its peers stay as they are. The data plane's
+// agreed settings are kept ready, so that the node can return to them within one turn, before it takes the VIP.
 
 import Gossip
 import NodeConfiguration
@@ -109,7 +109,8 @@ extension Runtime {
         tellChanges(now: now)
     }
 
-    /// The candidate's servers. The cluster's health doesn't apply to new or changed ones, so this node checks them itself.
+    /// The candidate's servers. The cluster's health doesn't apply to new or changed ones, so this node checks them
+    /// itself.
     func preview(of candidate: CanaryControl.Candidate) -> ServerPreview {
         var preview = ServerPreview(
             from: configuration.located(by: names.answers), to: candidate.configuration.located(by: names.answers),

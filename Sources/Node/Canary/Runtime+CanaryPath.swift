@@ -1,7 +1,8 @@
 // Runtime+CanaryPath: carries out what `CanaryPath` wants, on the canary node and on the VIP's owner. Control thread.
 //
-// Only the canary node sees the end of a diverted connection, and only the owner knows whether it still forwards packets. Each
-// learns the other's state from `CanaryFlags`, so diverted connections don't depend on the node that coordinates the change.
+// Only the canary node sees the end of a diverted connection, and only the owner knows whether it still forwards
+// packets. Each learns the other's state from `CanaryFlags`, so diverted connections don't depend on the node that
+// coordinates the change.
 
 import Gossip
 import NodeConfiguration

@@ -1,4 +1,5 @@
-// TrafficRates: the cluster's requests and new connections per minute. It adds up all nodes, so a handover doesn't change it. Pure.
+// TrafficRates: the cluster's requests and new connections per minute. It adds up all nodes, so a handover doesn't
+// change it. Pure.
 
 import Gossip
 import Proxy

@@ -1,4 +1,5 @@
-// TrafficStats: what happened to the requests at each HTTP port of one node. `CanaryAnalysis` compares two of these. Pure.
+// TrafficStats: what happened to the requests at each HTTP port of one node. `CanaryAnalysis` compares two of these.
+// Pure.
 
 import Gossip
 import NodeConfiguration
@@ -15,14 +16,16 @@ struct TrafficStats: Sendable, Equatable {
 
     struct Counts: Sendable, Equatable {
         var requests = 0
-        /// Responses that the configuration asks for, such as a rule's 403. The plan shows these, so the canary ignores them.
+        /// Responses that the configuration asks for, such as a rule's 403. The plan shows these, so the canary ignores
+        /// them.
         var configured = 0
         /// Responses with status 300 to 399, including those of rules.
         var redirected = 0
         /// Other responses with status 400 to 499, and with 500 and above.
         var refused = 0
         var failed = 0
-        /// Requests that ended without a response, and those that are waiting for one now. Neither is part of `requests`.
+        /// Requests that ended without a response, and those that are waiting for one now. Neither is part of
+        /// `requests`.
         var abandoned = 0
         var waiting = 0
         var handshakes = 0
@@ -52,8 +55,8 @@ struct TrafficStats: Sendable, Equatable {
         return grown
     }
 
-    /// Like `since`, without the requests that were already waiting, such as those that an earlier canary sent to a server that hangs.
-    /// They are taken to be still waiting, or else to have been abandoned or to have failed.
+    /// Like `since`, without the requests that were already waiting, such as those that an earlier canary sent to a
+    /// server that hangs. They are taken to be still waiting, or else to have been abandoned or to have failed.
     func begun(after before: TrafficStats) -> TrafficStats {
         var stats = since(before)
         for (port, var counts) in stats.ports {
@@ -70,7 +73,8 @@ struct TrafficStats: Sendable, Equatable {
 }
 
 extension TrafficStats {
-    /// The counts since the node started. TCP ports are left out: diverting them would split a service between two sets of servers.
+    /// The counts since the node started. TCP ports are left out: diverting them would split a service between two sets
+    /// of servers.
     init(_ metrics: Metrics, _ configuration: Configuration, workers: Int) {
         let servers = Dictionary(grouping: metrics.servers) { $0.key.prefix { $0 != "/" } }
         let tcp = Set(configuration.frontends.filter { $0.mode == .tcp }.map(\.port))

@@ -1,5 +1,5 @@
-// CarriedFiles: the files that `--with-files` sends with a configuration, such as certificates, and their stored form. Their paths are
-// relative to the configuration's directory and can't leave it.
+// CarriedFiles: the files that `--with-files` sends with a configuration, such as certificates, and their stored form.
+// Their paths are relative to the configuration's directory and can't leave it.
 
 import Glibc
 import Gossip

@@ -1,4 +1,5 @@
-// ChangeOrder: an operator's request to plan, apply or roll back a configuration, parsed from the JSON that the commands send. Pure.
+// ChangeOrder: an operator's request to plan, apply or roll back a configuration, parsed from the JSON that the
+// commands send. Pure.
 
 import Gossip
 import NodeBase

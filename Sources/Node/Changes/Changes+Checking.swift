@@ -1,5 +1,5 @@
-// Changes+Checking: checks the servers that a proposed configuration adds, moves or checks differently, before clients use them. Each
-// node does so, because the agreed health applies only to the current addresses and checks.
+// Changes+Checking: checks the servers that a proposed configuration adds, moves or checks differently, before clients
+// use them. Each node does so, because the agreed health applies only to the current addresses and checks.
 
 import Gossip
 import NodeBase
@@ -68,8 +68,8 @@ struct ServerPreview {
             }.map(\.element.name))
     }
 
-    /// The servers to check, under ids that no server in use has. On a large site only the first servers of each backend are
-    /// included, so that the regular checks aren't delayed.
+    /// The servers to check, under ids that no server in use has. On a large site only the first servers of each
+    /// backend are included, so that the regular checks aren't delayed.
     var candidates: [ProbeTarget] {
         after.backends.flatMap { $0.enumerated().filter { targets[$0.element.name] != nil } }
             .sorted { ($0.offset, $0.element.id) < ($1.offset, $1.element.id) }.prefix(Self.candidatesMax)
@@ -102,7 +102,8 @@ struct ServerPreview {
     /// All candidates have a result.
     var isChecked: Bool { candidates.allSatisfy { views[$0.id].map { $0.verdict != .unknown } ?? false } }
 
-    /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check passes.
+    /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check
+    /// passes.
     func table(version: UInt64, isOutHere: (String) -> Bool) -> ServerTable {
         var table = after.table(version: version, isOutHere: isOutHere)
         for (backend, servers) in after.backends.enumerated() {

@@ -1,5 +1,5 @@
-// Changes+Drafting: the content of a change, from the operator's order to the revision for the log. These functions block and write only
-// to the history directory. They never publish anything.
+// Changes+Drafting: the content of a change, from the operator's order to the revision for the log. These functions
+// block and write only to the history directory. They never publish anything.
 
 import Gossip
 import NodeBase
@@ -161,7 +161,8 @@ extension Changes {
         return files.filter { !secrets.includes($0, in: snapshot.file.folder) }
     }
 
-    /// Stores this node's current version of the files that are sent, and of those that came with the last revision (`Revision.files`).
+    /// Stores this node's current version of the files that are sent, and of those that came with the last revision
+    /// (`Revision.files`).
     private func keepReplaced(
         by sent: [CarriedFile], after last: Revision?, _ text: [UInt8], _ snapshot: NodeSnapshot
     ) throws -> String {
@@ -207,7 +208,8 @@ extension Changes {
 }
 
 extension RevisionLog {
-    /// The log with `sentFiles` set in its last revision, so that a new revision can overwrite `files` there without loss.
+    /// The log with `sentFiles` set in its last revision, so that a new revision can overwrite `files` there without
+    /// loss.
     fileprivate var keepingSentFiles: RevisionLog {
         guard var last, last.sentFiles == nil else { return self }
         last.sentFiles = last.files ?? ""

@@ -1,4 +1,5 @@
-// Changes+Jobs: carries out the effects of `ChangeMachine` that block. Each runs on a thread of its own and reports one event.
+// Changes+Jobs: carries out the effects of `ChangeMachine` that block. Each runs on a thread of its own and reports one
+// event.
 
 import Gossip
 import NodeBase

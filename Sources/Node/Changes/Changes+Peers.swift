@@ -1,10 +1,12 @@
-// Changes+Peers: sends requests to other nodes' status ports, and responds to theirs. Only `PeerCall` runs on the control thread.
+// Changes+Peers: sends requests to other nodes' status ports, and responds to theirs. Only `PeerCall` runs on the
+// control thread.
 //
 //     POST /nodes     sealed: a unique number, the incarnation of the receiving node, the request
 //     200             sealed for that number: the response
 //
-// Configurations may hold secrets, and the status port may use plain HTTP. So both directions are sealed with a key derived from the
-// gossip key. A recording can't be replayed: a request is valid once, for one incarnation of one node, and a response for one request.
+// Configurations may hold secrets, and the status port may use plain HTTP. So both directions are sealed with a key
+// derived from the gossip key. A recording can't be replayed: a request is valid once, for one incarnation of one node,
+// and a response for one request.
 
 import Gossip
 import NodeBase
@@ -129,7 +131,8 @@ extension Changes {
     }
 }
 
-/// An authenticated request of another node. The control thread opens it, so that junk and replays never occupy a thread.
+/// An authenticated request of another node. The control thread opens it, so that junk and replays never occupy a
+/// thread.
 struct PeerCall: Sendable {
     let number: UInt64
     let request: PeerRequest

@@ -3,7 +3,8 @@
 //     control thread ── NodeSnapshot, jobs, replies ──▶ Changes ── jobs: disk, requests to other nodes, writes of the log
 //     (ChangeMachine)  ◀── messages ──────────────────          └─ the follower (RevisionFollower)
 //
-// The control thread makes all decisions (Runtime+Changes) and never waits here. A job has a thread of its own and does one thing.
+// The control thread makes all decisions (Runtime+Changes) and never waits here. A job has a thread of its own and does
+// one thing.
 
 import Glibc
 import Gossip
@@ -27,7 +28,8 @@ final class Changes: Sendable {
         static let procedureMs = 7_200_000
     }
 
-    /// The kinds of threads, by their names. Each has its own limit, so that one kind can't use up the threads of another.
+    /// The kinds of threads, by their names. Each has its own limit, so that one kind can't use up the threads of
+    /// another.
     enum Work: String {
         /// A request of another node.
         case peer
@@ -286,7 +288,8 @@ final class Changes: Sendable {
         return resolved ?? snapshot
     }
 
-    /// The results of this node's checks of these servers, within `checking`. A check that takes too long has no result.
+    /// The results of this node's checks of these servers, within `checking`. A check that takes too long has no
+    /// result.
     func views(of targets: [ProbeTarget]) -> Prober.Views {
         if targets.isEmpty { return [:] }
         state.withLock { $0.candidates = targets }

@@ -1,4 +1,5 @@
-// FileChanges: changes to the files in a configuration's directory, each with the content before and after. Never on the control thread.
+// FileChanges: changes to the files in a configuration's directory, each with the content before and after. Never on
+// the control thread.
 
 import Glibc
 import NodeBase
@@ -59,7 +60,8 @@ struct FileChanges: Sendable, Equatable {
         }
     }
 
-    /// Reads a configuration as if these changes had been written. Its files are in a temporary directory until `body` returns.
+    /// Reads a configuration as if these changes had been written. Its files are in a temporary directory until `body`
+    /// returns.
     func preview<Value>(
         _ text: [UInt8], of file: NodeFile, _ body: (Result<Configuration, ConfigurationProblems>) throws -> Value
     ) throws -> Value {

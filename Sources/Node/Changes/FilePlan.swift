@@ -1,9 +1,10 @@
 // FilePlan: works out what revisions change in one node's files, without writing them. Never on the control thread.
 //
-// Each node records which files a revision changed there (`NodeRecord.fileChanges`), because the nodes' files may have differed before.
-// A rollback reverses those changes, newest first, and skips a file that no longer has the content that the revision gave it.
-// For a revision without a record, the log tells which files it sent and which they replaced.
-// The admin token and the gossip key are never part of a plan, although revisions of older versions contain them.
+// Each node records which files a revision changed there (`NodeRecord.fileChanges`), because the nodes' files may have
+// differed before. A rollback reverses those changes, newest first, and skips a file that no longer has the content
+// that the revision gave it. For a revision without a record, the log tells which files it sent and which they
+// replaced. The admin token and the gossip key are never part of a plan, although revisions of older versions contain
+// them.
 
 import Glibc
 import NodeBase
@@ -40,7 +41,8 @@ struct FilePlan {
     /// Plans the revisions after `taken`, in order.
     /// - Returns: the changes of each, by its number.
     @discardableResult mutating func catchUp(after taken: Int) throws -> [Int: FileChanges] {
-        // The log doesn't know that this node has left a revision by itself, so the later steps start from that revision.
+        // The log doesn't know that this node has left a revision by itself, so the later steps start from that
+        // revision.
         if let left = record.left, let confirmed = log.confirmed(before: left) {
             replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
         }
@@ -143,7 +145,8 @@ extension CarriedFile {
 }
 
 extension RevisionLog {
-    /// The revision to return to when revision `number` is not confirmed. Older versions allow several unconfirmed ones in a row.
+    /// The revision to return to when revision `number` is not confirmed. Older versions allow several unconfirmed ones
+    /// in a row.
     func confirmed(before number: Int) -> Revision? {
         let earlier = revisions.filter { $0.number < number }
         return earlier.last { !$0.awaitsConfirmation } ?? earlier.first

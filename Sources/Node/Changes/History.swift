@@ -1,5 +1,5 @@
-// History: the directory `data/history`. It stores the revisions' configurations and files by their hashes, and the node's record of
-// what it has applied. Any thread but the control thread.
+// History: the directory `data/history`. It stores the revisions' configurations and files by their hashes, and the
+// node's record of what it has applied. Any thread but the control thread.
 
 import Glibc
 import Gossip

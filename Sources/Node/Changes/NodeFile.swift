@@ -4,7 +4,8 @@
 //     data/triad.json5                                    a stand-in if the usual file is read-only, until that is edited
 //     the last good configuration (`History`)             only at startup, when neither can be used
 //
-// Relative paths always resolve against the usual file's directory. This code reads and writes files: never on the control thread.
+// Relative paths always resolve against the usual file's directory. This code reads and writes files: never on the
+// control thread.
 
 import Glibc
 import Gossip
@@ -72,7 +73,8 @@ struct NodeFile: Sendable {
         }
     }
 
-    /// Writes what `record.unfinished` names, and then stores the record without it. Repeating this after a crash is safe.
+    /// Writes what `record.unfinished` names, and then stores the record without it. Repeating this after a crash is
+    /// safe.
     func finishWriting(_ record: inout NodeRecord) throws {
         guard let unfinished = record.unfinished else { return }
         guard let text = history.bytes(unfinished.text, .text), let files = history.changes(unfinished.files) else {

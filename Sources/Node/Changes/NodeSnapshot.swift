@@ -1,5 +1,5 @@
-// NodeSnapshot: the state of this node as the control thread publishes it to the threads of `Changes`. A value, with no reference to
-// the runtime.
+// NodeSnapshot: the state of this node as the control thread publishes it to the threads of `Changes`. A value, with no
+// reference to the runtime.
 
 import Gossip
 import NodeBase

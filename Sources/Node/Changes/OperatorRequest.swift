@@ -1,4 +1,5 @@
-// OperatorRequest: the admin routes that concern the cluster's configuration: parsing, and the procedure that carries each out.
+// OperatorRequest: the admin routes that concern the cluster's configuration: parsing, and the procedure that carries
+// each out.
 
 import Gossip
 import NodeBase

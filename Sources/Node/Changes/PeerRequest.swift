@@ -9,7 +9,8 @@ enum PeerRequest: Sendable, Equatable {
     case content(String, History.Kind)
     /// Could the node use this configuration?
     case examine(Proposal)
-    /// Earlier versions ask a node to load an unagreed configuration. The node acknowledges the request and does nothing.
+    /// Earlier versions ask a node to load an unagreed configuration. The node acknowledges the request and does
+    /// nothing.
     case attempt(text: String)
     /// Which revision does the node use?
     case progress
@@ -26,7 +27,8 @@ enum PeerRequest: Sendable, Equatable {
     case canaryOffer
     case canary(CanaryRequest)
 
-    /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be reused.
+    /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
+    /// reused.
     private static let codes: [(request: PeerRequest, bytes: [UInt8])] = [
         (.progress, [4]), (.binary, [5, 6]), (.restart, [5, 7]), (.standing, [5, 8]), (.sample, [6]),
         (.fileDigest, [7]),

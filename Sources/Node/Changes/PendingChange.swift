@@ -1,5 +1,5 @@
-// PendingChange: the change that a node is coordinating. It is stored in the same agreed document as the revisions, so one
-// compare-and-swap decides whether a change is cancelled or committed, and which of two operators goes first. Pure.
+// PendingChange: the change that a node is coordinating. It is stored in the same agreed document as the revisions, so
+// one compare-and-swap decides whether a change is cancelled or committed, and which of two operators goes first. Pure.
 
 import Gossip
 import NodeBase

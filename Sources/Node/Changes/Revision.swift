@@ -18,8 +18,9 @@ struct Revision: Sendable, Equatable {
     var number: Int
     /// The hash of the configuration.
     var text: String
-    /// The hash of the files that came with it; nil if there are none. When the next revision has files, this becomes the hash of the
-    /// files that it replaced on the node that was asked. Nodes that don't know `sentFiles` roll back with those.
+    /// The hash of the files that came with it; nil if there are none. When the next revision has files, this becomes
+    /// the hash of the files that it replaced on the node that was asked. Nodes that don't know `sentFiles` roll back
+    /// with those.
     var files: String?
     /// The original value of `files`, or empty for nil. It is nil in revisions that an older version stored.
     var sentFiles: String?

@@ -2,10 +2,11 @@
 //
 //   new revision in the log ──▶ fetch its content ──▶ record what will be written ──▶ write the files ──▶ reload
 //
-// A node takes each revision once, so a later manual edit stays until the next revision, and the status reports it. After a crash, the node
-// completes the recorded writes before it loads its configuration (`NodeFile.start`).
+// A node takes each revision once, so a later manual edit stays until the next revision, and the status reports it.
+// After a crash, the node completes the recorded writes before it loads its configuration (`NodeFile.start`).
 //
-// Without a quorum, a node leaves an expired, unconfirmed revision by itself. It takes the revision again if it was confirmed after all.
+// Without a quorum, a node leaves an expired, unconfirmed revision by itself. It takes the revision again if it was
+// confirmed after all.
 
 import Gossip
 import NodeBase
@@ -101,7 +102,8 @@ struct RevisionFollower {
         driftedFrom = hasDrifted ? last.number : 0
     }
 
-    /// Retries a file that matches the revision but isn't in use, as when another program holds a port. Returns the reason.
+    /// Retries a file that matches the revision but isn't in use, as when another program holds a port. Returns the
+    /// reason.
     private mutating func hindrance(_ last: Revision, _ snapshot: NodeSnapshot) throws -> String? {
         guard record.taken == last.number, record.left != last.number,
             snapshot.running != last.text,
@@ -130,7 +132,8 @@ struct RevisionFollower {
     private mutating func mustTake(_ last: Revision, _ snapshot: NodeSnapshot) throws -> Bool {
         if let taken = record.taken { return last.number > taken || record.left == last.number && last.isConfirmed }
         if let known = changes.askedAt, last.number > known { return true }
-        // This node is new or has lost its data directory. Operators may have returned to manual files since that revision.
+        // This node is new or has lost its data directory. Operators may have returned to manual files since that
+        // revision.
         if snapshot.running != last.text {
             var answers: [Progress] = []
             for peer in snapshot.living {
@@ -156,7 +159,8 @@ struct RevisionFollower {
             next.fileChanges[number] = try snapshot.file.history.keep(step)
         }
         next.fileChanges = next.fileChanges.filter { log[$0.key] != nil }
-        // Nodes without a record of their own roll back with these files, and the node that stored them may be gone by then.
+        // Nodes without a record of their own roll back with these files, and the node that stored them may be gone by
+        // then.
         if revision.files != nil, let previous = log.previous { _ = try? changes.carried(by: previous) }
         if record.running != revision.text { next.former = record.running }
         if record.taken != nil, let running = record.running, log.number(ofText: running) == nil {
@@ -190,7 +194,8 @@ struct RevisionFollower {
         _ text: [UInt8], _ plan: FilePlan, _ next: NodeRecord, _ snapshot: NodeSnapshot, announce: (Changes) -> Void
     ) throws {
         let history = snapshot.file.history
-        // A node that was away during the examination may be unable to write a file. It keeps its configuration until it can.
+        // A node that was away during the examination may be unable to write a file. It keeps its configuration until
+        // it can.
         try plan.net.rehearse(in: snapshot.file.folder)
         var next = next
         next.unfinished = NodeRecord.Write(text: try history.keep(text, as: .text), files: try history.keep(plan.net))

@@ -1,5 +1,6 @@
-// RevisionLog: the latest agreed changes of the cluster's configuration, stored as one of the agreed documents. Configurations are too
-// large for a document, so each node stores them itself (`History`), and the log refers to them by hash.
+// RevisionLog: the latest agreed changes of the cluster's configuration, stored as one of the agreed documents.
+// Configurations are too large for a document, so each node stores them itself (`History`), and the log refers to them
+// by hash.
 
 import Gossip
 import NodeBase

@@ -1,5 +1,5 @@
-// Admissions: the machines that each join code has admitted, with their node names. It is an agreed document, so any node can admit
-// the next machine, and a code admits only two machines whichever nodes they contact.
+// Admissions: the machines that each join code has admitted, with their node names. It is an agreed document, so any
+// node can admit the next machine, and a code admits only two machines whichever nodes they contact.
 
 import Gossip
 import NodeBase
@@ -23,7 +23,8 @@ struct Admissions: Sendable, Equatable {
 
     init() {}
 
-    /// A machine is identified by its address, so it may repeat its request, and a reinstalled machine gets its former name.
+    /// A machine is identified by its address, so it may repeat its request, and a reinstalled machine gets its former
+    /// name.
     /// - Parameter nodes: the nodes in the cluster's file.
     /// - Returns: the machine's node name; nil: other machines have used up the code.
     mutating func admit(_ address: String, by code: UInt64, beside nodes: [NodeList.Machine]) -> String? {

@@ -10,7 +10,8 @@ struct FirstFile {
     /// `ADDRESS:PORT`
     var servers: [String]
 
-    /// The placeholder that the package installs. No machine has these addresses (RFC 5737), so it can't start by accident.
+    /// The placeholder that the package installs. No machine has these addresses (RFC 5737), so it can't start by
+    /// accident.
     /// WHY it never changes: dpkg would prompt everyone who has edited the file, and fail without a terminal.
     static let packaged = """
         // The cluster's configuration: the same on every node. \
@@ -43,7 +44,8 @@ struct FirstFile {
 
         """
 
-    /// The placeholder that some earlier packages installed. Its `text` must never change: `NodeFolder` recognizes it by its bytes.
+    /// The placeholder that some earlier packages installed. Its `text` must never change: `NodeFolder` recognizes it
+    /// by its bytes.
     static let example = FirstFile(
         nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
         interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"])

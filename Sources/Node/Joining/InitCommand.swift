@@ -1,5 +1,5 @@
-// InitCommand: `triad init` sets up the first machine of a cluster. It creates keys and a short configuration, starts the node, and
-// prints the command with which two more machines join.
+// InitCommand: `triad init` sets up the first machine of a cluster. It creates keys and a short configuration, starts
+// the node, and prints the command with which two more machines join.
 
 import Glibc
 import Gossip
@@ -10,7 +10,8 @@ import NodeReport
 import Proxy
 
 package enum InitCommand {
-    /// Returns the warnings of `triad check` for a configuration on this machine, such as ports that the firewall blocks.
+    /// Returns the warnings of `triad check` for a configuration on this machine, such as ports that the firewall
+    /// blocks.
     package typealias Advice = @Sendable (Configuration) -> [ConfigurationProblem]
 
     static let runOption = Subcommand.Option.flag(

@@ -1,5 +1,5 @@
-// JoinCall: the joining machine's side of the protocol. It asks a node for admission, and later polls whether the cluster's file lists
-// it. Every call blocks until it is answered.
+// JoinCall: the joining machine's side of the protocol. It asks a node for admission, and later polls whether the
+// cluster's file lists it. Every call blocks until it is answered.
 
 import Glibc
 import Gossip

@@ -1,8 +1,10 @@
-// JoinCode: the argument of `triad join`. It holds a node's address, an expiry time, and a secret that the nodes can derive.
+// JoinCode: the argument of `triad join`. It holds a node's address, an expiry time, and a secret that the nodes can
+// derive.
 //
 //   kind 1 · the node's status address · expiry 4 · random 4 · secret 16 · checksum 4        in base64url
 //
-// The secret is derived from the gossip key and the eight bytes before it. So every node can verify a code without a list of codes.
+// The secret is derived from the gossip key and the eight bytes before it. So every node can verify a code without a
+// list of codes.
 
 import Gossip
 import NodeBase

@@ -1,12 +1,14 @@
-// JoinMessages: the messages between a joining machine and a node, encoded as the bodies of `POST /join` and its responses.
+// JoinMessages: the messages between a joining machine and a node, encoded as the bodies of `POST /join` and its
+// responses.
 //
 //     machine                                             node
 //     hello: the code's id, a fresh key, a proof    ──▶   a fresh key of its own, a proof
 //     request, sealed                               ──▶   its name, keys and file, sealed
 //     presence, sealed with the gossip key          ──▶   the file that names it, or that it has to wait
 //
-// A proof is an HMAC of both sides' ephemeral keys (X25519, `KeyExchange`) under the code's secret, and later messages are encrypted for
-// those keys. The secret is never sent, and neither an eavesdropper nor a man in the middle learns anything, even with the code later on.
+// A proof is an HMAC of both sides' ephemeral keys (X25519, `KeyExchange`) under the code's secret, and later messages
+// are encrypted for those keys. The secret is never sent, and neither an eavesdropper nor a man in the middle learns
+// anything, even with the code later on.
 
 import Gossip
 import NodeBase

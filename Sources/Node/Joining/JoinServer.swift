@@ -1,8 +1,8 @@
-// JoinServer: the node's side of joining (`POST /join`, `triad invite`). It admits machines and adds them to the cluster's file. Each
-// request runs on its own thread.
+// JoinServer: the node's side of joining (`POST /join`, `triad invite`). It admits machines and adds them to the
+// cluster's file. Each request runs on its own thread.
 //
-// A cluster has an odd number of nodes. An admitted machine therefore polls, and as soon as two are waiting, a file that lists both is
-// applied as by `triad apply`.
+// A cluster has an odd number of nodes. An admitted machine therefore polls, and as soon as two are waiting, a file
+// that lists both is applied as by `triad apply`.
 
 import Gossip
 import NodeBase

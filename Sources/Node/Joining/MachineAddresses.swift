@@ -1,4 +1,5 @@
-// MachineAddresses: chooses a node's address and the VIP's interface when the operator doesn't name them. Used by commands.
+// MachineAddresses: chooses a node's address and the VIP's interface when the operator doesn't name them. Used by
+// commands.
 
 import Glibc
 import NodeBase

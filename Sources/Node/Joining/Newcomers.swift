@@ -1,4 +1,5 @@
-// Newcomers: a node's record of joining machines: key exchanges in progress, and machines that wait to be added. Thread-safe.
+// Newcomers: a node's record of joining machines: key exchanges in progress, and machines that wait to be added.
+// Thread-safe.
 
 import Proxy
 import Synchronization

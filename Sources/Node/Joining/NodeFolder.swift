@@ -1,5 +1,6 @@
-// NodeFolder: the directory that `triad init` or `triad join` creates for a node, and the service that runs it. It has the files of a
-// manual setup and two more: `node` holds the node's id, and `joining` marks a node that the cluster's file doesn't list yet.
+// NodeFolder: the directory that `triad init` or `triad join` creates for a node, and the service that runs it. It has
+// the files of a manual setup and two more: `node` holds the node's id, and `joining` marks a node that the cluster's
+// file doesn't list yet.
 
 import Glibc
 import NodeBase

@@ -1,5 +1,6 @@
-// WaitingNode: an admitted machine that the cluster's file doesn't list yet, because a cluster has an odd number of nodes. It polls
-// the cluster, and starts as soon as the file lists it. This runs before any other part of the node exists.
+// WaitingNode: an admitted machine that the cluster's file doesn't list yet, because a cluster has an odd number of
+// nodes. It polls the cluster, and starts as soon as the file lists it. This runs before any other part of the node
+// exists.
 
 import Glibc
 import NodeBase

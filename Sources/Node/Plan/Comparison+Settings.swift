@@ -1,4 +1,5 @@
-// Comparison+Settings: the parts of a plan that no single request shows: limits per source, the state of servers, unused listeners.
+// Comparison+Settings: the parts of a plan that no single request shows: limits per source, the state of servers,
+// unused listeners.
 
 import Gossip
 import NodeBase
@@ -91,7 +92,8 @@ extension Comparison {
         }
     }
 
-    /// The run-time state of a server belongs to its name. A server that keeps its address under another name loses that state.
+    /// The run-time state of a server belongs to its name. A server that keeps its address under another name loses
+    /// that state.
     func serverChanges(_ table: BackendTable?) -> [Plan.Change] {
         let fresh = new.servers.backends.joined().filter { old.servers.position(of: $0.id) == nil }
         let kept = Set(new.configuration.serverIDs)

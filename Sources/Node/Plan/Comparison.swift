@@ -8,8 +8,8 @@ struct Comparison {
     /// A difference in words that are the same for all requests that it affects.
     struct Difference: Hashable {
         var kind: Plan.Kind
-        /// Follows "would", as in `get 403 instead of backend web`. For `portClosed`, `vipRemoved` and `noCertificate` it is the
-        /// port, the VIP or the host.
+        /// Follows "would", as in `get 403 instead of backend web`. For `portClosed`, `vipRemoved` and `noCertificate`
+        /// it is the port, the VIP or the host.
         var text: String
         var cause: String?
         /// The withheld values that decide whether the difference occurs; empty if it is certain.
@@ -24,7 +24,8 @@ struct Comparison {
         var destination: String?
     }
 
-    /// Following redirects is slow. Beyond this many requests for one rule and host, the last result stands for the others.
+    /// Following redirects is slow. Beyond this many requests for one rule and host, the last result stands for the
+    /// others.
     private static let followedMax = 8
 
     let old: Routing

@@ -1,4 +1,5 @@
-// Explanation: how a configuration treats one request that an operator describes. It sends nothing, and runs on a node or in the command.
+// Explanation: how a configuration treats one request that an operator describes. It sends nothing, and runs on a node
+// or in the command.
 
 import NodeBase
 import NodeConfiguration
@@ -95,7 +96,8 @@ struct Explanation {
         fields.filter { $0.lowercased().hasPrefix(name + ":") }.map { $0.dropFirst(name.count + 1).drop { $0 == " " } }
     }
 
-    /// The request as a suitable client sends it: with a PROXY header and a client certificate if the frontend requires them.
+    /// The request as a suitable client sends it: with a PROXY header and a client certificate if the frontend requires
+    /// them.
     private func request(_ routing: Routing) -> SampledRequest {
         // A name is assumed to resolve to a VIP, or else to the address of a frontend on that port.
         let frontends = routing.dryRun.settings.frontends

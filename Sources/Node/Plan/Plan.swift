@@ -1,4 +1,5 @@
-// Plan: what a new configuration would change for recent traffic, as text and as JSON. Computing it sends nothing. See DESIGN.md.
+// Plan: what a new configuration would change for recent traffic, as text and as JSON. Computing it sends nothing. See
+// DESIGN.md.
 
 import Gossip
 import NodeBase
@@ -50,7 +51,8 @@ struct Plan: Sendable {
         replacedFiles: [String]
     ) {
         var new = new
-        // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when it is applied.
+        // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when
+        // it is applied.
         if new.agreedCertificates.isEmpty { new.agreedCertificates = old.agreedCertificates }
         var tally = PlanTally(samples.flatMap(\.entries))
         var comparison = Comparison(

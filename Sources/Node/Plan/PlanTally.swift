@@ -1,4 +1,5 @@
-// PlanTally: adds up the sampled requests that a change of configuration affects in the same way, and words each sum as a line of the plan.
+// PlanTally: adds up the sampled requests that a change of configuration affects in the same way, and words each sum as
+// a line of the plan.
 
 import NodeBase
 import Proxy
@@ -25,7 +26,8 @@ struct PlanTally {
         }
     }
 
-    /// The weight of an entry that only shows that a request occurred. It decides shares only where no other entry does.
+    /// The weight of an entry that only shows that a request occurred. It decides shares only where no other entry
+    /// does.
     private static let exampleWeight = 0.0001
     /// Hosts that get a line of their own for one difference. The others share a line.
     private static let subjectsMax = 8

@@ -1,4 +1,5 @@
-// Routing: a configuration prepared for dry runs, and the words for their results. `triad plan` and `triad explain` share it.
+// Routing: a configuration prepared for dry runs, and the words for their results. `triad plan` and `triad explain`
+// share it.
 
 import Gossip
 import NodeBase

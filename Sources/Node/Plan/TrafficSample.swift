@@ -1,6 +1,8 @@
-// TrafficSample: one node's sample of recent requests and connections, and its encoding for other nodes. A value for any thread.
+// TrafficSample: one node's sample of recent requests and connections, and its encoding for other nodes. A value for
+// any thread.
 //
-// Format: a version byte, then entries until the end. A line of a head is either 0 and its text, or the number (from 1) of an earlier line.
+// Format: a version byte, then entries until the end. A line of a head is either 0 and its text, or the number (from 1)
+// of an earlier line.
 
 import Gossip
 import NodeConfiguration
@@ -12,7 +14,8 @@ struct TrafficSample: Sendable, Equatable {
         static let entries = 4_096
         /// The text of one entry. Invalid UTF-8 triples the size that the data plane stores.
         static let textBytes = 3_072
-        /// Distinct header lines of all entries together. Beyond it an entry loses its new lines, so that more entries fit.
+        /// Distinct header lines of all entries together. Beyond it an entry loses its new lines, so that more entries
+        /// fit.
         static let fieldBytes = 384 << 10
         static let weight = 1 << 40
     }
@@ -24,7 +27,8 @@ struct TrafficSample: Sendable, Equatable {
 
     init() {}
 
-    /// Waits briefly for the workers, so the control thread must not call it. Leaves out ports that have been closed since.
+    /// Waits briefly for the workers, so the control thread must not call it. Leaves out ports that have been closed
+    /// since.
     init(_ dataPlane: DataPlane, _ configuration: Configuration) {
         let ports = Set(configuration.frontends.map(\.port))
         entries = dataPlane.trafficSample().filter { ports.contains($0.request.local.port) }

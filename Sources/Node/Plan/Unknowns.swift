@@ -1,7 +1,8 @@
 // Unknowns: the values that the sample withholds although rules of the old or new frontend depend on them.
 //
-// A withheld value matters only as far as rules can tell it apart. So a request is tried with the placeholder, which matches no
-// pattern, and with one text for each distinct set of conditions that a value could satisfy. Users of password rules are tried likewise.
+// A withheld value matters only as far as rules can tell it apart. So a request is tried with the placeholder, which
+// matches no pattern, and with one text for each distinct set of conditions that a value could satisfy. Users of
+// password rules are tried likewise.
 
 import Proxy
 

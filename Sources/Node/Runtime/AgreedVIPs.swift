@@ -1,7 +1,8 @@
 // AgreedVIPs: the cluster's VIPs. The Raft log holds them, and configuration files only propose them. Pure.
 //
-// Each node's gossip summary has a digest of the VIPs in its file. When a majority has the same VIPs and the log differs, one node of
-// that majority (not necessarily the leader) proposes them. Until the log has a list, each node uses its own file.
+// Each node's gossip summary has a digest of the VIPs in its file. When a majority has the same VIPs and the log
+// differs, one node of that majority (not necessarily the leader) proposes them. Until the log has a list, each node
+// uses its own file.
 
 import Gossip
 import NodeConfiguration
@@ -66,8 +67,9 @@ struct AgreedVIPs {
         return true
     }
 
-    /// The VIPs that this node uses. Platform scripts are local settings, and are kept when the file drops a VIP. A VIP stays
-    /// on its interface until the cluster moves it. At startup the file's interface wins, since a reboot may rename interfaces.
+    /// The VIPs that this node uses. Platform scripts are local settings, and are kept when the file drops a VIP. A VIP
+    /// stays on its interface until the cluster moves it. At startup the file's interface wins, since a reboot may
+    /// rename interfaces.
     /// - Parameter interfaces: this machine's interface names, keyed by the names in the file.
     mutating func inUse(interfaces: [String: String]) -> [Configuration.VIP] {
         let former = setups

@@ -1,5 +1,5 @@
-// CertificateWatch: detects rewritten certificate and key files, since tools like certbot don't notify Triad. It polls on its own
-// thread, so that a slow disk can't block the control thread.
+// CertificateWatch: detects rewritten certificate and key files, since tools like certbot don't notify Triad. It polls
+// on its own thread, so that a slow disk can't block the control thread.
 //
 // Polling rather than inotify: the files may be behind symlinks that change, on network disks or in mounted secrets.
 
@@ -9,8 +9,8 @@ import Proxy
 import NodeBase
 
 final class CertificateWatch: Sendable {
-    /// The polling interval. Changed files must be stable for one more interval, because a chain and its key are written
-    /// separately.
+    /// The polling interval. Changed files must be stable for one more interval, because a chain and its key are
+    /// written separately.
     static let intervalMs: Int32 = 2_000
 
     /// Readable when files have changed.

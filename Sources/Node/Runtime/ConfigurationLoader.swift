@@ -1,13 +1,13 @@
-// ConfigurationLoader: does the slow parts of a reload on a background thread: reading files, preparing the data plane's settings,
-// and describing errors and changes. Neither a slow disk nor a large site may delay the heartbeats of the control thread, which
-// owns the loader.
+// ConfigurationLoader: does the slow parts of a reload on a background thread: reading files, preparing the data
+// plane's settings, and describing errors and changes. Neither a slow disk nor a large site may delay the heartbeats of
+// the control thread, which owns the loader.
 //
 //   read ───────────▶ refused                     nothing changes
 //          └────────▶ read ──▶ describe ──▶ described
 //   certificates ───▶ certificates, refusedCertificates
 //
-// One job runs at a time; the others wait in `Reloading`. Only these jobs change the configuration in use, so each starts from the
-// result of the previous one.
+// One job runs at a time; the others wait in `Reloading`. Only these jobs change the configuration in use, so each
+// starts from the result of the previous one.
 
 import Glibc
 import Proxy
@@ -74,7 +74,8 @@ final class ConfigurationLoader: Sendable {
             case .success(let fresh):
                 var after = used
                 after.takeCertificates(of: fresh)
-                // A standby node sees no SNI names but may have to serve all of them soon. Only the owner knows which are in use.
+                // A standby node sees no SNI names but may have to serve all of them soon. Only the owner knows which
+                // are in use.
                 let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
                 let asked = Configuration.askedNames.lately
                 let standing = asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
@@ -126,7 +127,8 @@ final class ConfigurationLoader: Sendable {
     /// Frees a large, replaced value on a background thread.
     static func discard(_ former: some Sendable) {
         _ = try? BackgroundThread(name: "former") {
-            // WHY the pause: the last owner pays for freeing. After a second the control thread and the workers have released it.
+            // WHY the pause: the last owner pays for freeing. After a second the control thread and the workers have
+            // released it.
             sleep(1)
             withExtendedLifetime(former) {}
         }
@@ -147,8 +149,8 @@ final class ConfigurationLoader: Sendable {
             state.isBusy = true
         }
         do {
-            // WHY the thread isn't joined: it has normal priority, and on a busy machine joining it can block the control
-            // thread for longer than the lease.
+            // WHY the thread isn't joined: it has normal priority, and on a busy machine joining it can block the
+            // control thread for longer than the lease.
             _ = try BackgroundThread(name: "reload") { [self] in finish(work()) }
         } catch {
             state.withLock { $0 = State() }

@@ -1,5 +1,5 @@
-// Drain: decides when a node that gives up the VIP has finished serving its connections. Planned moves and canaries use it.
-// Pure: `now` and the state of the clients in, effects out. Control thread.
+// Drain: decides when a node that gives up the VIP has finished serving its connections. Planned moves and canaries use
+// it. Pure: `now` and the state of the clients in, effects out. Control thread.
 //
 //   waiting ── every client is served ─────────────────────────────────────────▶ finished
 //      └────── the time limit is reached: reset the rest ──▶ resetting (50 ms) ──┘
@@ -38,8 +38,9 @@ struct Drain: Sendable {
 
     private enum Phase: Sendable { case waiting, resetting, finished }
 
-    /// Idle connections are closed this long after the start of a drain before a move, because busy clients have closed theirs
-    /// by then. In other drains they are closed this long before the time limit, while packets still reach this node.
+    /// Idle connections are closed this long after the start of a drain before a move, because busy clients have closed
+    /// theirs by then. In other drains they are closed this long before the time limit, while packets still reach this
+    /// node.
     private static let idleGrace: Duration = .milliseconds(500)
     /// For the resets to leave while this node can still send from the VIP.
     private static let resetGrace: Duration = .milliseconds(50)

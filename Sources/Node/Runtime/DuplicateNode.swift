@@ -1,4 +1,5 @@
-// DuplicateNode: detects a second machine that runs under a node's id, such as a clone started in the same network. Pure.
+// DuplicateNode: detects a second machine that runs under a node's id, such as a clone started in the same network.
+// Pure.
 //
 // Each start of a node has a number, its boot. A node that sends under two boots at once runs twice:
 //   - another node: datagrams of a second boot keep arriving while the accepted boot is also heard;
@@ -26,7 +27,8 @@ struct DuplicateNode: Equatable, Sendable {
 
     /// A duplicate that no member has heard for this long is gone.
     private static let silence: UInt64 = 5_000_000_000
-    /// The maximum age of a member's report. Members send ten times a second, but datagrams may go to the other machine.
+    /// The maximum age of a member's report. Members send ten times a second, but datagrams may go to the other
+    /// machine.
     private static let freshness: UInt64 = 1_000_000_000
     private static let memory: UInt64 = 10_000_000_000
 

@@ -1,8 +1,9 @@
-// EventCommand: runs the operator's `notify` command for events, one at a time, on a background thread. The command can't block the
-// node: the control thread only appends events to a bounded queue. The command's standard input is the event as JSON.
+// EventCommand: runs the operator's `notify` command for events, one at a time, on a background thread. The command
+// can't block the node: the control thread only appends events to a bounded queue. The command's standard input is the
+// event as JSON.
 //
-// With `retry`, a failed command is rerun until it succeeds or a later event supersedes its event: a node that lost the VIP must
-// not act as its owner.
+// With `retry`, a failed command is rerun until it succeeds or a later event supersedes its event: a node that lost the
+// VIP must not act as its owner.
 
 import Glibc
 import Proxy
@@ -75,8 +76,8 @@ final class EventCommand: Sendable {
         }
     }
 
-    /// Retries one failed run that is due, but only when nothing else runs or waits. So its event is still current, and a new
-    /// event waits for at most one retry. Called once a second.
+    /// Retries one failed run that is due, but only when nothing else runs or waits. So its event is still current, and
+    /// a new event waits for at most one retry. Called once a second.
     /// - Parameter anew: builds the current job for an event; nil: the event is superseded.
     func repeatFailed(_ anew: (StatusEvent) -> EventJob?) {
         while var order = takeDue() {

@@ -1,5 +1,5 @@
-// FenceNews: the current problems that the fence (the process that adds and removes the VIP) has reported: why this node can't own
-// the VIP, and why clients can't reach it.
+// FenceNews: the current problems that the fence (the process that adds and removes the VIP) has reported: why this
+// node can't own the VIP, and why clients can't reach it.
 
 import Gossip
 import NodeFence

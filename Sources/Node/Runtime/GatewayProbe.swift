@@ -1,7 +1,8 @@
 // GatewayProbe: whether this node reaches the network's gateway (`leadership.gateway`): one ICMP echo a second.
 //
-// The result is part of a node's fitness to lead, since a node with a dead uplink may still hear its peers. Control thread only;
-// never blocks and starts no process. If the process may not send echoes, the state is unknown, which doesn't affect fitness.
+// The result is part of a node's fitness to lead, since a node with a dead uplink may still hear its peers. Control
+// thread only; never blocks and starts no process. If the process may not send echoes, the state is unknown, which
+// doesn't affect fitness.
 //
 //   unknown --an answer--> reachable --three echoes unanswered--> unreachable --an answer--> reachable
 //      └----------------------three echoes unanswered-----------------▲
@@ -83,7 +84,8 @@ struct GatewayProbe {
     mutating func tick(now: Instant) {
         guard now >= deadline else { return }
         deadline = now.advanced(by: Self.interval)
-        // A connected socket receives only from the gateway. Without a route, connecting fails and the echo counts as lost.
+        // A connected socket receives only from the gateway. Without a route, connecting fails and the echo counts as
+        // lost.
         if !isConnected { isConnected = socket.connect(gateway) == 0 }
         let echo = echoes.next(token: .random(in: 0...(.max)))
         if isConnected { _ = socket.send(echo) }

@@ -1,9 +1,10 @@
 // GossipAddresses: where gossip goes and where it comes from, while addresses and ports change. Pure.
 //
-// The log has each node's agreed address, and the file may propose another. Each node listens at both and sends to both. The old path
-// stays in use until the agreed address has proved to work: a node also sends to the address that it last heard a member from, and sends
-// from its own former address until that member has reached the agreed one. So nodes may learn of a change in any order, a node that was
-// down finds the others at their old addresses, and a firewall that blocks the new port isolates no node.
+// The log has each node's agreed address, and the file may propose another. Each node listens at both and sends to
+// both. The old path stays in use until the agreed address has proved to work: a node also sends to the address that it
+// last heard a member from, and sends from its own former address until that member has reached the agreed one. So
+// nodes may learn of a change in any order, a node that was down finds the others at their old addresses, and a
+// firewall that blocks the new port isolates no node.
 
 import Gossip
 import Proxy

@@ -1,5 +1,5 @@
-// GossipFaults: gossip failures between this node and each peer, as seen from here: send errors, rejected datagrams, and peers that
-// send but don't receive. Pure, and only used for diagnostics.
+// GossipFaults: gossip failures between this node and each peer, as seen from here: send errors, rejected datagrams,
+// and peers that send but don't receive. Pure, and only used for diagnostics.
 //
 // A failure must last a second to be reported. That hides transient ones, such as a packet from before a restart.
 

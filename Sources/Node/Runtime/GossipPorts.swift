@@ -1,5 +1,5 @@
-// GossipPorts: the UDP sockets for gossip: one, and more while this node's address changes (`GossipAddresses`). Control thread only; never
-// blocks.
+// GossipPorts: the UDP sockets for gossip: one, and more while this node's address changes (`GossipAddresses`). Control
+// thread only; never blocks.
 
 import CLinux
 import Glibc
@@ -20,7 +20,8 @@ struct GossipPorts {
     private(set) var open: [Port] = []
     private var drops: UInt64 = 0
 
-    /// Opens and closes sockets to match `addresses`, and has the kernel drop datagrams from non-members (PacketFilter).
+    /// Opens and closes sockets to match `addresses`, and has the kernel drop datagrams from non-members
+    /// (PacketFilter).
     /// - Returns: the addresses that can't be bound, with their errors.
     mutating func listen(
         at addresses: [SocketAddress], to members: [SocketAddress], reactor: borrowing Reactor
@@ -50,8 +51,8 @@ struct GossipPorts {
         let descriptor = try System.socket(address.family, SOCK_DGRAM.rawValue)
         do throws(SystemError) {
             try attach(filter, to: descriptor)
-            // Room for a burst while the control thread is busy. Without CAP_NET_ADMIN the system's limit applies, by default
-            // a fifth of this size.
+            // Room for a burst while the control thread is busy. Without CAP_NET_ADMIN the system's limit applies, by
+            // default a fifth of this size.
             do throws(SystemError) {
                 try System.setOption(descriptor, SOL_SOCKET, SO_RCVBUFFORCE, bufferBytes)
             } catch {
@@ -100,7 +101,8 @@ struct GossipPorts {
         return nil
     }
 
-    /// Datagrams that the kernel dropped, by the filter or for a full buffer. Call it at least daily, before the counter wraps.
+    /// Datagrams that the kernel dropped, by the filter or for a full buffer. Call it at least daily, before the
+    /// counter wraps.
     mutating func dropsOfKernel() -> UInt64 {
         for index in open.indices {
             let count = clinux_socket_drops(open[index].descriptor)

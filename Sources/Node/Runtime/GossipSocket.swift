@@ -1,8 +1,9 @@
 // GossipSocket: sends and receives the members' UDP messages, each in its authenticated envelope.
 // Control thread only; never blocks. A datagram that can't be sent is counted and forgotten: the protocol repeats.
 //
-// Against floods: the kernel drops what isn't from a member's address (PacketFilter); a turn of the loop takes a bounded
-// number of datagrams for a bounded time; replays cost no hashing (Envelope) and few answers (`isWorthAnAnswer`).
+// Against floods: the kernel drops what isn't from a member's address (PacketFilter); a turn of the loop takes a
+// bounded number of datagrams for a bounded time; replays cost no hashing (Envelope) and few answers
+// (`isWorthAnAnswer`).
 
 import Gossip
 import NodeBase
@@ -171,8 +172,8 @@ struct GossipSocket {
         return nil
     }
 
-    /// The boot of a second machine that runs as that member; nil: there is none. A member that has just restarted isn't a
-    /// duplicate, although its boot was unknown until a moment ago.
+    /// The boot of a second machine that runs as that member; nil: there is none. A member that has just restarted
+    /// isn't a duplicate, although its boot was unknown until a moment ago.
     func second(of member: MemberID, now: UInt64) -> UInt64? {
         let second = duplicates.second(of: member, now: now)
         return second == envelope.knownBoots[member.index] ? nil : second

@@ -1,9 +1,9 @@
 // HeldServers: keeps a backend's previous servers in use after a reload, until the cluster has checked its new ones.
 //
-// A server gets requests once a majority of the nodes finds it up. After a reload, none of a backend's servers may have an agreed
-// health yet (new servers, or a frontend's new backend). Nodes reload one after the other, so the backend could be empty for
-// minutes while the previous servers still work. Such a backend keeps the previous servers until one of its own is up or all are
-// down. Pure.
+// A server gets requests once a majority of the nodes finds it up. After a reload, none of a backend's servers may have
+// an agreed health yet (new servers, or a frontend's new backend). Nodes reload one after the other, so the backend
+// could be empty for minutes while the previous servers still work. Such a backend keeps the previous servers until one
+// of its own is up or all are down. Pure.
 
 import Proxy
 import NodeBase
@@ -52,7 +52,8 @@ struct HeldServers: Sendable, Equatable {
 }
 
 extension Configuration {
-    /// For each backend index, the backends in `before` that got the requests now routed to it, in the order of the frontends.
+    /// For each backend index, the backends in `before` that got the requests now routed to it, in the order of the
+    /// frontends.
     func formerBackends(in before: Configuration) -> [Int: [Int]] {
         let known = Dictionary(before.frontends.map { ($0.endpoint, $0) }, uniquingKeysWith: { first, _ in first })
         var places: [Int: [Int]] = [:]

@@ -5,9 +5,9 @@
 //                              ▲                          │
 //                              └─────── it goes again ────┘  and the next trial lasts twice as long
 //
-// A link that is down counts at once. A node on trial (probation) isn't given the VIP. A leader on trial keeps it, unless its link
-// went down `flapsMax` times within `flapSpan`. So a flapping link moves the VIP once, and a switch that restarts doesn't move it.
-// The trial is skipped when no node can serve clients.
+// A link that is down counts at once. A node on trial (probation) isn't given the VIP. A leader on trial keeps it,
+// unless its link went down `flapsMax` times within `flapSpan`. So a flapping link moves the VIP once, and a switch
+// that restarts doesn't move it. The trial is skipped when no node can serve clients.
 
 import Gossip
 

@@ -1,8 +1,8 @@
 // LinkWatch: receives the kernel's link notifications, and reads the state of the interfaces that carry the VIPs.
 //
-// rtnetlink(7), group RTMGRP_LINK. A notification only triggers a query by interface name. That stays correct when notifications
-// are lost, or an interface is replaced or has an alternative name. Unlike RTM_GETLINK, the query takes no lock that a busy kernel
-// holds for long. Control thread only; never blocks.
+// rtnetlink(7), group RTMGRP_LINK. A notification only triggers a query by interface name. That stays correct when
+// notifications are lost, or an interface is replaced or has an alternative name. Unlike RTM_GETLINK, the query takes
+// no lock that a busy kernel holds for long. Control thread only; never blocks.
 
 import Gossip
 import Proxy

@@ -1,11 +1,13 @@
-// OwnedVIPs: the VIPs that this cluster has owned before. Any other VIP may belong to another machine, through a mistake in the file
-// or an old balancer that still runs, so the fence probes the network for it before adding it (AddressProbe).
+// OwnedVIPs: the VIPs that this cluster has owned before. Any other VIP may belong to another machine, through a
+// mistake in the file or an old balancer that still runs, so the fence probes the network for it before adding it
+// (AddressProbe).
 //
-// Each node learns the list from the current owner and stores it in the file `vips` of its data directory, one address per line, so
-// that no failover waits for a probe. A used directory without that file comes from an earlier version, and its configured VIPs
-// count as owned.
+// Each node learns the list from the current owner and stores it in the file `vips` of its data directory, one address
+// per line, so that no failover waits for a probe. A used directory without that file comes from an earlier version,
+// and its configured VIPs count as owned.
 //
-// Rejected: a flag on the agreed VIPs. All nodes learn of an owner anyway, and a node that forgets a VIP only probes once more.
+// Rejected: a flag on the agreed VIPs. All nodes learn of an owner anyway, and a node that forgets a VIP only probes
+// once more.
 
 import Gossip
 import Proxy
@@ -18,8 +20,8 @@ struct OwnedVIPs {
     private var vips: [String]
     /// Since when the owner has held all VIPs, as far as this node knows; nil: it doesn't.
     private var ownedSince: Instant?
-    /// How long the owner must hold all VIPs before they count as owned. It probes a newly added VIP for half a second, and
-    /// reports no failure meanwhile.
+    /// How long the owner must hold all VIPs before they count as owned. It probes a newly added VIP for half a second,
+    /// and reports no failure meanwhile.
     private var holdTime = Duration.zero
     private var known: Set<String> { didSet { new = unknownIndices } }
     /// The indices of the VIPs that the cluster has never owned.
@@ -80,7 +82,8 @@ extension Runtime {
         followVIPs(now: now)
     }
 
-    /// The indices of the VIPs to probe. VIPs with a cloud platform are skipped: its network answers ARP for every address.
+    /// The indices of the VIPs to probe. VIPs with a cloud platform are skipped: its network answers ARP for every
+    /// address.
     var unownedVIPs: [Int] {
         (network.ownedVIPs?.new ?? []).filter { configuration.vips[$0].platform == nil }
     }

@@ -1,5 +1,5 @@
-// PreparedConfiguration: a configuration with its TLS contexts built. A site may have thousands of certificates, so a background
-// thread prepares it (ConfigurationLoader), and the control thread only swaps it in.
+// PreparedConfiguration: a configuration with its TLS contexts built. A site may have thousands of certificates, so a
+// background thread prepares it (ConfigurationLoader), and the control thread only swaps it in.
 
 import Proxy
 import NodeConfiguration

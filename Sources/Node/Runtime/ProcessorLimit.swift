@@ -1,9 +1,9 @@
-// ProcessorLimit: detects CPU throttling and steal time, and sets the workers' CPU budget. It reads /proc and cgroup files once a
-// second, which never touches a disk. Control thread.
+// ProcessorLimit: detects CPU throttling and steal time, and sets the workers' CPU budget. It reads /proc and cgroup
+// files once a second, which never touches a disk. Control thread.
 //
-// A CPU quota (a container's `cpus`, a unit's CPUQuota) stops all threads once it is used up. So the workers keep the process below a
-// share of the quota (ProcessorShare). The rest is for the fence and whatever else runs under the quota. The share shrinks when the
-// kernel throttles the process anyway, and grows slowly otherwise.
+// A CPU quota (a container's `cpus`, a unit's CPUQuota) stops all threads once it is used up. So the workers keep the
+// process below a share of the quota (ProcessorShare). The rest is for the fence and whatever else runs under the
+// quota. The share shrinks when the kernel throttles the process anyway, and grows slowly otherwise.
 
 import CLinux
 import Glibc

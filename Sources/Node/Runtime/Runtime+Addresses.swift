@@ -69,8 +69,8 @@ struct OwnPorts: Sendable {
     var gossip: [SocketAddress] = []
     var status: [SocketAddress] = []
 
-    /// Why the node can't bind the ports in `fresh`; nil: it can. An address that the machine lacks is no error: it may be about
-    /// to be added, or belong to a replacement machine.
+    /// Why the node can't bind the ports in `fresh`; nil: it can. An address that the machine lacks is no error: it may
+    /// be about to be added, or belong to a replacement machine.
     func problem(in fresh: Configuration) -> String? {
         guard let own = fresh.nodes.first(where: { $0.id == node }) else { return nil }
         if let address = own.gossipAddress, !gossip.contains(address), let error = Self.refusal(SOCK_DGRAM, at: address)

@@ -1,5 +1,6 @@
-// Runtime+Certificates: the control thread's part in the cluster's agreed certificates. It passes documents to the store for
-// decoding, serves the resulting certificates, and tells the scout (the process that orders them) whether this node leads.
+// Runtime+Certificates: the control thread's part in the cluster's agreed certificates. It passes documents to the
+// store for decoding, serves the resulting certificates, and tells the scout (the process that orders them) whether
+// this node leads.
 
 import Gossip
 import Proxy
@@ -80,7 +81,8 @@ extension Runtime {
     }
 
     func tellOrders(now: Instant) {
-        // Retry rejected files: a certificate may have become valid, the kept one may expire, or the owner may have accepted it.
+        // Retry rejected files: a certificate may have become valid, the kept one may expire, or the owner may have
+        // accepted it.
         if reloading.certificateProblem != nil,
             now >= reloading.looksAgainAt || reloading.ownersDigest != ownersDigest(now: now)
         {
@@ -91,7 +93,8 @@ extension Runtime {
         tellDuty(duty)
         if duty.leads, proposals.tidiedTerm != core.term {
             proposals.tidiedTerm = core.term
-            // Discard the unfinished writes of earlier terms. A writer that is still active is refused and starts again.
+            // Discard the unfinished writes of earlier terms. A writer that is still active is refused and starts
+            // again.
             for name in core.table.documents.unfinished {
                 feed(.propose(.discard(document: name, revision: 0), nextRequest()), now: now)
             }

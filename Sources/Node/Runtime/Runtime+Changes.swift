@@ -1,5 +1,5 @@
-// Runtime+Changes: the shell around `ChangeMachine`. It feeds the machine with operators' requests and the results of jobs, and hands
-// its effects to `Changes`, which runs them on other threads. Control thread.
+// Runtime+Changes: the shell around `ChangeMachine`. It feeds the machine with operators' requests and the results of
+// jobs, and hands its effects to `Changes`, which runs them on other threads. Control thread.
 
 import Gossip
 import NodeBase

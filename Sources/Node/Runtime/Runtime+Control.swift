@@ -14,8 +14,9 @@
 //       clients are shed        elected and this node   └ nobody took over: go on as before,
 //                               lets go (core)            or, when stopping, resign and exit
 //
-// A stop also takes the second path when no node can take over, or on a follower, which has nothing to move. A move on the second
-// path switches to the first if the gate becomes available soon: a node that has just started needs a moment to install it.
+// A stop also takes the second path when no node can take over, or on a follower, which has nothing to move. A move on
+// the second path switches to the first if the gate becomes available soon: a node that has just started needs a moment
+// to install it.
 
 import Glibc
 import Gossip
@@ -80,7 +81,8 @@ extension Runtime {
     private static var drainPoll: Duration { .milliseconds(2) }
     private static var dropPoll: Duration { .milliseconds(1) }
     private static var dropTimeout: Duration { .milliseconds(60) }
-    /// How long a move may wait for the gate. The drain then restarts, and a stop must end within the time given to systemd.
+    /// How long a move may wait for the gate. The drain then restarts, and a stop must end within the time given to
+    /// systemd.
     private static var gateTimeout: Duration { .seconds(5) }
 
     // MARK: Operators
@@ -117,7 +119,8 @@ extension Runtime {
         }
     }
 
-    /// Makes the last surviving node the leader. There is no quorum to relay the request, so it must be sent to that node.
+    /// Makes the last surviving node the leader. There is no quorum to relay the request, so it must be sent to that
+    /// node.
     private func forceLeader(_ node: String, _ ticket: AdminTicket, now: Instant) {
         func answer(_ code: Int, _ text: String) {
             status.answer(ticket, status: code, text: text, now: now.nanoseconds)
@@ -269,8 +272,8 @@ extension Runtime {
         }
     }
 
-    /// Drops the VIP. In a planned move it first waits briefly for a moment without clients. That is safe: the lease still
-    /// runs, the successor waits for the release, and the fence removes the VIP when the lease expires.
+    /// Drops the VIP. In a planned move it first waits briefly for a moment without clients. That is safe: the lease
+    /// still runs, the successor waits for the release, and the fence removes the VIP when the lease expires.
     func relinquish(order: UInt64, now: Instant) {
         guard let move = moves.current, !move.keepsFlows else {
             fence?.drop(order: order)
@@ -402,8 +405,8 @@ extension Runtime {
         moves.requests = open
     }
 
-    /// Resets the remaining connections, so that no client mistakes them for complete, and flushes the access log and syslog.
-    /// Called after the node has stopped. Waits at most a second for a worker that hangs.
+    /// Resets the remaining connections, so that no client mistakes them for complete, and flushes the access log and
+    /// syslog. Called after the node has stopped. Waits at most a second for a worker that hangs.
     func endDataPlane() {
         defer { log.finish() }
         for _ in 0..<100 {

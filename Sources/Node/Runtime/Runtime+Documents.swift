@@ -77,7 +77,8 @@ extension Runtime {
         case .refused(let reason), .unacknowledged(let reason):
             proposals.document = nil
             let isOvertaken = (core.table.documents[writing.change.name]?.revision ?? 0) != writing.change.replaced
-            // A new leader discards all unfinished writes, also one that is in progress. Nobody else wrote, so begin again.
+            // A new leader discards all unfinished writes, also one that is in progress. Nobody else wrote, so begin
+            // again.
             if case .refused = outcome, !isOvertaken, !writing.isRetry,
                 !core.table.documents.unfinished.contains(writing.change.name)
             {

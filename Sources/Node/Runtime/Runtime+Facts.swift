@@ -1,5 +1,5 @@
-// Runtime+Facts: collects the state from which problems are derived, as plain values. Report/Problems/ words and ranks them.
-// Nothing here grows with the number of servers: the reporter examines those.
+// Runtime+Facts: collects the state from which problems are derived, as plain values. Report/Problems/ words and ranks
+// them. Nothing here grows with the number of servers: the reporter examines those.
 
 import Gossip
 import Proxy

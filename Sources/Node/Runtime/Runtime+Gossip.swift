@@ -1,5 +1,5 @@
-// Runtime+Gossip: receives datagrams. Each turn reads a bounded number, so that a flood can't starve other work. The descriptor is
-// level-triggered, so the next turn reads the rest.
+// Runtime+Gossip: receives datagrams. Each turn reads a bounded number, so that a flood can't starve other work. The
+// descriptor is level-triggered, so the next turn reads the rest.
 
 import Gossip
 import NodeReport
@@ -14,7 +14,8 @@ extension Runtime {
             // Read the clock after the datagram. With a time before its arrival, the lease promise in the reply would
             // expire too early.
             feed(.message(message, from: sender, boot: boot), now: Self.now())
-            // The exact wire version comes with the metrics a second later, but a new cluster needs a lower bound at once.
+            // The exact wire version comes with the metrics a second later, but a new cluster needs a lower bound at
+            // once.
             if core.wireVersion(of: sender) == nil, let isNamed = gossip.knowsNames(sender),
                 isNamed || core.isRecovering
             {
@@ -27,9 +28,10 @@ extension Runtime {
         recoverFromUnknownBoot(now: Self.now())
     }
 
-    /// Handles members that know a boot of this node that its disk doesn't: the disk was replaced or restored, or a clone ran.
-    /// The promises of that boot are unknown, so the node must catch up before it votes. If that boot is later than the current
-    /// one, peers reject this node's datagrams, so it switches to a still later boot once that is on disk.
+    /// Handles members that know a boot of this node that its disk doesn't: the disk was replaced or restored, or a
+    /// clone ran. The promises of that boot are unknown, so the node must catch up before it votes. If that boot is
+    /// later than the current one, peers reject this node's datagrams, so it switches to a still later boot once that
+    /// is on disk.
     private func recoverFromUnknownBoot(now: Instant) {
         let former = gossip.formerBoot(now: now.nanoseconds)
         guard former > knownBoot else { return }

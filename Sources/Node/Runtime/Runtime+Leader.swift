@@ -1,5 +1,5 @@
-// Runtime+Leader: checks whether clients could reach this node as the VIP's owner, and collects the facts that keep nodes from
-// being elected or from regaining leadership.
+// Runtime+Leader: checks whether clients could reach this node as the VIP's owner, and collects the facts that keep
+// nodes from being elected or from regaining leadership.
 
 import Gossip
 import Proxy
@@ -7,8 +7,8 @@ import NodeBase
 import NodeReport
 
 extension Runtime {
-    /// Checks that the VIP's subnet is on this node's link. Clients look for the VIP there, so an owner behind a router would
-    /// get no traffic. The result is ignored if it is the same on all nodes.
+    /// Checks that the VIP's subnet is on this node's link. Clients look for the VIP there, so an owner behind a router
+    /// would get no traffic. The result is ignored if it is the same on all nodes.
     func checkVIPLink(now: Instant) {
         let loopback: UInt32 = 1
         // The route to a local address says nothing, so keep the previous result.

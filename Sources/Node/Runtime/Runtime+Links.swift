@@ -1,7 +1,9 @@
-// Runtime+Links: whether clients, the other nodes and the gateway can be reached from here, as far as this machine knows.
+// Runtime+Links: whether clients, the other nodes and the gateway can be reached from here, as far as this machine
+// knows.
 //
-// A node whose VIP interface has no link isn't fit to lead. The core learns that in the same turn of the loop, since a lost link is
-// certain. Routes and the node's own address change without notification, so they are polled once a second.
+// A node whose VIP interface has no link isn't fit to lead. The core learns that in the same turn of the loop, since a
+// lost link is certain. Routes and the node's own address change without notification, so they are polled once a
+// second.
 
 import Gossip
 import Proxy
@@ -128,8 +130,8 @@ extension Runtime {
         SocketAddress(address: configuration.nodes[member.index].address, port: 0)
     }
 
-    /// The source address for pings to the gateway: this machine's address on the VIP's interface if the route uses that
-    /// interface, since a reply on another network proves nothing. Otherwise the node's own address.
+    /// The source address for pings to the gateway: this machine's address on the VIP's interface if the route uses
+    /// that interface, since a reply on another network proves nothing. Otherwise the node's own address.
     func gatewaySource(_ gateway: SocketAddress) -> SocketAddress? {
         guard let route = network.routes?.route(to: gateway), network.vipLinks.indices.contains(route.interface),
             let source = route.source,

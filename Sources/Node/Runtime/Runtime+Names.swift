@@ -1,5 +1,5 @@
-// Runtime+Names: servers that are configured by host name. Each node resolves the names itself. The leader's answers go into the log,
-// so that all nodes use the same addresses and still have them after a restart without DNS.
+// Runtime+Names: servers that are configured by host name. Each node resolves the names itself. The leader's answers go
+// into the log, so that all nodes use the same addresses and still have them after a restart without DNS.
 
 import Gossip
 import Proxy
@@ -37,7 +37,8 @@ extension Configuration {
         return located
     }
 
-    /// The changes that the leader must propose: servers whose address changed, and servers that no name resolves to any more.
+    /// The changes that the leader must propose: servers whose address changed, and servers that no name resolves to
+    /// any more.
     func places(by answers: [HostName: NameAnswer], _ table: BackendTable) -> [LocatedServer] {
         var places: [LocatedServer] = []
         var kept: Set<ServerID> = []

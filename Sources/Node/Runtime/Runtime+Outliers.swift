@@ -1,5 +1,5 @@
-// Runtime+Outliers: events for passive health checks (outliers that this node ejects) and for backends in panic mode, where so few
-// servers are up that health checks are ignored.
+// Runtime+Outliers: events for passive health checks (outliers that this node ejects) and for backends in panic mode,
+// where so few servers are up that health checks are ignored.
 
 import Gossip
 import Proxy

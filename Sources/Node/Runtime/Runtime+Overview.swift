@@ -1,5 +1,5 @@
-// Runtime+Overview: exchanges metrics and events with the other nodes once a second, so that the status, the page and the metrics
-// cover the whole cluster.
+// Runtime+Overview: exchanges metrics and events with the other nodes once a second, so that the status, the page and
+// the metrics cover the whole cluster.
 
 import Gossip
 import Proxy

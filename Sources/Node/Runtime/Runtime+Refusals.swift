@@ -1,7 +1,8 @@
-// Runtime+Refusals: logs examples of rejected requests and responses, failed TLS handshakes, and local resource shortages.
+// Runtime+Refusals: logs examples of rejected requests and responses, failed TLS handshakes, and local resource
+// shortages.
 //
-// The data plane gives one example of each cause per second. Each cause is logged once a minute per frontend or server, so that a
-// misbehaving crawler can't fill the log. The status shows the latest examples.
+// The data plane gives one example of each cause per second. Each cause is logged once a minute per frontend or server,
+// so that a misbehaving crawler can't fill the log. The status shows the latest examples.
 
 import Gossip
 import Proxy

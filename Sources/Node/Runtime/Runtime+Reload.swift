@@ -1,8 +1,8 @@
-// Runtime+Reload: reloads the configuration file (SIGHUP). It applies what a running process can change, without dropping a
-// connection, and reports the settings that need a restart.
+// Runtime+Reload: reloads the configuration file (SIGHUP). It applies what a running process can change, without
+// dropping a connection, and reports the settings that need a restart.
 //
-// A reload is atomic. The data plane is updated first, since only it can find that a port can't be bound; if that fails, nothing
-// changes. Every key that isn't `afterRestart` in the configuration's key tables is applied.
+// A reload is atomic. The data plane is updated first, since only it can find that a port can't be bound; if that
+// fails, nothing changes. Every key that isn't `afterRestart` in the configuration's key tables is applied.
 
 import Gossip
 import Proxy
@@ -206,7 +206,8 @@ extension Runtime {
             now: now)
     }
 
-    /// Switches gossip to the new keys. No datagram is lost as long as each node has the keys that the others sign with.
+    /// Switches gossip to the new keys. No datagram is lost as long as each node has the keys that the others sign
+    /// with.
     private func rekey(_ fresh: Configuration) {
         let keys = fresh.gossip.keys
         guard configuration.takesKeys(of: fresh) else { return }

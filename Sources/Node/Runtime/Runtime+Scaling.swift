@@ -1,5 +1,5 @@
-// Runtime+Scaling: computes each backend's desired number of servers once a second. Every node does so, which gives a new leader
-// the load history, but only the leader proposes changes.
+// Runtime+Scaling: computes each backend's desired number of servers once a second. Every node does so, which gives a
+// new leader the load history, but only the leader proposes changes.
 
 import Gossip
 import Proxy

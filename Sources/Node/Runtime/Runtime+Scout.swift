@@ -1,5 +1,5 @@
-// Runtime+Scout: handles crashes and DNS answers of the scout (the process that runs checks, lookups and certificate orders), and
-// re-enables quarantined work.
+// Runtime+Scout: handles crashes and DNS answers of the scout (the process that runs checks, lookups and certificate
+// orders), and re-enables quarantined work.
 
 import Gossip
 import Proxy

@@ -1,8 +1,8 @@
 // Runtime+Servers: tells workers and checks which servers there are and which of them are usable.
 //
-// This happens once, at the end of each turn. A change to one server updates only its entry: rebuilding a table of a thousand servers
-// costs a millisecond, and there may be hundreds of changes a second. The whole table is rebuilt when servers are added or removed,
-// and when one server's change affects others (panic mode, reloads).
+// This happens once, at the end of each turn. A change to one server updates only its entry: rebuilding a table of a
+// thousand servers costs a millisecond, and there may be hundreds of changes a second. The whole table is rebuilt when
+// servers are added or removed, and when one server's change affects others (panic mode, reloads).
 
 import Gossip
 import Proxy

@@ -1,4 +1,5 @@
-// Runtime+Shortages: logs when the data plane runs out of connection slots or file descriptors, or can't write the access log.
+// Runtime+Shortages: logs when the data plane runs out of connection slots or file descriptors, or can't write the
+// access log.
 //
 // An event when it begins and one when it has been over for a while: a node at its limit would otherwise fill the
 // list with one event per pause.

@@ -145,7 +145,8 @@ extension Runtime {
         return (roster, me)
     }
 
-    /// Fails only if the file's address can't be bound. A failure at the agreed address becomes a problem (`AddressFact`).
+    /// Fails only if the file's address can't be bound. A failure at the agreed address becomes a problem
+    /// (`AddressFact`).
     private static func openGossip(
         _ file: Configuration, _ roster: Roster, me: MemberID, boot: UInt64, reactor: borrowing Reactor
     ) throws(RuntimeProblem) -> GossipSocket {

@@ -1,7 +1,7 @@
 // Runtime+Status: builds this node's status report on request.
 //
-// The control thread fills in the parts that don't grow with the number of servers or certificates. The reporter thread adds the rest
-// (ReportDraft) and renders it.
+// The control thread fills in the parts that don't grow with the number of servers or certificates. The reporter thread
+// adds the rest (ReportDraft) and renders it.
 
 import Gossip
 import Proxy
@@ -10,8 +10,8 @@ import NodeConfiguration
 import NodeReport
 
 extension Runtime {
-    /// Answers status requests and refreshes the live page, one batch at a time. Requests that arrive while the reporter is busy
-    /// join the next batch, and each view is rendered once however many clients ask for it.
+    /// Answers status requests and refreshes the live page, one batch at a time. Requests that arrive while the
+    /// reporter is busy join the next batch, and each view is rendered once however many clients ask for it.
     func answerViews(now: Instant) {
         if let denial = status.takeDenials(now: now.nanoseconds) { log.add(.denied, denial, level: .warning) }
         for view in status.takeViews(where: \.isBrief) {
@@ -159,7 +159,8 @@ extension Runtime {
         configuration.vips.isEmpty ? nil : condition?.hasGate
     }
 
-    /// The effective fencing mode. `auto` is as strong as the weakest live node, since any of them may be the next owner.
+    /// The effective fencing mode. `auto` is as strong as the weakest live node, since any of them may be the next
+    /// owner.
     private func fencing(now: Instant) -> String? {
         guard !configuration.vips.isEmpty else { return nil }
         guard configuration.fencing == .auto else { return configuration.fencing.rawValue }

@@ -1,4 +1,5 @@
-// Runtime+VIPs: proposes the file's VIPs, and passes the agreed ones (`AgreedVIPs`) to the core, the fence and the link watch.
+// Runtime+VIPs: proposes the file's VIPs, and passes the agreed ones (`AgreedVIPs`) to the core, the fence and the link
+// watch.
 
 import Gossip
 import NodeConfiguration
@@ -26,7 +27,8 @@ extension Runtime {
         }
     }
 
-    /// The nodes whose files have the same VIPs as this node's. Summaries from before the last change are ignored: they would undo it.
+    /// The nodes whose files have the same VIPs as this node's. Summaries from before the last change are ignored: they
+    /// would undo it.
     private func nodesWantingOwnVIPs(now: Instant) -> [MemberID] {
         let peers = core.peerStatus(now: now).filter {
             $0.isAlive && $0.applied ?? 0 >= vips.index && vips.wanted.isNamed(by: $0.sections)

@@ -1,7 +1,7 @@
 // Runtime+Ways: explains why two nodes don't hear each other, and why clients can't reach a node.
 //
-// Each end knows a part of it, so the nodes tell each other whom they don't hear and why (`NodePlace.deafTo`), and which of
-// their VIPs' interfaces fail (`NodePlace.linkFaults`).
+// Each end knows a part of it, so the nodes tell each other whom they don't hear and why (`NodePlace.deafTo`), and
+// which of their VIPs' interfaces fail (`NodePlace.linkFaults`).
 
 import Glibc
 import Gossip
@@ -18,8 +18,8 @@ extension Runtime {
         }
     }
 
-    /// The members that this node doesn't hear, packed for its peers. Per member: 0 (heard), a `DropReason` plus one, or 15
-    /// (nothing arrives). A member that runs twice gets `oldBoot`, although one of its machines is heard.
+    /// The members that this node doesn't hear, packed for its peers. Per member: 0 (heard), a `DropReason` plus one,
+    /// or 15 (nothing arrives). A member that runs twice gets `oldBoot`, although one of its machines is heard.
     func deafTo(now: Instant) -> UInt64 {
         guard startedAt.duration(to: now) > PeerFact.settlingTime else { return 0 }
         return configuration.members.reduce(0) { all, member in

@@ -1,9 +1,9 @@
 // Runtime: one running node. The control thread's loop, and the shell around the cluster core.
 //
-// It owns everything that the control thread touches: the core, the gossip socket, the links to fence and scout, storage results,
-// the status port, and the handle of the data plane. Nothing here blocks: the storage thread writes to disk, the workers serve
-// requests, and the fence process adds and removes the VIP. Each turn of the loop handles events, carries out the core's effects in
-// order, and sleeps until the next deadline.
+// It owns everything that the control thread touches: the core, the gossip socket, the links to fence and scout,
+// storage results, the status port, and the handle of the data plane. Nothing here blocks: the storage thread writes to
+// disk, the workers serve requests, and the fence process adds and removes the VIP. Each turn of the loop handles
+// events, carries out the core's effects in order, and sleeps until the next deadline.
 //
 //   Runtime+Start.swift    from a configuration to a running node, or the reason why not
 //   Runtime+Gossip.swift   datagrams

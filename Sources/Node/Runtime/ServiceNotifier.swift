@@ -1,8 +1,8 @@
-// ServiceNotifier: notifies systemd (sd_notify(3)) that the process is ready, reloading or stopping, and sends a status line and
-// watchdog pings (`WatchdogSec=`). Without NOTIFY_SOCKET it does nothing.
+// ServiceNotifier: notifies systemd (sd_notify(3)) that the process is ready, reloading or stopping, and sends a status
+// line and watchdog pings (`WatchdogSec=`). Without NOTIFY_SOCKET it does nothing.
 //
-// The control thread's loop sends the pings, and only while the workers respond, so systemd kills and restarts a node that hangs.
-// Control thread only; sending never blocks.
+// The control thread's loop sends the pings, and only while the workers respond, so systemd kills and restarts a node
+// that hangs. Control thread only; sending never blocks.
 
 import CLinux
 import Glibc

@@ -1,8 +1,10 @@
-// TicketSharing: shares TLS session ticket keys among the nodes, so that clients can resume their sessions after a failover.
+// TicketSharing: shares TLS session ticket keys among the nodes, so that clients can resume their sessions after a
+// failover.
 //
-// The leader generates the keys and sends them to each node, encrypted for that node's process (`KeyExchange`). They exist only in
-// memory, and a new leader keeps those it has. There are three keys, because nodes don't rotate at the same moment and clients return
-// with tickets of the previous key. After a restart of the whole cluster, clients need full handshakes.
+// The leader generates the keys and sends them to each node, encrypted for that node's process (`KeyExchange`). They
+// exist only in memory, and a new leader keeps those it has. There are three keys, because nodes don't rotate at the
+// same moment and clients return with tickets of the previous key. After a restart of the whole cluster, clients need
+// full handshakes.
 
 import Gossip
 import Proxy
@@ -40,7 +42,8 @@ struct TicketSharing {
     /// Makes the frontends use the current keys.
     func install(in ring: TLSTicketRing) { ring.replace(previous: keys[0], current: keys[1], next: keys[2]) }
 
-    /// The note for a peer: this node's public key and, on the leader, the ticket keys once the peer's public key is known.
+    /// The note for a peer: this node's public key and, on the leader, the ticket keys once the peer's public key is
+    /// known.
     func note(for member: MemberID, leads: Bool, now: Instant) -> TicketNote? {
         guard let exchange else { return nil }
         var note = TicketNote(publicKey: exchange.publicKey)

@@ -1,8 +1,8 @@
 // UnackedBytes: checks that clients have acknowledged all data before a planned move takes the VIP away.
 //
-// After the proxy closes a connection, the kernel may hold megabytes for a slow client for a minute. The kernel's socket list
-// (sock_diag) shows that. Reading it takes milliseconds on a busy machine, so a short-lived thread does it, and the control thread
-// polls the result.
+// After the proxy closes a connection, the kernel may hold megabytes for a slow client for a minute. The kernel's
+// socket list (sock_diag) shows that. Reading it takes milliseconds on a busy machine, so a short-lived thread does it,
+// and the control thread polls the result.
 
 import Glibc
 import Gossip
@@ -24,8 +24,8 @@ struct Recipient: Equatable, Sendable {
 
 /// Decides from the unacknowledged connections whether a move may continue. Pure.
 ///
-/// The move doesn't wait for clients that are gone. A node that still accepts clients always has some with their last bytes in
-/// flight, so the wait also ends when no client has been slow for a second.
+/// The move doesn't wait for clients that are gone. A node that still accepts clients always has some with their last
+/// bytes in flight, so the wait also ends when no client has been slow for a second.
 struct DeliveryWait: Sendable {
     private struct Client {
         var foundAt: Instant
@@ -113,8 +113,9 @@ final class UnackedBytes: Sendable {
         return found
     }
 
-    /// inet_diag_msg (72 bytes): unanswered retransmissions at 3, the connection's cookie at 44, bytes not acknowledged at 60. Then
-    /// INET_DIAG_INFO, a tcp_info: the round trip in microseconds at 68, the bytes not sent at 144 (Linux 4.6 and later).
+    /// inet_diag_msg (72 bytes): unanswered retransmissions at 3, the connection's cookie at 44, bytes not acknowledged
+    /// at 60. Then INET_DIAG_INFO, a tcp_info: the round trip in microseconds at 68, the bytes not sent at 144 (Linux
+    /// 4.6 and later).
     static func recipient(_ body: ArraySlice<UInt8>) -> Recipient? {
         guard Netlink.word(body.dropFirst(60)) > 0 else { return nil }
         let metrics = Netlink.attributes(body.dropFirst(72)).first { $0.kind == 2 }?.value ?? []

@@ -1,6 +1,8 @@
-// Quarantine: health checks, DNS lookups and certificate orders that this node skips because they crashed the scout. Pure except `keep`.
+// Quarantine: health checks, DNS lookups and certificate orders that this node skips because they crashed the scout.
+// Pure except `keep`.
 //
-// The list survives a crash of the main process (CrashMemory). A restart of the service clears it, so everything is tried again.
+// The list survives a crash of the main process (CrashMemory). A restart of the service clears it, so everything is
+// tried again.
 
 import Gossip
 import Proxy

@@ -1,5 +1,6 @@
-// ScoutCoder: encodes and decodes the messages between the main process and the scout. Each function serves both directions: it
-// writes its argument, or replaces it with the value that it reads. So encoder and decoder can't diverge.
+// ScoutCoder: encodes and decodes the messages between the main process and the scout. Each function serves both
+// directions: it writes its argument, or replaces it with the value that it reads. So encoder and decoder can't
+// diverge.
 //
 // Decoding never traps; any error invalidates the whole message (`isWhole`).
 

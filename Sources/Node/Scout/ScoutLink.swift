@@ -1,8 +1,9 @@
-// ScoutLink: the main process's handle on the scout, the process that runs health checks, DNS lookups and certificate orders. It
-// starts the scout, sends it work, keeps its results, and restarts it when it ends. The next scout continues from those results.
+// ScoutLink: the main process's handle on the scout, the process that runs health checks, DNS lookups and certificate
+// orders. It starts the scout, sends it work, keeps its results, and restarts it when it ends. The next scout continues
+// from those results.
 //
-// Control thread only. Nothing blocks, except for starting a process (a fraction of a millisecond) and collecting an exit status
-// (at most a millisecond).
+// Control thread only. Nothing blocks, except for starting a process (a fraction of a millisecond) and collecting an
+// exit status (at most a millisecond).
 
 import CLinux
 import Gossip
@@ -19,11 +20,12 @@ struct ScoutLink: ~Copyable {
         static let pauseNs: ClosedRange<UInt64> = 100_000_000...5_000_000_000
         /// A scout that ran for this long resets the backoff.
         static let lifeNs: UInt64 = 10_000_000_000
-        /// The scout reports every second. After this silence it gets `doubtNs` more before it is killed, because the main
-        /// process may have been frozen itself.
+        /// The scout reports every second. After this silence it gets `doubtNs` more before it is killed, because the
+        /// main process may have been frozen itself.
         static let silenceNs: UInt64 = 4_000_000_000
         static let doubtNs: UInt64 = 1_000_000_000
-        /// A slow machine may need longer to start a scout. Each one that never reported doubles the startup timeout, up to this.
+        /// A slow machine may need longer to start a scout. Each one that never reported doubles the startup timeout,
+        /// up to this.
         static let firstWordNsMax: UInt64 = 64_000_000_000
         /// The retry interval while the scout's socket is full.
         static let retryNs: UInt64 = 5_000_000

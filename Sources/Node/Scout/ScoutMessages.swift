@@ -1,5 +1,5 @@
-// ScoutMessages: the messages between the main process and the scout. Both run the same binary, so there is no version, but malformed
-// messages are still rejected. Passwords and keys travel here, never in arguments or the environment.
+// ScoutMessages: the messages between the main process and the scout. Both run the same binary, so there is no version,
+// but malformed messages are still rejected. Passwords and keys travel here, never in arguments or the environment.
 
 import Gossip
 import Proxy
@@ -112,7 +112,8 @@ enum ScoutCommand: Sendable, Equatable {
 
 /// Scout to main process.
 enum ScoutAnswer: Sendable, Equatable {
-    /// Check results: sent at once when a server's health changed, and otherwise once a second, even if empty, as a heartbeat.
+    /// Check results: sent at once when a server's health changed, and otherwise once a second, even if empty, as a
+    /// heartbeat.
     case checked([ProbeView])
     /// All DNS answers, sent when one of them changed.
     case found([HostName: NameAnswer])

@@ -1,5 +1,5 @@
-// ScoutOrders: orders certificates in the scout, using the same `CertificateStore` type as the main process. Changes to agreed
-// documents go to the main process, which proposes them to the cluster.
+// ScoutOrders: orders certificates in the scout, using the same `CertificateStore` type as the main process. Changes to
+// agreed documents go to the main process, which proposes them to the cluster.
 
 import Gossip
 import Proxy

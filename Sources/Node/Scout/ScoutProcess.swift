@@ -1,9 +1,9 @@
-// ScoutProcess: the process `triad scout`. It talks to servers, name servers and certificate authorities, so that their responses can't
-// crash the main process. It is the shell around Prober, NameWatch and ScoutOrders: a reactor, a clock, and the stream to the main
-// process.
+// ScoutProcess: the process `triad scout`. It talks to servers, name servers and certificate authorities, so that their
+// responses can't crash the main process. It is the shell around Prober, NameWatch and ScoutOrders: a reactor, a clock,
+// and the stream to the main process.
 //
-// ScoutLink starts it with the stream as standard input and the file for its crash report as descriptor 3. It ends with the main
-// process or by a crash. It ignores signals sent to the process group, which are meant for the main process.
+// ScoutLink starts it with the stream as standard input and the file for its crash report as descriptor 3. It ends with
+// the main process or by a crash. It ignores signals sent to the process group, which are meant for the main process.
 
 import CLinux
 import Glibc
@@ -44,7 +44,8 @@ package struct ScoutProcess: ~Copyable {
         }
         clinux_name_thread("triad-scout")
         clinux_faults_leave(faultFile)
-        // A priority between the workers' and the control thread's: a check that waits for a CPU looks like a slow server.
+        // A priority between the workers' and the control thread's: a check that waits for a CPU looks like a slow
+        // server.
         clinux_precede_workers()
         // Before any thread starts, since each has capabilities of its own.
         _ = clinux_keep_capabilities(mayPing ? Self.rawSockets : 0)

@@ -11,7 +11,8 @@
 //   awaiting    every reachable node to use it                            the end
 //   releasing   the log to show that the change has stopped               the end
 //
-// Nothing changes before the write in `committing`, whichever node crashes. After it, each node follows the log by itself.
+// Nothing changes before the write in `committing`, whichever node crashes. After it, each node follows the log by
+// itself.
 
 import Gossip
 import NodeBase
@@ -286,7 +287,8 @@ struct ApplyProcedure: ChangeProcedure {
         release(outcome, view, now: now)
     }
 
-    /// The operator's next command mustn't find this change pending. If the write fails, `ChangeMachine` repeats it later.
+    /// The operator's next command mustn't find this change pending. If the write fails, `ChangeMachine` repeats it
+    /// later.
     private mutating func release(_ outcome: ChangeOutcome, _ view: ChangeView, now: Instant) {
         guard let log = view.log, view.pending?.id == id, view.hasQuorum, !hasTimedOut(now) else {
             return finish(outcome, view)

@@ -1,4 +1,5 @@
-// ChangeBreakage: deliberate faults of the state machines, by which Tests/NodeTests/ChangeSimulation shows that it finds such faults.
+// ChangeBreakage: deliberate faults of the state machines, by which Tests/NodeTests/ChangeSimulation shows that it
+// finds such faults.
 //
 // They can be switched on only where TRIAD_BREAKAGES is defined (debug builds).
 

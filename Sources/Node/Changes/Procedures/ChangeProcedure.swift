@@ -1,4 +1,5 @@
-// ChangeProcedure: the shape of the state machines that carry out an operator's request, and their input and output. Pure.
+// ChangeProcedure: the shape of the state machines that carry out an operator's request, and their input and output.
+// Pure.
 
 import Gossip
 import NodeBase

@@ -1,8 +1,8 @@
 // ConfirmationTimer: times a revision that was applied with `--confirm`. Pure.
 //
-// Each process counts from when it learned of the revision, so no clocks need to agree. When the time is up, the leader writes a
-// revision that undoes it. A node without a quorum, or whose leader doesn't act, undoes it alone; if the log later shows that the
-// revision was confirmed, the node takes it again.
+// Each process counts from when it learned of the revision, so no clocks need to agree. When the time is up, the leader
+// writes a revision that undoes it. A node without a quorum, or whose leader doesn't act, undoes it alone; if the log
+// later shows that the revision was confirmed, the node takes it again.
 
 import Gossip
 

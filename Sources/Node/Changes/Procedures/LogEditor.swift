@@ -1,7 +1,7 @@
 // LogEditor: `triad confirm` and `triad cancel`, and what a node does by itself to the same effect. Pure.
 //
-// Each is one compare-and-swap of the agreed log. The editor writes once for each version of the log, until the log shows that
-// the edit was made or can't be made any more.
+// Each is one compare-and-swap of the agreed log. The editor writes once for each version of the log, until the log
+// shows that the edit was made or can't be made any more.
 
 import Gossip
 import NodeBase

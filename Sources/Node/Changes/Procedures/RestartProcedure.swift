@@ -135,7 +135,8 @@ struct RestartProcedure: ChangeProcedure {
         }
     }
 
-    /// Enters the canary as the pending change, so that operators see it and can cancel it. `ChangeMachine` removes it afterwards.
+    /// Enters the canary as the pending change, so that operators see it and can cancel it. `ChangeMachine` removes it
+    /// afterwards.
     private mutating func announce(_ view: ChangeView) {
         guard !isAnnounced, let log = view.log, view.pending == nil, view.unready.isEmpty else { return }
         (pending.node, pending.boot, isAnnounced) = (view.node, view.boot, true)
