@@ -27,24 +27,24 @@ package struct ClusterMetrics: Sendable {
     /// The interval between two samples of the graphs.
     static let samplePeriod = Duration.seconds(2)
 
-    private struct NodeWords: Sendable {
+    private struct NodeRows: Sendable {
         var boot: UInt64 = 0
         var whole: PeerRow<NodePlace>?
         var servers: [String: PeerRow<ServerPlace>] = [:]
     }
 
-    private var nodes: [NodeWords]
+    private var nodes: [NodeRows]
     private(set) var total = Trace()
     private(set) var traces: [String: Trace] = [:]
     private var recent: [String: RecentWork] = [:]
     private var sampledAt: Instant?
 
-    package init(nodeCount: Int) { nodes = Array(repeating: NodeWords(), count: nodeCount) }
+    package init(nodeCount: Int) { nodes = Array(repeating: NodeRows(), count: nodeCount) }
 
     /// Records rows that a node has just sent. Rows of unconfigured servers are ignored (see `keep`).
     package mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
         guard nodes.indices.contains(node), boot >= nodes[node].boot else { return }
-        if boot != nodes[node].boot { nodes[node] = NodeWords(boot: boot) }
+        if boot != nodes[node].boot { nodes[node] = NodeRows(boot: boot) }
         for row in rows {
             if row.name.isEmpty {
                 take(NodeRow(row), from: node, now: now)
@@ -56,11 +56,11 @@ package struct ClusterMetrics: Sendable {
 
     private mutating func take(_ metrics: NodeRow, from node: Int, now: Instant) {
         let last = nodes[node].whole
-        var told = PeerRow(metrics: metrics, at: now)
+        var latest = PeerRow(metrics: metrics, at: now)
         let requests = Self.grown(metrics[.requests], last?.metrics[.requests])
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
-        told.pace(requests, errors, since: last)
-        nodes[node].whole = told
+        latest.pace(requests, errors, since: last)
+        nodes[node].whole = latest
         // Both counters include the errors that the node generated itself, so the maximum counts each failure once.
         let failed = max(errors, Self.grown(metrics[.responses5], last?.metrics[.responses5]))
         if last != nil { total.add(requests: requests, errors: failed) }
@@ -70,11 +70,11 @@ package struct ClusterMetrics: Sendable {
         guard traces[row.name] != nil else { return }
         let metrics = ServerRow(row)
         let last = nodes[node].servers[row.name]
-        var told = PeerRow(metrics: metrics, at: now)
+        var latest = PeerRow(metrics: metrics, at: now)
         let requests = Self.grown(metrics[.requests], last?.metrics[.requests])
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
-        told.pace(requests, errors, since: last)
-        nodes[node].servers[row.name] = told
+        latest.pace(requests, errors, since: last)
+        nodes[node].servers[row.name] = latest
         guard let last, metrics != last.metrics else { return }
         let outcomes = ServerOutcomes(metrics, since: last.metrics)
         traces[row.name]?.add(requests: requests, errors: outcomes.failed)
@@ -125,9 +125,9 @@ package struct ClusterMetrics: Sendable {
     /// All nodes' metrics of a server, added up.
     func metrics(of server: String, now: Instant) -> ServerTotal {
         var total = ServerTotal()
-        let words = nodes.compactMap { $0.servers[server] }
-        for told in words { total.metrics.add(told.metrics, .server, isFresh: told.isFresh(now: now)) }
-        let fresh = words.filter { $0.isFresh(now: now) }
+        let rows = nodes.compactMap { $0.servers[server] }
+        for latest in rows { total.metrics.add(latest.metrics, .server, isFresh: latest.isFresh(now: now)) }
+        let fresh = rows.filter { $0.isFresh(now: now) }
         total.requestsPerSecond = fresh.map(\.requestsPerSecond).reduce(0, +)
         total.errorsPerSecond = fresh.map(\.errorsPerSecond).reduce(0, +)
         return total

@@ -3,28 +3,28 @@
 package struct LossMeter: Sendable, Equatable {
     package init() {}
 
-    static let wordsMax = 11
+    static let samplesMax = 11
 
-    private struct Word: Sendable, Equatable {
+    private struct Sample: Sendable, Equatable {
         var sent: UInt64
         var received: UInt64
     }
 
-    private var words: [Word] = []
+    private var samples: [Sample] = []
 
     /// - Parameters:
     ///   - sent: the datagrams that the peer reports having sent to this node so far.
     ///   - received: the authentic datagrams received from the peer so far.
     package mutating func note(sent: UInt64, received: UInt64) {
         // The peer has restarted, which reset its counter.
-        if let last = words.last, sent < last.sent { words = [] }
-        words.append(Word(sent: sent, received: received))
-        if words.count > Self.wordsMax { words.removeFirst() }
+        if let last = samples.last, sent < last.sent { samples = [] }
+        samples.append(Sample(sent: sent, received: received))
+        if samples.count > Self.samplesMax { samples.removeFirst() }
     }
 
     /// The fraction of datagrams lost, 0 to 1; nil until it is known.
     package var loss: Double? {
-        guard let first = words.first, let last = words.last, last.sent > first.sent else { return nil }
+        guard let first = samples.first, let last = samples.last, last.sent > first.sent else { return nil }
         return max(0, 1 - Double(last.received &- first.received) / Double(last.sent - first.sent))
     }
 }

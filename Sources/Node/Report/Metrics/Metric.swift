@@ -83,9 +83,9 @@ struct Metric<Subject>: Sendable {
     func summed(_ name: String? = nil) -> Metric { with { $0.total = name ?? $0.json } }
 
     private func with(_ change: (inout Metric) -> Void) -> Metric {
-        var figure = self
-        change(&figure)
-        return figure
+        var copy = self
+        change(&copy)
+        return copy
     }
 }
 
@@ -109,14 +109,14 @@ extension JSONWriter {
             }
             let rest = metrics[next...]
             let end = rest.firstIndex { $0.object != object && $0.field != nil } ?? rest.endIndex
-            self.object(object) { writer in for figure in rest[..<end] { writer.field(figure, of: subject) } }
+            self.object(object) { writer in for metric in rest[..<end] { writer.field(metric, of: subject) } }
             next = end
         }
     }
 
-    private mutating func field<Subject>(_ figure: Metric<Subject>, of subject: Subject) {
-        guard let name = figure.field else { return }
-        switch figure.value(subject) {
+    private mutating func field<Subject>(_ metric: Metric<Subject>, of subject: Subject) {
+        guard let name = metric.field else { return }
+        switch metric.value(subject) {
         case .count(let count), .milliseconds(let count): field(name, count)
         case .number(let number, let decimals): field(name, number, decimals: decimals)
         case .flag(let flag): field(name, flag)

@@ -85,8 +85,8 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
 
     /// The values of `subject` for those `metrics` that are sent to other nodes.
     init<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
-        for figure in metrics {
-            guard let place = figure.place, case .count(let count) = figure.value(subject) else { continue }
+        for metric in metrics {
+            guard let place = metric.place, case .count(let count) = metric.value(subject) else { continue }
             values[place] = UInt64(clamping: count)
         }
     }
@@ -101,8 +101,8 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
     static func metrics<Subject>(
         _ metrics: [Metric<Subject>], named name: (Metric<Subject>) -> String?
     ) -> [Metric<Row>] {
-        metrics.compactMap { figure in
-            guard let place = figure.place, let json = name(figure) else { return nil }
+        metrics.compactMap { metric in
+            guard let place = metric.place, let json = name(metric) else { return nil }
             return Metric<Row>.counter(json) { $0.values[place] }
         }
     }

@@ -84,11 +84,11 @@ struct ServerOutcomes: Sendable, Equatable {
     var isFailing: Bool { requests >= Self.tellingMin / 2 && (failedShare ?? 0) >= 0.5 }
 
     /// The outcomes as clients see them: an attempt that was retried on another server doesn't count.
-    var felt: ServerOutcomes {
-        var felt = self
-        felt.requests = requests -| min(requests, retries)
-        felt.errors = errors -| min(errors, retries)
-        felt.retries = 0
-        return felt
+    var asSeenByClients: ServerOutcomes {
+        var seen = self
+        seen.requests = requests -| min(requests, retries)
+        seen.errors = errors -| min(errors, retries)
+        seen.retries = 0
+        return seen
     }
 }

@@ -15,7 +15,7 @@ package import Proxy
 package final class Reporter: Sendable {
     enum Limit {
         /// The peers' bulletins that may be queued. Further ones are dropped, as if the datagram had been lost.
-        static let words = 1024
+        static let queuedBulletins = 1024
     }
 
     /// The output for the control thread.
@@ -31,7 +31,7 @@ package final class Reporter: Sendable {
         package var frame: [UInt8]?
     }
 
-    private struct Word {
+    private struct PeerRows {
         let rows: [MetricRow]
         let node: Int
         let boot: UInt64
@@ -46,7 +46,7 @@ package final class Reporter: Sendable {
     }
 
     private struct State {
-        var words: [Word] = []
+        var received: [PeerRows] = []
         var second: ServerSecond?
         var round: Round?
         var results = Results()
@@ -77,8 +77,8 @@ package final class Reporter: Sendable {
     /// Queues the server rows that another node sent.
     package func note(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
         let isNew = state.withLock { state in
-            guard state.words.count < Limit.words else { return false }
-            state.words.append(Word(rows: rows, node: node, boot: boot, at: instant))
+            guard state.received.count < Limit.queuedBulletins else { return false }
+            state.received.append(PeerRows(rows: rows, node: node, boot: boot, at: instant))
             return true
         }
         if isNew { work.signal() }
@@ -124,12 +124,14 @@ package final class Reporter: Sendable {
         var open: (round: Round, report: StatusReport)?
         while true {
             work.drain()
-            let (words, second, round, isStopping) = state.withLock { state in
-                defer { (state.words, state.second, state.round) = ([], nil, nil) }
-                return (state.words, state.second, state.round, state.isStopping)
+            let (received, second, round, isStopping) = state.withLock { state in
+                defer { (state.received, state.second, state.round) = ([], nil, nil) }
+                return (state.received, state.second, state.round, state.isStopping)
             }
             if isStopping { return }
-            for word in words { ledger.take(word.rows, from: word.node, boot: word.boot, at: word.at) }
+            for bulletin in received {
+                ledger.take(bulletin.rows, from: bulletin.node, boot: bulletin.boot, at: bulletin.at)
+            }
             if let second {
                 let bulletins = ledger.close(second, dataPlane.metrics)
                 let (loads, findings) = (ledger.loads(second), ledger.findings(second))

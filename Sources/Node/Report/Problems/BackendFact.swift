@@ -88,11 +88,11 @@ package struct BackendFact: Fact {
 
     private var errors: [Problem] {
         if let unserved { return [Problem(.outage, unserved)] }
-        let felt = present.felt
-        let share = felt.failedShare ?? 0
-        if felt.requests >= Self.requestsMin, share >= Self.failedMin.warning {
+        let seen = present.asSeenByClients
+        let share = seen.failedShare ?? 0
+        if seen.requests >= Self.requestsMin, share >= Self.failedMin.warning {
             let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
-            let failed = "\(StatusText.part(felt.failed, of: felt.requests)) requests failed\(which)"
+            let failed = "\(StatusText.part(seen.failed, of: seen.requests)) requests failed\(which)"
             let level: Problem.Level = share >= Self.failedMin.outage ? .outage : .warning
             return [Problem(level, Self.outage(of: name, "\(failed), \(cause)"))]
         }

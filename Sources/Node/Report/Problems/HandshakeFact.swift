@@ -7,7 +7,7 @@ import NodeBase
 
 struct HandshakeFact: Fact {
     /// The failures that count. Peers that disconnect or don't speak TLS are usually scanners, so they are ignored.
-    static let reasons: [(figure: FrontendMetric, text: String)] = [
+    static let reasons: [(metric: FrontendMetric, text: String)] = [
         (.failedTLSRefused, "clients refuse the certificate: check it with `triad certificates`"),
         (
             .failedTLSName,
@@ -39,7 +39,7 @@ struct HandshakeFact: Fact {
         guard all >= Self.failuresMin, all >= good, let most = failed.max(),
             let cause = failed.firstIndex(of: most)
         else { return [] }
-        let isName = Self.reasons[cause].figure == .failedTLSName
+        let isName = Self.reasons[cause].metric == .failedTLSName
         let names = lost.listed(atMost: Self.namedMax)
         let why =
             isName && !lost.isEmpty

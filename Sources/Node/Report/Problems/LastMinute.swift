@@ -43,11 +43,11 @@ struct LastMinute: Sendable {
 
     private func handshakes(of frontend: String, from first: Sample, to last: Sample) -> HandshakeFact {
         let (before, after) = (first.frontends[frontend] ?? Tally(), last.frontends[frontend] ?? Tally())
-        func count(_ figure: FrontendMetric) -> Int { max(0, after[figure] - before[figure]) }
+        func count(_ metric: FrontendMetric) -> Int { max(0, after[metric] - before[metric]) }
         let good: [FrontendMetric] = [.newTLS12, .resumedTLS12, .newTLS13, .resumedTLS13]
         return HandshakeFact(
             frontend: frontend, good: good.reduce(0) { $0 + count($1) },
-            failed: HandshakeFact.reasons.map { count($0.figure) }, lost: lostNames)
+            failed: HandshakeFact.reasons.map { count($0.metric) }, lost: lostNames)
     }
 
     private var queues: [QueueFact] {

@@ -35,15 +35,15 @@ package struct NodeFact: Fact {
     package init() {}
 
     package var problems: [Problem] {
-        let felt: Problem.Level = isOwner ? .outage : .warning
+        let level: Problem.Level = isOwner ? .outage : .warning
         var problems = contests.map { Problem(.outage, $0, hasEvent: true) }
         problems += deafFrontends.map {
-            Problem(felt, "\(Self.text($0)); restart this node", hasEvent: true)
+            Problem(level, "\(Self.text($0)); restart this node", hasEvent: true)
         }
         if isPaused {
             problems.append(
                 Problem(
-                    felt,
+                    level,
                     "new connections aren't being accepted: the node is out of file descriptors, or at limits.connections",
                     hasEvent: true))
         }

@@ -31,32 +31,32 @@ package struct ProblemWatch: Sendable {
         var since: Instant
         var seenAt: Instant
         /// The level at which the problem was logged; nil if it hasn't been logged yet.
-        var told: Problem.Level?
+        var loggedLevel: Problem.Level?
     }
 
     /// Keyed by `Problem.what`.
-    private var spells: [String: Episode] = [:]
+    private var episodes: [String: Episode] = [:]
 
     /// - Parameter problems: all current problems.
     package mutating func news(_ problems: [Problem], now: Instant) -> [News] {
         var news: [News] = []
         for problem in problems where !problem.hasEvent {
-            var spell = spells[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
-            (spell.problem, spell.seenAt) = (problem, now)
-            let isNews = spell.told == nil || problem.level == .outage && spell.told != .outage
-            if isNews, news.count < Self.newsMax, spell.since.duration(to: now) >= Self.lasting {
-                spell.told = problem.level
+            var episode = episodes[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
+            (episode.problem, episode.seenAt) = (problem, now)
+            let isNews = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
+            if isNews, news.count < Self.newsMax, episode.since.duration(to: now) >= Self.lasting {
+                episode.loggedLevel = problem.level
                 news.append(News(level: problem.level, text: problem.text))
             }
-            spells[problem.what] = spell
+            episodes[problem.what] = episode
         }
-        let gone = spells.filter { $0.value.seenAt != now }.sorted { $0.value.since < $1.value.since }
-        for (what, spell) in gone {
-            if spell.told == nil {
-                spells[what] = nil
-            } else if news.count < Self.newsMax, spell.seenAt.duration(to: now) >= Self.calm {
-                spells[what] = nil
-                let span = spell.since.duration(to: spell.seenAt).milliseconds / 1000
+        let gone = episodes.filter { $0.value.seenAt != now }.sorted { $0.value.since < $1.value.since }
+        for (what, episode) in gone {
+            if episode.loggedLevel == nil {
+                episodes[what] = nil
+            } else if news.count < Self.newsMax, episode.seenAt.duration(to: now) >= Self.calm {
+                episodes[what] = nil
+                let span = episode.since.duration(to: episode.seenAt).milliseconds / 1000
                 news.append(News(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
             }
         }

@@ -67,8 +67,8 @@ package struct VIPFact: Fact {
     private var reason: String {
         if let addressProblem { return addressProblem }
         if !hasMajority {
-            let fates = fates.map { $0.peer.absence(of: $0.nodes) }.listed
-            return "\(fates), and a quorum needs \(nodeCount / 2 + 1) of \(nodeCount) nodes"
+            let causes = missingGroups.map { $0.peer.absence(of: $0.nodes) }.listed
+            return "\(causes), and a quorum needs \(nodeCount / 2 + 1) of \(nodeCount) nodes"
         }
         if !disksAwaited.isEmpty {
             let disks = disksAwaited.joined(separator: " and of node ")
@@ -82,12 +82,12 @@ package struct VIPFact: Fact {
     }
 
     /// The missing nodes, grouped by cause.
-    private var fates: [(peer: PeerFact, nodes: [String])] {
-        missing.reduce(into: []) { fates, peer in
-            if let place = fates.firstIndex(where: { $0.peer.hearing == peer.hearing }) {
-                fates[place].nodes.append(peer.id)
+    private var missingGroups: [(peer: PeerFact, nodes: [String])] {
+        missing.reduce(into: []) { groups, peer in
+            if let index = groups.firstIndex(where: { $0.peer.hearing == peer.hearing }) {
+                groups[index].nodes.append(peer.id)
             } else {
-                fates.append((peer, [peer.id]))
+                groups.append((peer, [peer.id]))
             }
         }
     }
@@ -95,7 +95,7 @@ package struct VIPFact: Fact {
     /// The advice to append. It names only remedies that would work.
     private var remedy: String {
         if hasMajority || addressProblem != nil { return "" }
-        let remedies = fates.compactMap(\.peer.remedy).map { "; \($0)" }.joined()
+        let remedies = missingGroups.compactMap(\.peer.remedy).map { "; \($0)" }.joined()
         guard canForce, missing.allSatisfy({ $0.hearing == .silent }) else { return remedies }
         return remedies
             + ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"

@@ -83,12 +83,12 @@ struct MetricsWriter {
     ) {
         var rest = metrics[...]
         while let first = rest.popFirst() {
-            guard let metric = first.metric else { continue }
-            family(metric, first.kind, first.help)
+            guard let name = first.metric else { continue }
+            family(name, first.kind, first.help)
             let others = rest.prefix { $0.metric == nil && !$0.labels.isEmpty }
             for (subject, labels) in subjects {
                 sample(first, of: subject, labels)
-                for figure in others { sample(figure, of: subject, labels) }
+                for metric in others { sample(metric, of: subject, labels) }
             }
         }
     }
@@ -101,9 +101,9 @@ struct MetricsWriter {
 
     // MARK: - Pieces
 
-    private mutating func sample<Subject>(_ figure: Metric<Subject>, of subject: Subject, _ labels: Labels) {
-        let labels = labels.with(figure.labels)
-        switch figure.value(subject) {
+    private mutating func sample<Subject>(_ metric: Metric<Subject>, of subject: Subject, _ labels: Labels) {
+        let labels = labels.with(metric.labels)
+        switch metric.value(subject) {
         case .count(let count): sample(count, labels)
         case .number(let number, _): sample(number, labels)
         case .milliseconds(let ms): sample(Double(ms) / 1000, labels)

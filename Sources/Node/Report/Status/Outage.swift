@@ -45,16 +45,16 @@ extension ServerList {
         let servers = backends[backend]
         guard !servers.isEmpty, !servers.contains(where: { $0.canServe(isPanicking: isPanicking) }) else { return nil }
         var rest = servers
-        func take(_ word: String, _ isMeant: (ActiveServer) -> Bool) -> String? {
+        func tally(_ word: String, _ isMeant: (ActiveServer) -> Bool) -> String? {
             let count = rest.count(where: isMeant)
             rest.removeAll(where: isMeant)
             return count == 0 ? nil : "\(count) \(word)"
         }
         let why = [
-            take("in maintenance") { $0.admin == .maint },
-            take("drained") { $0.admin == .drain || $0.health == .drain },
-            take("down") { $0.health == .down }, take("not checked yet") { $0.health != .up },
-            take("with weight 0") { _ in true },
+            tally("in maintenance") { $0.admin == .maint },
+            tally("drained") { $0.admin == .drain || $0.health == .drain },
+            tally("down") { $0.health == .down }, tally("not checked yet") { $0.health != .up },
+            tally("with weight 0") { _ in true },
         ]
         let said = Set(servers.lazy.filter { $0.health == .down && $0.admin == .ready }.map(\.reason)).subtracting([""])
         let reasons = said.isEmpty ? "" : "; health checks report: \(said.sorted().listed(atMost: 2))"

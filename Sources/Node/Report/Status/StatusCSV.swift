@@ -72,14 +72,14 @@ enum StatusCSV {
 
     private static func sums<Subject>(_ metrics: [Metric<Subject>], of subjects: [Subject]) -> [String: String] {
         var cells: [String: String] = [:]
-        for figure in metrics where !figure.columns.isEmpty {
+        for metric in metrics where !metric.columns.isEmpty {
             var sum = 0
             var isMissing = false
             for subject in subjects {
-                if case .count(let count) = figure.value(subject) { sum += count } else { isMissing = true }
+                if case .count(let count) = metric.value(subject) { sum += count } else { isMissing = true }
             }
             if isMissing { continue }
-            for column in figure.columns { cells[column] = String(sum) }
+            for column in metric.columns { cells[column] = String(sum) }
         }
         return cells
     }

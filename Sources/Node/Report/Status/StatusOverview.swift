@@ -127,10 +127,10 @@ extension StatusReport.Backend {
     }
 
     /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.
-    var lately: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.lately)).felt }
+    var lately: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.lately)).asSeenByClients }
 
     /// The backend's outcomes in the last minute, as clients saw them.
-    var minute: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.minute)).felt }
+    var minute: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.minute)).asSeenByClients }
 }
 
 extension StatusReport.ServerSample {

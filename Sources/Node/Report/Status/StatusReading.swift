@@ -72,7 +72,7 @@ extension StatusReport.Frontend {
 
     fileprivate init(_ json: JSONValue) {
         self.init(name: json["name"].text ?? "", address: json["address"].text ?? "", backend: json["backend"].text)
-        for (name, figure) in Self.handshakes { metrics[figure] = Int(clamping: json["tls"][name].count) }
+        for (name, metric) in Self.handshakes { metrics[metric] = Int(clamping: json["tls"][name].count) }
     }
 }
 
@@ -102,7 +102,7 @@ extension StatusReport.Server {
         work.minute = ServerOutcomes(json["cluster"]["lastMinute"])
         work.requestsPerSecond = json["cluster"]["requestsPerSecond"].number
         var metrics = ServerMetrics()
-        for (name, figure) in Self.counted { metrics.counted[figure] = Int(clamping: json[name].count) }
+        for (name, metric) in Self.counted { metrics.counted[metric] = Int(clamping: json[name].count) }
         self.init(
             id: json["id"].text ?? "", address: json["address"].text ?? "", health: json["health"].text ?? "",
             admin: json["admin"].text ?? "", weight: Int(clamping: json["weight"].count), isBackup: json["backup"].flag,
@@ -118,8 +118,8 @@ extension Row {
     /// Reads the sums over all nodes from a status.
     fileprivate init<Subject>(sums metrics: [Metric<Subject>], in json: JSONValue) {
         self.init()
-        for figure in metrics {
-            guard let name = figure.total, let place = figure.place else { continue }
+        for metric in metrics {
+            guard let name = metric.total, let place = metric.place else { continue }
             values[place] = name.split(separator: ".").reduce(json) { $0[String($1)] }.count
         }
     }
