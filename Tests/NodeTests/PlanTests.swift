@@ -168,8 +168,8 @@ import Testing
         let plan = Plan(from: try load(), to: new, samples: [first, second], table: nil, replacedFiles: ["users"])
         let expected = """
             Plan for recent traffic (100 requests):
-              ! 31 % of requests to shop.example would get 403 instead of backend web (POST /cart, rule 1)
-              - 9 % of requests to shop.example would go to backend api instead of backend web (GET /reset/…/?, rule 2)
+              ! 31% of requests to shop.example would get 403 instead of backend web (POST /cart, rule 1)
+              - 9% of requests to shop.example would go to backend api instead of backend web (GET /reset/…/?, rule 2)
               - file users would be replaced
             Lines with ! affect traffic that is served today.
             """
