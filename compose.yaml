@@ -1,10 +1,10 @@
 # Three nodes, one VIP, nine demo APIs (1–5 run, 6–9 are started on demand) and a client, on one machine.
 #
 #   docker compose up --build          (or docker-compose 1.29 or later)
-#   TRIAD_COMMITS=$(git rev-list --count HEAD) docker compose up --build      gives the build its number: 0.2.N
+#   TRIAD_COMMITS=$(git rev-list --count HEAD) docker compose up --build      sets the version to 0.2.N
 #   cluster/kill-leader                the VIP moves to another node
 #   cluster/instance start 8           API #8 joins; stop 3: API #3 leaves
-#   cluster/triad status               any command of the binary, run on one of the nodes
+#   cluster/triad status               runs any triad command on one of the nodes
 #
 # The status pages are at http://localhost:8084, 8085 and 8086. TRIAD_PUBLISH=0.0.0.0 publishes them to other machines.
 
@@ -16,10 +16,10 @@ x-api: &api
   cap_drop: [ALL]
   stop_grace_period: 2s
   depends_on:
-    # It builds the image and comes first; see the note there.
+    # The keys service builds the image and creates the secrets, so it must finish first.
     keys: { condition: service_completed_successfully }
 
-# A demo API that isn't running until someone asks for it. `scale` rather than a profile, so that `down` removes it too.
+# A demo API that is started on demand. It uses `scale` instead of a profile, so that `down` removes it too.
 x-spare-api: &spare-api
   <<: *api
   scale: 0
@@ -32,12 +32,13 @@ x-node: &node
   command: []
   user: triad
   cap_drop: [ALL]
-  # The fence sets the VIP, announces it from a packet socket, and the frontend listens on port 80. SYS_NICE: the control thread
-  # and the fence are scheduled first, so that a busy machine doesn't cost the lease.
+  # The node needs capabilities to add the VIP, announce it from a packet socket and listen on port 80. SYS_NICE raises
+  # the priority of the control thread and the fence (the process that manages the VIP), so that a busy machine doesn't
+  # lose the lease.
   cap_add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE, SYS_NICE]
-  # Eight times another container's share where processors are short, since SYS_NICE may count for nothing beside other groups.
+  # Eight times the default CPU share, since SYS_NICE may have no effect against other cgroups.
   cpu_shares: 8192
-  # The default driver keeps every line, on the disk that `data` is on.
+  # Limits the logs. By default Docker keeps every line, on the same disk as `data`.
   logging: { driver: local }
   depends_on:
     keys: { condition: service_completed_successfully }
@@ -46,19 +47,19 @@ x-node: &node
     interval: 5s
     timeout: 3s
     retries: 3
-  # Longer than timeouts.drain, so that a node that is stopped finishes what is in flight.
+  # Longer than timeouts.drain, so that a stopping node finishes its requests in flight.
   stop_grace_period: 10s
 
 services:
-  # Makes the gossip key and the admin token at the first start, in a volume only these containers see, and exits.
-  # Nothing secret is in the repository, and `down -v` forgets them.
+  # Creates the gossip key and the admin token at the first start, in a volume that only these containers mount, and
+  # exits. The repository contains no secrets, and `down -v` deletes them.
   keys:
     image: triad:local
     pull_policy: never
     build: { context: ., dockerfile: cluster/Dockerfile, args: { TRIAD_COMMITS: "${TRIAD_COMMITS:-}" } }
     network_mode: none
     cap_drop: [ALL]
-    # To give the volumes to the user triad.
+    # Needed to make the user triad the owner of the volumes.
     cap_add: [CHOWN, DAC_OVERRIDE]
     entrypoint: [sh, -ec]
     command:
@@ -68,7 +69,7 @@ services:
             [ -s /keys/$$file ] && continue
             triad keygen >/keys/$$file.new
             mv /keys/$$file.new /keys/$$file
-            echo "made $$file"
+            echo "created $$file"
         done
         chown -hR triad: /keys /data
     volumes: ["keys:/keys", "n1:/data/n1", "n2:/data/n2", "n3:/data/n3"]
@@ -92,7 +93,7 @@ services:
     networks: { lan: { ipv4_address: 10.99.84.13 } }
     ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8086:8084"]
 
-  # Asks the VIP 20 times a second and prints once a second who answered.
+  # Sends 20 requests a second to the VIP, and prints once a second which servers responded.
   client:
     image: triad:local
     pull_policy: never

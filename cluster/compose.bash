@@ -1,6 +1,6 @@
-# compose.bash: what the scripts in this folder share; sourced by them, never run.
+# compose.bash: functions that the scripts in this directory share. Source it; do not run it.
 # `compose ARGUMENTS` runs docker compose (v2) or docker-compose (1.29 or later), whichever is installed, for the
-# deployment in ../compose.yaml. COMPOSE_PROJECT_NAME and DOCKER_HOST work as always.
+# deployment in ../compose.yaml. COMPOSE_PROJECT_NAME and DOCKER_HOST work as usual.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 script=${0##*/}
@@ -15,7 +15,7 @@ find_compose() {
         compose_command=(docker compose)
     elif command -v docker-compose >/dev/null; then
         local version major minor
-        version=$(docker-compose version --short 2>/dev/null) || fail "docker-compose is there but does not run"
+        version=$(docker-compose version --short 2>/dev/null) || fail "docker-compose is installed but fails to run"
         IFS=. read -r major minor _ <<<"${version#v}"
         if [ "$major" -eq 1 ] && [ "${minor:-0}" -lt 29 ]; then
             fail "docker-compose $version is too old: install 1.29 or later, or the compose plugin of docker"
@@ -26,7 +26,7 @@ find_compose() {
     fi
     local reason
     reason=$(docker version --format '{{.Server.Version}}' 2>&1 >/dev/null) \
-        || fail "no Docker engine answers: ${reason:-docker version failed}"
+        || fail "can't reach the Docker engine: ${reason:-docker version failed}"
 }
 
 compose() { "${compose_command[@]}" --project-directory "$root" -f "$root/compose.yaml" "$@"; }
@@ -44,7 +44,7 @@ find_containers() {
         "${ids[@]}" 2>/dev/null | grep .)
 }
 
-# Fills `running` with the nodes that run, in order; fails when none does.
+# Fills `running` with the running nodes, in order; fails if there are none.
 find_nodes() {
     local node
     find_compose
@@ -54,7 +54,7 @@ find_nodes() {
     [ ${#running[@]} -gt 0 ] || fail "no node is running: start the deployment with '${compose_command[*]} up -d --build'"
 }
 
-# Prints a node's status as one line without spaces; prints nothing when it doesn't answer.
+# Prints a node's status as one line without spaces; prints nothing when the node doesn't respond.
 status_of() { docker exec "${container_of[$1]}" triad status --json 2>/dev/null | tr -d ' \n' || true; }
 
 # Milliseconds since 1970, by this machine's clock.
