@@ -81,7 +81,7 @@ int clinux_stay_on_processor(int processor) {
 
 int clinux_raise_process(pid_t process) {
     struct sched_param parameters = {.sched_priority = 1};
-    // The raised class must not reach children (the fence raises itself and its `ip`; the demo's APIs must not have it).
+    // Children must not inherit the real-time class, so SCHED_RESET_ON_FORK is set.
     if (sched_setscheduler(process, SCHED_RR | SCHED_RESET_ON_FORK, &parameters) == 0) return 2;
     if (setpriority(PRIO_PROCESS, (id_t)process, -10) == 0) return 1;
     return 0;
@@ -92,7 +92,7 @@ int clinux_die_with_parent(int signal) { return prctl(PR_SET_PDEATHSIG, signal);
 pid_t clinux_spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
                    int error, int keep, int death_signal, int new_session) {
     pid_t parent = getpid();
-    // The child borrows this process's memory until it has become the program: it may touch no variable.
+    // The child shares this process's memory until exec, so it must not modify any variable.
     pid_t child = vfork();
     if (child != 0) return child;
     sigset_t none;
@@ -109,7 +109,7 @@ pid_t clinux_spawn(const char *path, char *const arguments[], char *const enviro
         for (int descriptor = (int)count; descriptor < 1024; descriptor++) close(descriptor);
     if (death_signal != 0) {
         prctl(PR_SET_PDEATHSIG, death_signal);
-        // It may have ended before the line above took effect.
+        // The parent may have exited before the call above took effect.
         if (getppid() != parent) _exit(127);
     }
     execve(path, arguments, environment);
@@ -203,9 +203,9 @@ int clinux_password_matches(const char *password, const char *hash) {
     return outcome;
 }
 
-/// Has a resolver's state ask this server alone, whatever resolv.conf(5) says.
+/// Makes a resolver state query only this server, ignoring resolv.conf(5).
 static int ask_only(struct __res_state *state, const struct sockaddr *server) {
-    // Those of IPv6 are kept apart, in memory that res_nclose frees as far as `nscount` says.
+    // IPv6 server addresses are stored separately, and res_nclose frees only the first `nscount` of them.
     for (int index = 0; index < MAXNS; index++) {
         free(state->_u._ext.nsaddrs[index]);
         state->_u._ext.nsaddrs[index] = NULL;
@@ -339,7 +339,7 @@ void clinux_enlarge_receive_buffer(int socket, int bytes) {
 int clinux_packet_socket(void) { return socket(AF_PACKET, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, 0); }
 
 int clinux_packet_listener(int interface_index, uint16_t ethernet_type) {
-    // Made without a protocol, so that nothing of other interfaces is received before it is bound to this one.
+    // Created without a protocol, so that it receives nothing from other interfaces before it is bound.
     int descriptor = clinux_packet_socket();
     if (descriptor < 0) return -1;
     struct sockaddr_ll address = {
@@ -361,7 +361,7 @@ ssize_t clinux_receive_frame(int socket, int *interface_index, void *frame, size
 
 ssize_t clinux_send_frame(int socket, int interface_index, const void *frame, size_t length) {
     struct sockaddr_ll address = {.sll_family = AF_PACKET, .sll_ifindex = interface_index};
-    // Filters on the way out go by it; some kernels don't find it in the frame themselves.
+    // Egress filters use sll_protocol, and some kernels don't derive it from the frame.
     if (length >= ETH_HLEN) memcpy(&address.sll_protocol, (const char *)frame + 12, 2);
     return sendto(socket, frame, length, MSG_NOSIGNAL, (struct sockaddr *)&address, sizeof address);
 }
@@ -378,7 +378,7 @@ int clinux_waiting_clients(int listener) {
     socklen_t length = sizeof info;
     memset(&info, 0, sizeof info);
     if (getsockopt(listener, IPPROTO_TCP, TCP_INFO, &info, &length) < 0) return -1;
-    // Of a listening socket, what is called unacked is the length of its queue (tcp_get_info).
+    // For a listening socket, tcpi_unacked is the length of the accept queue (tcp_get_info).
     return info.tcpi_state == TCP_LISTEN ? (int)info.tcpi_unacked : -1;
 }
 
@@ -419,7 +419,7 @@ ssize_t clinux_splice(int from, int to, size_t length, int more) {
 
 ssize_t clinux_write_at_once(int descriptor, const void *bytes, size_t length) {
     struct stat status;
-    // A file's write waits for a disk at most, and without waiting it would fail whenever it needs another page.
+    // A regular file blocks only on the disk, and a non-blocking write would fail whenever it needs a new page.
     if (fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) return write(descriptor, bytes, length);
     struct iovec piece = {.iov_base = (void *)bytes, .iov_len = length};
     ssize_t count = pwritev2(descriptor, &piece, 1, -1, RWF_NOWAIT);

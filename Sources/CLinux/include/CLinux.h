@@ -24,10 +24,10 @@ int clinux_pipe_nonblocking(int descriptors[2]);
 /// Makes a descriptor non-blocking; 0 or -1 with errno.
 int clinux_set_nonblocking(int descriptor);
 
-/// CLOCK_BOOTTIME in nanoseconds: goes on while the machine is suspended (a lease must end meanwhile).
+/// CLOCK_BOOTTIME in nanoseconds. It advances during suspend, so that leases expire then too.
 uint64_t clinux_boot_nanoseconds(void);
 
-/// CLOCK_REALTIME in milliseconds since 1970, for people only.
+/// CLOCK_REALTIME in milliseconds since 1970, for display only.
 int64_t clinux_wall_milliseconds(void);
 
 /// The errno of this thread, read right after a failed call.
@@ -40,27 +40,27 @@ int clinux_raise_priority(void);
 /// Sends this process `signal` when the thread that made it ends (PR_SET_PDEATHSIG).
 int clinux_die_with_parent(int signal);
 
-/// The same for another process, such as a child just started. Returns 2, 1 or 0 likewise.
+/// Like clinux_raise_priority, for another process such as a new child. Returns 2, 1 or 0 likewise.
 int clinux_raise_process(pid_t process);
 
-/// The calling thread runs on that processor only, counted from 0. 0, or -1 with errno.
+/// Pins the calling thread to one processor, counted from 0. Returns 0, or -1 with errno.
 int clinux_stay_on_processor(int processor);
 
-/// Starts a program, without copying this process (vfork): its descriptors 0, 1 and 2 are the ones given, 3 is `keep`
-/// unless that is -1, no others stay open, no signal is blocked. `death_signal`, unless 0, is sent to it when the calling thread ends, whatever
-/// state it is in. `new_session` frees it from the terminal. The process id, or -1 with errno.
+/// Starts a program with vfork. Its descriptors 0, 1 and 2 are the given ones, 3 is `keep` unless that is -1, and all
+/// others are closed. No signal is blocked. `death_signal`, unless 0, is sent to the child when the calling thread
+/// ends. `new_session` detaches it from the terminal. Returns the process id, or -1 with errno.
 pid_t clinux_spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
                    int error, int keep, int death_signal, int new_session);
 
-/// The folder of all process groups (cgroups) of these controllers, such as `cpu,cpuacct`; an empty text: those of version 2. It needs
-/// no place in the file system, where they may be hidden. A descriptor, or -1 with errno: that needs CAP_SYS_ADMIN.
+/// Opens the root of the cgroup hierarchy with these controllers, such as `cpu,cpuacct`, or of cgroup v2 for an empty
+/// string. Works without a visible mount, and needs CAP_SYS_ADMIN. Returns a descriptor, or -1 with errno.
 int clinux_open_groups(const char *controllers);
 
-/// Takes the last status of children that nobody waits for: a container's first process inherits them. Call it once a second; one
-/// that was there at the last call, too, is taken.
+/// Reaps the orphans that a container's first process inherits. Call it once a second: it reaps a zombie only if the
+/// previous call saw it too.
 void clinux_reap_strays(void);
 
-/// The calling thread comes before ordinary ones; threads and programs that it starts don't.
+/// Raises the calling thread's priority above ordinary threads. New threads and children don't inherit it.
 void clinux_precede_workers(void);
 
 /// Closes descriptor `first` and those above in a child that posix_spawn starts; `actions` is a posix_spawn_file_actions_t.
@@ -78,7 +78,7 @@ int clinux_pass_on_capability(int capability);
 /// Drops the calling thread's capabilities except for these (a bit for each), and makes those that remain effective. 0 or -1.
 int clinux_keep_capabilities(uint64_t wanted);
 
-/// Switches from root to another user for good, without supplementary groups. 0 or -1.
+/// Permanently switches from root to another user, without supplementary groups. 0 or -1.
 int clinux_become_user(uid_t user, gid_t group);
 
 /// A timer on CLOCK_BOOTTIME that kills this process (SIGKILL, also while it is stopped); 0 or -1 with errno.
@@ -87,7 +87,7 @@ int clinux_kill_timer(void **timer);
 /// Sets when it fires, in CLOCK_BOOTTIME nanoseconds; 0 disarms it. 0 or -1 with errno.
 int clinux_kill_timer_set(void *timer, uint64_t boot_nanoseconds);
 
-/// What the kernel says of a network interface.
+/// The state of a network interface.
 struct clinux_interface {
     int index;
     /// Set up by the administrator (IFF_UP).
@@ -106,11 +106,10 @@ int clinux_find_interface(const char *name, struct clinux_interface *found);
 /// A non-blocking netlink socket for `protocol` (NETLINK_…), subscribed to `groups` (a bit each); -1 with errno.
 int clinux_netlink_socket(int protocol, uint32_t groups);
 
-/// Room for what a socket hasn't been asked for yet, past the system's limit where allowed (CAP_NET_ADMIN).
+/// Sets the receive buffer size, beyond the system's limit if the process has CAP_NET_ADMIN.
 void clinux_enlarge_receive_buffer(int socket, int bytes);
 
-/// Has the kernel run a classic BPF program over what a socket is to receive, before it takes room in the socket's
-/// buffer; 0 or -1 with errno.
+/// Attaches a classic BPF filter, which runs before packets use the socket's buffer; 0 or -1 with errno.
 int clinux_attach_filter(int socket, const struct sock_filter *program, uint16_t length);
 
 /// Datagrams that the kernel dropped because the filter refused them or the buffer was full, modulo 2^32; 0 when it
@@ -121,10 +120,10 @@ uint32_t clinux_socket_drops(int socket);
 int clinux_packet_socket(void);
 
 /// A non-blocking AF_PACKET socket that receives the whole frames of one Ethernet type (0x0806: ARP) that reach an
-/// interface (0: any), also those for other stations; -1 with errno.
+/// interface (0: any), also frames for other hosts; -1 with errno.
 int clinux_packet_listener(int interface_index, uint16_t ethernet_type);
 
-/// Receives a whole Ethernet frame, and tells at which interface; its length (what doesn't fit is cut), or -1 with errno.
+/// Receives an Ethernet frame and its interface index. Returns the length after any truncation, or -1 with errno.
 ssize_t clinux_receive_frame(int socket, int *interface_index, void *frame, size_t length);
 
 /// Sends a whole Ethernet frame, header included, out of an interface.
@@ -136,11 +135,11 @@ void clinux_name_thread(const char *name);
 /// Bytes that a connection's peer hasn't acknowledged (SIOCOUTQ); 0 when that isn't known.
 int clinux_unsent_bytes(int socket);
 
-/// Connections that wait to be accepted (TCP_INFO); -1 for a socket that doesn't listen, or no longer.
+/// The length of a listener's accept queue (TCP_INFO); -1 for a socket that isn't listening.
 int clinux_waiting_clients(int listener);
 
-// The calls that move a request's bytes, without what the C library adds to them: there they are points of cancellation,
-// which costs two atomic exchanges a call. No thread here is ever cancelled. A count, or errno with its sign turned.
+// Raw system calls for the hot path. The C library's wrappers are cancellation points, which cost two atomic exchanges
+// per call, and Triad never cancels threads. Each returns a count, or a negated errno.
 
 /// recv(2) without flags.
 ssize_t clinux_receive(int socket, void *bytes, size_t length);
@@ -154,11 +153,11 @@ int clinux_wait(int epoll, struct epoll_event *events, int events_max, int timeo
 /// splice(2) with SPLICE_F_MOVE | SPLICE_F_NONBLOCK.
 ssize_t clinux_splice(int from, int to, size_t length, int more);
 
-/// Writes to a file; to a pipe or socket only as much as it takes without waiting, although its description may be a
-/// blocking one. A count, or -1 with errno (EAGAIN: it takes nothing now). Before Linux 6.4 a pipe makes it wait.
+/// Writes to a file, or without blocking to a pipe or socket even if O_NONBLOCK isn't set. Returns a count, or -1 with
+/// errno (EAGAIN if it is full). Before Linux 6.4, a write to a pipe can still block.
 ssize_t clinux_write_at_once(int descriptor, const void *bytes, size_t length);
 
-/// Asks for room for `bytes` in a pipe (F_SETPIPE_SZ); what it has then (also when it may not have more), -1 with errno.
+/// Requests a pipe capacity of `bytes` (F_SETPIPE_SZ). Returns the actual capacity, even if denied, or -1 with errno.
 int clinux_set_pipe_size(int pipe, int bytes);
 
 /// Enters the network namespace named by an open descriptor.
@@ -173,14 +172,14 @@ int clinux_unshare_network(void);
 /// Moves the process (single-threaded only) into a new user namespace; 0 or -1 with errno.
 int clinux_unshare_user(void);
 
-/// Whether a password has this hash (crypt(5)): 1 or 0; -1 for a hash that this machine can't make, or without libcrypt.
+/// Whether a password matches a crypt(5) hash: 1 or 0; -1 if the hash is unsupported or libcrypt is missing.
 int clinux_password_matches(const char *password, const char *hash);
 
 /// Whether this machine can check passwords against a hash: 1 or 0. With libxcrypt it computes nothing.
 int clinux_password_is_supported(const char *hash);
 
-/// Asks a name server for a name's records of one type (RFC 1035, 3.2.2). NULL: the system's, which try its search list, too. The length of
-/// the answer (RFC 1035, 4); 0 when there are no such records; -1 without an answer.
+/// Queries a DNS server for one record type (RFC 1035, 3.2.2). A NULL server selects the system's servers and search
+/// list. Returns the response's length, 0 if there are no such records, or -1 without a response.
 int clinux_ask_name_server(const struct sockaddr *server, const char *name, int type, uint8_t *answer, int size);
 
 /// The size of the terminal behind a descriptor; 0, or -1 when it is none.

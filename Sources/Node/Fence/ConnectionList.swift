@@ -1,14 +1,13 @@
-// ConnectionList: the TCP connections of this machine with a given local address, from the kernel's own list.
+// ConnectionList: lists this machine's TCP connections with a given local address.
 //
-// sock_diag(7), NETLINK_SOCK_DIAG: a dump for each family with a filter for the local address that the kernel itself
-// applies. Connections that have ended here and only wait out their time (TIME_WAIT) are left out: there can be tens of
-// thousands, and nobody loses anything with them. The fence's one thread uses it; no call waits.
+// It uses sock_diag(7): one dump per address family, with a filter that the kernel applies. TIME_WAIT connections are
+// omitted, because there can be tens of thousands and they carry no more data. No call blocks.
 
 import Glibc
 import NodeBase
 package import Proxy
 
-/// A connection as its packets come in.
+/// A connection, as seen in its incoming packets.
 package struct Flow: Hashable, Sendable {
     var remote: SocketAddress
     var local: SocketAddress
@@ -51,7 +50,7 @@ package enum ConnectionList {
     private static func find(_ addresses: [SocketAddress], isRemote: Bool, states: UInt32, limit: Int) -> [Flow] {
         var flows: [Flow] = []
         for address in addresses {
-            // An IPv4 connection of a socket that is open for both is listed with IPv6.
+            // An IPv4 connection on a dual-stack socket is listed under IPv6.
             for family in address.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] where flows.count < limit {
                 guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { continue }
                 defer { System.close(socket) }
@@ -72,13 +71,13 @@ package enum ConnectionList {
     /// A bit for each state but TIME_WAIT (6), CLOSE (7) and LISTEN (10).
     static let openStates: UInt32 = 0b1_1011_0011_1110
 
-    /// Those that were closed here and not yet there: FIN_WAIT1 (4), LAST_ACK (9) and CLOSING (11).
+    /// The states after a local close that the peer hasn't acknowledged: FIN_WAIT1 (4), LAST_ACK (9) and CLOSING (11).
     package static let closedStates: UInt32 = 0b1010_0001_0000
 
     /// inet_diag_req_v2 and its filter (INET_DIAG_REQ_BYTECODE).
     /// - Parameters:
-    ///   - orRemote: connections to the address as well as those from it.
-    ///   - wantsMetrics: with each its tcp_info (INET_DIAG_INFO).
+    ///   - orRemote: also matches connections whose remote address is the given one.
+    ///   - wantsMetrics: requests each connection's tcp_info (INET_DIAG_INFO).
     package static func request(
         family: UInt8, local: SocketAddress, orRemote: Bool = false, states: UInt32 = ConnectionList.openStates,
         wantsMetrics: Bool = false
@@ -86,7 +85,7 @@ package enum ConnectionList {
         var bytes: [UInt8] = [family, UInt8(IPPROTO_TCP), wantsMetrics ? 1 << 1 : 0, 0]
         Netlink.append(states, to: &bytes)
         bytes += [UInt8](repeating: 0, count: 48)
-        // INET_DIAG_BC_S_COND and INET_DIAG_BC_D_COND. Past the end is a refusal.
+        // INET_DIAG_BC_S_COND and INET_DIAG_BC_D_COND. A jump past the end rejects the connection.
         var program = condition(7, local)
         if orRemote {
             let other = condition(8, local)
@@ -99,8 +98,8 @@ package enum ConnectionList {
         return bytes
     }
 
-    /// One instruction: how far to go on if the address is this one, and if it isn't (4 further); then inet_diag_hostcond:
-    /// family 1, prefix 1, padding 2, port 4 (-1: any), address.
+    /// One instruction: the jump offsets for a match and for a mismatch (4 more), followed by inet_diag_hostcond with
+    /// these sizes in bytes: family 1, prefix 1, padding 2, port 4 (-1 for any), then the address.
     private static func condition(_ code: UInt8, _ address: SocketAddress) -> [UInt8] {
         let host = address.hostBytes
         let length = 4 + 8 + host.count
@@ -120,7 +119,7 @@ package enum ConnectionList {
         return Flow(remote: remote, local: local)
     }
 
-    /// The address that begins at one place, with the port that begins at another.
+    /// Reads an address and a port from their offsets in the message.
     private static func address(_ body: ArraySlice<UInt8>, _ place: Int, port: Int) -> SocketAddress? {
         let host = body.part(place, count: body.first == UInt8(AF_INET6) ? 16 : 4)
         let isMapped = host.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff])
