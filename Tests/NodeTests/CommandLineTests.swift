@@ -95,7 +95,7 @@ import Testing
             HelpCommand.text(of: Self.command) == """
                 usage: triad weight SERVER [N] [--url URL] [--token-file FILE] [--json]
 
-                weight sets a weight.
+                Sets a weight.
 
                   --url URL          which node
                   --token-file FILE  the token (or TRIAD_TOKEN_FILE)

@@ -44,8 +44,10 @@ import Testing
         #expect(problem([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]) == "line 1, column 1: this is UTF-32; save it as UTF-8")
         // Half a character, and half a pair.
         #expect(
-            problem(Saving.littleEndian.bytes("ab\nc") + [0x61]).hasPrefix("line 2, column 2: this began as UTF-16"))
-        #expect(problem(Saving.bigEndian.bytes("ab") + [0xd8, 0]).hasPrefix("line 1, column 3: this began as UTF-16"))
+            problem(Saving.littleEndian.bytes("ab\nc") + [0x61]).hasPrefix(
+                "line 2, column 2: the file starts as UTF-16"))
+        #expect(
+            problem(Saving.bigEndian.bytes("ab") + [0xd8, 0]).hasPrefix("line 1, column 3: the file starts as UTF-16"))
     }
 
     @Test(arguments: Saving.allCases) func allFilesOfANodeMayBeSavedSo(_ saving: Saving) throws {

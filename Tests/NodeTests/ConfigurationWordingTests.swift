@@ -40,7 +40,7 @@ import Testing
 
     @Test func ofManyMistakesTheRestIsCounted() {
         let problems = Example.least.with("servers: [", "servers: [" + String(repeating: "7, ", count: 150)).problems
-        #expect(problems?.description.hasSuffix("\ntriad.json5: 50 more mistakes, 150 in all") == true)
+        #expect(problems?.description.hasSuffix("\ntriad.json5: 50 more errors, 150 in all") == true)
     }
 
     @Test func aNodeThatTheFileHasNot() throws {
@@ -51,7 +51,8 @@ import Testing
     }
 
     @Test(arguments: [
-        ("absent.json5", "No such file or directory"), (".", "Is a directory; name the file in that folder"),
+        ("absent.json5", "No such file or directory"),
+        (".", "Is a directory; give the path of a file in that directory"),
     ])
     func aFileThatCantBeRead(_ name: String, _ reason: String) {
         let scratch = Scratch()

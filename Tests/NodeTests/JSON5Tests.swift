@@ -55,18 +55,18 @@ import Testing
     }
 
     @Test(arguments: [
-        ("", "1:1: the file is empty; it must hold one object: { … }"),
-        ("// nothing\n", "2:1: the file is empty; it must hold one object: { … }"),
+        ("", "1:1: the file is empty; it must contain one object: { … }"),
+        ("// nothing\n", "2:1: the file is empty; it must contain one object: { … }"),
         ("{", "1:2: the file ends before the } that closes the { of line 1"),
         ("{\n a: [1,", "2:8: the file ends before the ] that closes the [ of line 2"),
         ("{a 1}", "1:4: expected : after the key a, found '1'"),
         ("{a: 1 b: 2}", "1:7: expected , or }, found 'b'"),
         ("{a: 1 // x\n b: 2}", "2:2: expected , or }, found 'b'; is a comma missing at the end of line 1?"),
         ("{a: 1}}", "1:7: unexpected '}' after the end of the value"),
-        ("{a: }", "1:5: unexpected '}'; a value should be here"),
-        ("{,}", "1:2: unexpected ','; a key should be here"),
-        ("[1,,2]", "1:4: unexpected ','; a value should be here"),
-        ("{1: 2}", "1:2: unexpected '1'; a key should be here"),
+        ("{a: }", "1:5: unexpected '}'; expected a value"),
+        ("{,}", "1:2: unexpected ','; expected a key"),
+        ("[1,,2]", "1:4: unexpected ','; expected a value"),
+        ("{1: 2}", "1:2: unexpected '1'; expected a key"),
         ("{a: api}", "1:5: api is not a value; a string needs quotes: \"api\""),
         (
             "{a: 30ms}",
@@ -86,7 +86,7 @@ import Testing
         ("'\\01'", "1:2: octal escapes are not allowed"), ("'\\uD83D'", "1:2: half of a surrogate pair"),
         ("'\\uDE00'", "1:2: half of a surrogate pair"), ("/* x", "1:1: this comment is never closed"),
         ("{ \\u0020: 1 }", "1:3: this escape is not a letter; put the key in quotes"),
-        ("\u{1}", "1:1: unexpected U+1; a value should be here"),
+        ("\u{1}", "1:1: unexpected U+1; expected a value"),
         ("{a: 1, b: 2, 'a': 3}", "1:14: the key a appears twice in one object (first at line 1); remove one"),
     ])
     func refuses(_ text: String, _ expected: String) { #expect(refusal(text) == expected) }

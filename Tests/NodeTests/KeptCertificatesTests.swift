@@ -60,12 +60,12 @@ import Testing
         for host in ["a.example", "x.b.example"] {
             let found = choose([other], [used], asked: [host, "other.example"])
             #expect(
-                found.chosen == [used] && found.reasons.first?.contains("lacks \(host), for") == true,
+                found.chosen == [used] && found.reasons.first?.contains("lacks \(host), which") == true,
                 "\(found.reasons)")
         }
         // A file that is gone from its folder.
         let found = choose([], [used], asked: ["a.example"])
-        #expect(found.chosen == [used] && found.reasons.first?.contains("it is gone") == true)
+        #expect(found.chosen == [used] && found.reasons.first?.contains("the file is missing") == true)
         #expect(choose([], [used]) == ([], []))
     }
 

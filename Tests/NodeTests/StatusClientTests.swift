@@ -239,7 +239,7 @@ private final class Count: Sendable {
 
     @Test func failuresAreOneClearLine() throws {
         let cases: [(String, String)] = [
-            ("", "no answer within 300 ms"), ("garbage", "the answer isn't HTTP"),
+            ("", "no answer within 300ms"), ("garbage", "the answer isn't HTTP"),
             ("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nshort", "the answer is cut short"),
             ("HTTP/1.1 200 OK\r\nContent-Le", "the answer is cut short"),
             ("HTTP/1.1 200 OK\r\n\r\n<html>\nother\n", "isn't a node's status"),

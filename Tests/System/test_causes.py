@@ -106,7 +106,7 @@ def test_a_slow_server(cluster):
 def test_a_wrong_certificate_and_an_expired_one(cluster, tmp_path):
     install_certificate(cluster, "other.crt", "other.key")
     changed = "certificates have changed and can't be used"
-    named(cluster.nodes, changed, "lacks shop.example", "put the right one there", event="reload")
+    named(cluster.nodes, changed, "lacks shop.example", "install the right certificate", event="reload")
     for node in cluster.nodes:
         node.process.popen.send_signal(signal.SIGHUP)
     named(cluster.nodes, "most clients of frontend https can't connect", "no certificate covers shop.example any more")

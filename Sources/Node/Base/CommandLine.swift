@@ -1,24 +1,24 @@
-// CommandLine: what a command accepts, and reading its arguments. It prints nothing and ends nothing: a wrong use is
-// a `UsageProblem`, which Main turns into a message and exit code 2.
+// CommandLine: command definitions and the argument parser. The parser never prints or exits: it throws a
+// `UsageProblem`, which the caller turns into a message and exit code 2.
 //
-// A command lives in a file of its own as a `static let command: Subcommand`, and is listed in Commands.swift. Help,
-// completions and the manual page are made from these, so they say what the parser takes.
+// Each command is a `static let command: Subcommand` in its own file, listed in Commands.swift. Help, completions and
+// the manual page are generated from these definitions.
 
 /// One command of `triad`: how it is used and what runs it.
 package struct Subcommand: Sendable {
-    /// What may stand at a place, for completion; `words` is checked by the parser, too.
+    /// The kind of value that an argument takes, for completion. The parser also enforces `words`.
     package enum Values: Sendable, Equatable {
         case any, file, server, node, command
         case words([String])
     }
 
-    /// An argument known by its place.
+    /// A positional argument.
     package struct Positional: Sendable {
         /// As shown in the usage: `BACKEND/SERVER`.
         let name: String
         var required: Bool
         package var values: Values
-        /// It takes all words from there on, joined by blanks; only the last one may.
+        /// Takes all remaining words, joined by spaces. Only the last positional may be a list.
         var isList: Bool
 
         package init(name: String, required: Bool = true, values: Values = .any, isList: Bool = false) {
@@ -32,11 +32,11 @@ package struct Subcommand: Sendable {
         /// What its value is called in the usage, such as `FILE`; nil for a flag.
         package var value: String?
         package let summary: String
-        /// The variable that stands in for it when it isn't given.
+        /// The environment variable that is used when the option isn't given.
         package var variable: String?
         var required = false
         package var values = Values.any
-        /// It may be given several times. Its values are joined by line feeds.
+        /// The option may be repeated. Its values are joined by line feeds.
         var isRepeatable = false
 
         package static func flag(_ name: String, _ summary: String) -> Option { Option(name: name, summary: summary) }
@@ -58,15 +58,15 @@ package struct Subcommand: Sendable {
     }
 
     package let name: String
-    /// One line, in the third person: `runs a node in the foreground`.
+    /// One line that starts with a verb in lower case.
     package let summary: String
     package var positionals: [Positional]
     package var options: [Option]
     /// More lines for `triad help COMMAND`.
     package var details: [String]
-    /// Not listed: for use by other parts of this program.
+    /// An internal command, which help doesn't list.
     package var hidden: Bool
-    /// Does it; returns the exit code: 0 done, 1 it did not work (after saying why on stderr).
+    /// Runs the command and returns the exit code: 0 for success, or 1 after printing the error to stderr.
     package let run: @Sendable (Arguments) throws(UsageProblem) -> Int32
 
     package init(
@@ -175,7 +175,7 @@ package struct Subcommand: Sendable {
     }
 }
 
-/// A wrong use of a command, in one line: exit code 2.
+/// A usage error, in one line. Leads to exit code 2.
 package struct UsageProblem: Error, Equatable, Sendable {
     package let text: String
 

@@ -1,7 +1,7 @@
-// Console: text to stdout and stderr. Any thread; a text goes out in one write where the kernel allows it.
+// Console: writes text to stdout and stderr from any thread, in one write where the kernel allows it.
 //
-// A reader that went away (`triad watch | head`) is no failure: the text is dropped and `out` says so, so that a
-// command that goes on for long can end. `ignoreBrokenPipes` must have been called, or the signal ends the process.
+// A closed pipe (`triad watch | head`) isn't an error: the text is dropped and `out` returns false, so that a
+// long-running command can stop. Call `ignoreBrokenPipes` first, or SIGPIPE kills the process.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
@@ -9,7 +9,7 @@ import Glibc
 import Proxy
 
 package enum Console {
-    /// Writes a line to stdout; false when nobody reads it any more.
+    /// Writes a line to stdout; false if the reader has closed it.
     @discardableResult
     package static func out(_ text: String) -> Bool { write(text + "\n", to: STDOUT_FILENO) }
 
@@ -17,10 +17,10 @@ package enum Console {
     @discardableResult
     package static func raw(_ text: String) -> Bool { write(text, to: STDOUT_FILENO) }
 
-    /// Writes a message to stderr, whose words may be somebody else's.
+    /// Writes a message to stderr, sanitized because it may contain untrusted text.
     package static func error(_ text: String) { write(Printable.lines(text) + "\n", to: STDERR_FILENO) }
 
-    /// Writes to stderr if it takes the text at once; false when it was dropped. For threads that may not wait.
+    /// Writes to stderr without blocking; false if the text was dropped.
     package static func errorIfReady(_ text: String) -> Bool {
         // A pipe that polls writable takes PIPE_BUF bytes without blocking (POSIX); files always do.
         var poll = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
@@ -30,8 +30,8 @@ package enum Console {
         return writeAtOnce(text, to: STDERR_FILENO)
     }
 
-    /// Writes what a pipe or socket takes without waiting, whoever else (the access log's thread, the fence) filled it since
-    /// it was last looked at; false when that wasn't the whole text. PIPE_BUF bytes at most go out in one piece.
+    /// Writes to a pipe or socket without blocking, even if another thread or process has filled it since the last
+    /// poll. Returns false if the write was incomplete. Writes of up to PIPE_BUF bytes are atomic.
     static func writeAtOnce(_ text: String, to descriptor: Int32) -> Bool {
         var text = text
         return text.withUTF8 { clinux_write_at_once(descriptor, $0.baseAddress, $0.count) == $0.count }
@@ -50,7 +50,7 @@ package enum Console {
     /// Whether stdout is a terminal.
     static var isTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
 
-    /// Somebody sits at a terminal and can answer.
+    /// Whether a user at a terminal can answer a prompt.
     package static var canAsk: Bool { isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 }
 
     /// True for an answer that begins with y.
@@ -73,7 +73,7 @@ package enum Console {
                 if count >= 0 {
                     done += count
                 } else if code == EAGAIN {
-                    // Someone made the terminal or pipe non-blocking: wait until it takes more.
+                    // The terminal or pipe was made non-blocking, so wait until it is writable.
                     var poll = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                     _ = Glibc.poll(&poll, 1, 1000)
                 } else if code != EINTR {

@@ -1,29 +1,29 @@
-// DNSAnswer: what a name server said (RFC 1035, 4): addresses, and SRV records with what they make of servers (RFC 2782). Pure.
+// DNSAnswer: parses a DNS response (RFC 1035, 4) into addresses and SRV records, and derives server weights (RFC 2782).
 
 import Gossip
 import Proxy
 
 struct DNSAnswer: Equatable {
-    /// Those that are read, by their numbers.
+    /// The supported record types, by their numbers.
     enum Kind: Int, Sendable {
         case address = 1
         case addressV6 = 28
         case service = 33
     }
 
-    /// Their port is 0.
+    /// The addresses of A and AAAA records, with port 0.
     private(set) var addresses: [SocketAddress] = []
     private(set) var services: [ServiceRecord] = []
 
     private static let headerBytes = 12
-    /// Of a name (RFC 1035, 2.3.4), in pieces that can lie in so many places.
+    /// Limits on a name's length (RFC 1035, 2.3.4) and on its compression pointers.
     private static let nameBytesMax = 255
     private static let jumpsMax = 16
 
-    /// Says that there is nothing of the kind.
+    /// An empty response: there are no records of the type.
     init() {}
 
-    /// nil when the bytes are no whole answer.
+    /// nil if the response is truncated or malformed.
     init?(_ bytes: [UInt8]) {
         guard let questions = bytes.number(4, count: 2), let answers = bytes.number(6, count: 2),
             bytes.count >= Self.headerBytes
@@ -34,7 +34,7 @@ struct DNSAnswer: Equatable {
             at = end +| 4
         }
         for _ in 0..<answers {
-            // The name, type, class, lifetime and length; then the data.
+            // The name, type, class, TTL and length, followed by the data.
             guard let start = Self.endOfName(bytes, at), let type = bytes.number(start, count: 2),
                 let length = bytes.number(start +| 8, count: 2)
             else { return nil }
@@ -44,7 +44,7 @@ struct DNSAnswer: Equatable {
         }
     }
 
-    /// False for a record that is broken.
+    /// Adds one record; false if it is malformed.
     private mutating func take(_ kind: Kind?, _ bytes: [UInt8], _ data: Int, count: Int) -> Bool {
         switch kind {
         case nil: break
@@ -73,7 +73,7 @@ struct DNSAnswer: Equatable {
         bytes.reduce(0) { $0 << 8 | UInt64(truncatingIfNeeded: $1) }
     }
 
-    /// Where a name ends that begins there, and may go on elsewhere.
+    /// The offset after the name that begins at `start`, without following a compression pointer.
     private static func endOfName(_ bytes: [UInt8], _ start: Int) -> Int? {
         var at = start
         while let length = bytes.byte(at), at -| start <= nameBytesMax {
@@ -87,7 +87,7 @@ struct DNSAnswer: Equatable {
         return nil
     }
 
-    /// nil for what can't be a host's name.
+    /// Decodes the name at `start`; nil if it isn't a valid host name.
     private static func name(_ bytes: [UInt8], _ start: Int) -> String? {
         var (at, jumps, name) = (start, 0, [UInt8]())
         while let length = bytes.byte(at), name.count <= nameBytesMax, jumps <= jumpsMax {
@@ -123,19 +123,19 @@ struct ServiceRecord: Equatable {
     let priority: Int
     let weight: Int
     let port: UInt16
-    /// A whole host name, without a dot at its end.
+    /// A fully qualified host name, without the trailing dot.
     let target: String
 }
 
-/// What SRV records say of a server beside its address.
+/// A server's weight and backup role, derived from SRV records.
 package struct ServerShare: Sendable, Hashable {
     package var weight: Int
     package var isBackup: Bool
 
     package init(weight: Int = 1, isBackup: Bool = false) { (self.weight, self.isBackup) = (weight, isBackup) }
 
-    /// Of all addresses that the records' targets have. Those of the best priority serve, the others while none of these can. Within a
-    /// priority weights are shares, and 0 is next to nothing beside others. Several addresses of a target divide its share.
+    /// The share of each address of the records' targets. Targets below the best priority are backups. Within a
+    /// priority, weights are relative, and 0 gets a minimal share. A target's addresses split its share.
     static func all(_ targets: [(record: ServiceRecord, addresses: [SocketAddress])]) -> [SocketAddress: ServerShare] {
         let groups = Dictionary(grouping: targets.filter { !$0.addresses.isEmpty }) { $0.record.priority }
         let best = groups.keys.min()

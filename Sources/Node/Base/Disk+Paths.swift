@@ -114,7 +114,7 @@ extension Disk {
         try replace([(path, bytes, mode)])
     }
 
-    /// The same for several files. All are written before the first is renamed, so a full disk changes none of them.
+    /// Replaces several files. All are written before the first is renamed, so a full disk changes none of them.
     package func replace(_ files: [(path: String, bytes: [UInt8], mode: UInt32)]) throws(DiskError) {
         let suffix = ".\(UInt32.random(in: 1...UInt32.max)).new"
         do throws(DiskError) {

@@ -1,6 +1,5 @@
-// Disk: every file operation of this module, one function each, so that errors carry the call and the path. It decides
-// nothing and keeps nothing. Below it is the seam, `FileLayer`: the system's calls, or a test's model of a file system
-// that fails and crashes wherever it is told to.
+// Disk: file operations whose errors carry the system call and the path. It has no policy and no state. It works
+// through `FileLayer`, so that tests can substitute a file system model that injects failures and crashes.
 //
 // Blocking: never call it from the control thread after start-up, nor from a worker.
 // Unsafe code is allowed in this file (see TidyTests).
@@ -9,7 +8,7 @@ import CLinux
 import Glibc
 import Proxy
 
-/// A file operation that failed: which, on what, and why.
+/// A failed file operation: the system call, the path and the errno.
 package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     var call: String
     package var path: String
@@ -22,18 +21,19 @@ package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     package var description: String { "\(path): \(call): \(reason)" }
     /// The text of the errno alone.
     package var reason: String { System.explain(code) }
-    /// There is no room, on the disk or in a quota.
+    /// The disk is full or the quota is exhausted.
     package var isFull: Bool { code == ENOSPC || code == EDQUOT }
 
-    /// What helps whoever named this file to be read; nil where the reason says it.
+    /// Advice for a file that can't be read; nil if the reason is enough.
     package var readingRemedy: String? {
         switch code {
-        case EACCES, EPERM: "this process runs as user \(geteuid()): let it read the file, and enter the folders above"
-        case EISDIR: "name the file in that folder"
+        case EACCES, EPERM:
+            "this process runs as user \(geteuid()): give it read access to the file and access to the parent directories"
+        case EISDIR: "give the path of a file in that directory"
         default: nil
         }
     }
-    /// Why it can't be read, with what helps.
+    /// The reason for a failed read, with its remedy.
     package var readingProblem: String { reason + (readingRemedy.map { "; \($0)" } ?? "") }
 }
 
@@ -98,7 +98,7 @@ package struct Disk: Sendable {
             let taken = try explain("write", file.path) { layer throws(FileFault) in
                 try layer.write(file.descriptor, bytes[done...], at: offset + done)
             }
-            // A file that takes nothing and says nothing would be tried for ever.
+            // A write of zero bytes without an error would loop forever.
             if taken == 0 { throw DiskError(call: "write", path: file.path, code: ENOSPC) }
             done += taken
         }
@@ -113,8 +113,8 @@ package struct Disk: Sendable {
         try explain("lseek", file.path) { layer throws(FileFault) in try layer.length(file.descriptor) }
     }
 
-    /// Keeps room on the disk for the file's first `bytes` bytes, or for as many as there is room for; its length stays.
-    /// - Returns: whether there is room for all. True, too, where the file system can't be asked for it.
+    /// Preallocates the file's first `bytes` bytes, or as many as fit, without changing its length.
+    /// - Returns: whether all were allocated; also true if the file system doesn't support preallocation.
     package func reserve(_ file: File, _ bytes: Int) -> Bool {
         var share = bytes
         while share >= Self.blockBytes {
@@ -150,8 +150,7 @@ package struct Disk: Sendable {
         try explain("rename", to) { layer throws(FileFault) in try layer.rename(from, to: to) }
     }
 
-    /// Atomically gives `from` the name `to`, and what had that the name `from`, where there is such a file and the file
-    /// system can do it.
+    /// Atomically swaps `from` and `to`. Falls back to a rename if `to` doesn't exist or the file system can't swap.
     package func exchange(_ from: String, with to: String) throws(DiskError) {
         do {
             try explain("rename", to) { layer throws(FileFault) in try layer.exchange(from, with: to) }
@@ -181,7 +180,7 @@ package struct Disk: Sendable {
         }
     }
 
-    /// Takes the file for this process alone until `unlock`; false when another has it.
+    /// Locks the file exclusively until `unlock`; false if another process holds the lock.
     package func lock(_ file: File) throws(DiskError) -> Bool {
         do {
             try layer.lock(file.descriptor)
@@ -192,14 +191,14 @@ package struct Disk: Sendable {
         }
     }
 
-    /// Gives up a lock and closes its file. To close it is not enough: a child that another thread is starting has the open
-    /// file, too, and with it the lock, until it becomes its program (flock(2)).
+    /// Releases a lock and closes its file. Closing alone isn't enough: a child that another thread is starting shares
+    /// the open file, and with it the lock, until it calls exec (flock(2)).
     package func unlock(_ file: File) {
         layer.unlock(file.descriptor)
         layer.close(file.descriptor)
     }
 
-    /// What a folder holds; nil when it is none, or can't be read.
+    /// The entries of a directory; nil if it isn't a directory or can't be read.
     package static func names(in folder: String) -> [String]? {
         guard let directory = opendir(folder) else { return nil }
         defer { closedir(directory) }
@@ -213,7 +212,7 @@ package struct Disk: Sendable {
         return names
     }
 
-    /// `path` as it is from any directory: unchanged when absolute.
+    /// Makes `path` absolute, relative to the working directory.
     package static func absolute(_ path: String) -> String {
         if path.hasPrefix("/") { return path }
         guard let current = getcwd(nil, 0) else { return path }
@@ -221,8 +220,7 @@ package struct Disk: Sendable {
         return String(cString: current) + "/" + path
     }
 
-    /// Makes a call, again as often as a signal interrupts it: except for a sync, of which nobody knows what it has done
-    /// when it is interrupted.
+    /// Makes a call and adds context to its error. Retries on EINTR, except for a sync, whose effect is then unknown.
     private func explain<Value>(
         _ call: String, _ path: String, mayRepeat: Bool = true,
         _ body: (any FileLayer) throws(FileFault) -> Value
@@ -240,33 +238,33 @@ package struct Disk: Sendable {
 /// The errno of a call that failed.
 struct FileFault: Error, Equatable, Sendable { var code: Int32 }
 
-/// What a file system has to offer: each function is one call, made once.
+/// The file system interface. Each function is one system call, without retries.
 protocol FileLayer: Sendable {
     func open(_ path: String, _ mode: Disk.Mode) throws(FileFault) -> Int32
     func close(_ descriptor: Int32)
-    /// From the descriptor's offset, which moves; empty at the end.
+    /// Reads from the descriptor's offset and advances it; empty at the end of the file.
     func read(_ descriptor: Int32, _ count: Int) throws(FileFault) -> [UInt8]
-    /// How many bytes it took, which may be fewer than given.
+    /// Returns the number of bytes written, which may be fewer than given.
     func write(_ descriptor: Int32, _ bytes: ArraySlice<UInt8>, at offset: Int) throws(FileFault) -> Int
     func truncate(_ descriptor: Int32, _ length: Int) throws(FileFault)
-    /// Its offset moves, too.
+    /// The file's length. Also moves the descriptor's offset.
     func length(_ descriptor: Int32) throws(FileFault) -> Int
-    /// Keeps room for the file's first bytes, without changing its length.
+    /// Preallocates the file's first bytes, without changing its length.
     func reserve(_ descriptor: Int32, _ bytes: Int) throws(FileFault)
     func sync(_ descriptor: Int32) throws(FileFault)
     func syncDirectory(_ path: String) throws(FileFault)
     func rename(_ from: String, to: String) throws(FileFault)
-    /// Both files are there (else ENOENT), and have each other's name afterwards. EINVAL: the file system can't.
+    /// Swaps two files. ENOENT: one doesn't exist. EINVAL: the file system can't swap.
     func exchange(_ from: String, with to: String) throws(FileFault)
     func remove(_ path: String) throws(FileFault)
-    /// EEXIST: there is one; ENOTDIR: something else is in its place.
+    /// EEXIST: the directory exists. ENOTDIR: something else has that name.
     func makeDirectory(_ path: String) throws(FileFault)
-    /// EWOULDBLOCK: another process has it.
+    /// EWOULDBLOCK: another process holds the lock.
     func lock(_ descriptor: Int32) throws(FileFault)
     func unlock(_ descriptor: Int32)
 }
 
-/// The system's own calls.
+/// The real system calls.
 struct SystemFiles: FileLayer {
     func open(_ path: String, _ mode: Disk.Mode) throws(FileFault) -> Int32 {
         let flags =
@@ -345,7 +343,7 @@ struct SystemFiles: FileLayer {
 
     func unlock(_ descriptor: Int32) { _ = flock(descriptor, LOCK_UN) }
 
-    /// - Parameter code: errno, read in one breath with the call: arguments are evaluated from left to right.
+    /// - Parameter code: errno, read right after the call, since arguments are evaluated from left to right.
     private func checked<Number: BinaryInteger>(_ outcome: Number, _ code: Int32) throws(FileFault) -> Number {
         if outcome < 0 { throw FileFault(code: code) }
         return outcome

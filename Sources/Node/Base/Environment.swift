@@ -1,9 +1,9 @@
-// Environment: what this process was given beside its arguments: environment variables.
+// Environment: the environment variables of this process.
 
 import Glibc
 
 package enum Environment {
-    /// All of it as `NAME=value`, as this process got it: for a program that it runs.
+    /// The initial environment as `NAME=value` entries, to pass on to a child.
     package static var all: [String] {
         let bytes = (try? Disk().read("/proc/self/environ", limit: 1 << 20)) ?? []
         return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }

@@ -1,8 +1,8 @@
-// EventJob: one run of an operator's command, on a thread that may wait.
+// EventJob: one run of an operator's command, on a thread that may block.
 //
-// The command gets a session and process group of its own, and is killed with all of its group when its time is over. It
-// outlives this process if that ends meanwhile. What it says on standard error is read and forgotten, however much it is; the last
-// line of a command that failed is told with its failure. One that is asked a question ends with this process.
+// The command gets its own session and process group, and the whole group is killed at the timeout. The command
+// outlives this process, unless it is a query (`isQuestion`). Its standard error is drained, and the last line is
+// included in the message if it fails.
 
 import Glibc
 import Proxy
@@ -13,9 +13,9 @@ package struct EventJob: Sendable, Equatable {
     package var timeoutMs: Int
     /// `NAME=value`
     package var environment: [String]
-    /// JSON, with a line end.
+    /// The standard input: JSON with a trailing newline.
     package var input: [UInt8]
-    /// The last line of its standard output is wanted, which goes nowhere otherwise.
+    /// Captures the last line of standard output, which is otherwise discarded.
     package var isQuestion: Bool
 
     package init(
@@ -28,18 +28,18 @@ package struct EventJob: Sendable, Equatable {
 
 extension EventJob {
     package enum End: Equatable {
-        /// What a question was answered.
+        /// Success, with the last line of output if `isQuestion` is set.
         case done(String)
-        /// Why, with what it said last.
+        /// Failure, with the reason and the last line of standard error.
         case failed(String)
-        /// At the timeout, or because nobody wanted it any more; which program.
+        /// Killed at the timeout or on cancellation, with the command's path.
         case killed(String)
     }
 
-    /// Between two looks at a command that runs.
+    /// The polling interval for a running command.
     private static let lookMicroseconds: UInt32 = 10_000
 
-    /// Runs the command and waits for its end. It gets nothing of this process but the environment that is named.
+    /// Runs the command and waits for it. The command inherits nothing from this process except `environment`.
     package func run(while isWanted: () -> Bool = { true }) -> End {
         guard let program = command.first else { return .done("") }
         // A whole command line in one string may hold a password, and anonymous readers see some of these messages.
@@ -67,12 +67,12 @@ extension EventJob {
             usleep(Self.lookMicroseconds)
         }
         kill(-child.process, SIGKILL)
-        // A process that the kernel can't kill now (it waits for a disk) is left behind; it is reaped with this one.
+        // A process in uninterruptible sleep can't be killed now and is left behind. It is reaped when this one exits.
         for _ in 0..<100 where Subprocess.end(of: child.process) == nil { usleep(Self.lookMicroseconds) }
         return .killed(path)
     }
 
-    /// - Parameter words: the last it said; empty when it said nothing.
+    /// - Parameter words: the last line of standard error; empty if there was none.
     private static func judge(_ path: String, _ end: Subprocess.End, _ words: String, answer: String) -> End {
         let words = words.isEmpty ? "" : ": \(words)"
         return switch end {
@@ -84,15 +84,15 @@ extension EventJob {
     }
 }
 
-/// The end of what a command says.
+/// The tail of a command's output.
 private struct LastWords {
     static let bytesMax = 512
-    /// At each look; who says more has to wait.
+    /// The most that one poll reads. A command that writes faster blocks.
     static let bytesPerLook = 64 << 10
 
     private var tail: [UInt8] = []
 
-    /// Takes what is there; never waits.
+    /// Reads the available output without blocking.
     mutating func listen(_ descriptor: Int32) {
         var scratch = [UInt8](repeating: 0, count: 4096)
         for _ in 0..<(Self.bytesPerLook / scratch.count) {

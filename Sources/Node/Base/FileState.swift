@@ -1,8 +1,8 @@
-// FileState: by what a look at a file or folder tells that it was written or replaced since the last one.
+// FileState: detects by polling whether a file or directory was written or replaced.
 
 import Glibc
 
-/// A file or folder, and what changes when it is written or replaced.
+/// A file or directory, with its inode, size and modification time.
 package struct FileState: Sendable, Equatable {
     package let path: String
     private let signs: [String]
@@ -12,7 +12,7 @@ package struct FileState: Sendable, Equatable {
         signs = Self.signs(of: path, depth: 2)
     }
 
-    /// Of a folder also those of what is in it.
+    /// The metadata of `path` and, for a directory, of its entries.
     private static func signs(of path: String, depth: Int) -> [String] {
         var facts = stat()
         guard stat(path, &facts) == 0 else { return [] }

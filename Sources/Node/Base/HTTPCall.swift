@@ -1,14 +1,14 @@
-// HTTPCall: one blocking request over a connection of its own, for commands and for threads that may wait. Every wait is within one
-// deadline. It follows nothing and keeps nothing open.
+// HTTPCall: one blocking HTTP request on its own connection, for commands and for threads that may block. One deadline
+// covers the whole request. It doesn't follow redirects or reuse connections.
 
 import CLinux
 import Glibc
 package import Proxy
 
-/// Why there was no answer, in words for people.
+/// Why a request got no response, as a message for users.
 package struct HTTPProblem: Error, Equatable, CustomStringConvertible {
     package var description: String
-    /// Nobody listens there.
+    /// The connection was refused.
     package var isRefused: Bool
     /// The other side's certificate isn't accepted, or it refuses TLS.
     package var isTrust: Bool
@@ -23,7 +23,7 @@ package struct HTTPProblem: Error, Equatable, CustomStringConvertible {
 package struct HTTPAnswer: Sendable {
     package var status: Int
     package var body: [UInt8]
-    /// What it came from, with the fields of its head.
+    /// The parser, which holds the response's headers.
     let response: ResponseReader
 
     package var text: String { String(decoding: body, as: UTF8.self) }
@@ -36,11 +36,11 @@ package struct HTTPCall {
     package static let bodyBytesMax = 16 << 20
 
     var timeoutMs: Int
-    /// A longer answer is none.
+    /// A longer response body is an error.
     var bodyBytesMax: Int
-    /// Else an answer is over with its head.
+    /// If false, the call returns after the response head.
     var readsBody: Bool
-    /// Called once when there is no answer yet after so many milliseconds.
+    /// Called once if no response has arrived after `afterMs`.
     var onSilence: (afterMs: Int, tell: () -> Void)?
     /// Called with the socket once the request has been sent.
     package var onSent: ((Int32) -> Void)?
@@ -53,15 +53,15 @@ package struct HTTPCall {
         self.onSilence = onSilence
     }
 
-    /// So many milliseconds from now, by `System.bootNanoseconds`.
+    /// The deadline that is `milliseconds` from now, on the `System.bootNanoseconds` clock.
     package static func deadline(afterMs milliseconds: Int) -> UInt64 {
         System.bootNanoseconds() +| UInt64(clamping: milliseconds) *| 1_000_000
     }
 
     /// - Parameters:
-    ///   - tls: nil: clear text.
-    ///   - accepts: says after the handshake, before anything is sent, why the other side isn't the right one.
-    ///   - deadline: by `System.bootNanoseconds`.
+    ///   - tls: nil for plain HTTP.
+    ///   - accepts: called after the handshake, before anything is sent; returns a reason to reject the peer.
+    ///   - deadline: on the `System.bootNanoseconds` clock.
     package func send(
         _ request: [UInt8], to address: SocketAddress, over tls: TLSClient?, deadline: UInt64,
         accepts: (TLSPeer?) -> String? = { _ in nil }
@@ -88,7 +88,7 @@ package struct HTTPCall {
         if code == 0 {
             guard wait(channel, POLLOUT, deadline) else {
                 channel.close()
-                throw HTTPProblem(description: "no connection within \(timeoutMs) ms")
+                throw HTTPProblem(description: "no connection within \(Quantity.text(.milliseconds(timeoutMs)))")
             }
             code = channel.pendingError
         }
@@ -118,13 +118,13 @@ package struct HTTPCall {
         }
     }
 
-    /// A machine that dies within a long wait is noticed after 20 s of probes in vain, rather than at the deadline.
+    /// Enables TCP keepalive, so that a dead peer is noticed after 20s instead of at the deadline.
     private static func watch(_ descriptor: Int32) {
         let tcp = Int32(IPPROTO_TCP)
         let options: [(Int32, Int32, Int32)] = [
             (SOL_SOCKET, SO_KEEPALIVE, 1), (tcp, TCP_KEEPIDLE, 5), (tcp, TCP_KEEPINTVL, 5), (tcp, TCP_KEEPCNT, 3),
         ]
-        // Without it the wait is only longer.
+        // If an option fails, the call only waits longer.
         for (level, name, value) in options { try? System.setOption(descriptor, level, name, value) }
     }
 
@@ -135,7 +135,7 @@ package struct HTTPCall {
             case .moved(let count): sent &+= count
             case .wouldBlock:
                 guard wait(channel, POLLOUT, deadline) else { throw late }
-            // The peer may have refused early: what it said is still to be read.
+            // The peer may have rejected the request early, and its response can still be read.
             case .ended, .failed: return
             }
         }
@@ -163,13 +163,17 @@ package struct HTTPCall {
             case .needMore: continue
             case .refused(let why): throw HTTPProblem(description: why)
             case .status(let status):
-                if response.isCut { throw HTTPProblem(description: "an answer over \(bodyBytesMax >> 20) MiB") }
+                if response.isCut {
+                    throw HTTPProblem(description: "the response is larger than \(Quantity.text(bytes: bodyBytesMax))")
+                }
                 return HTTPAnswer(status: status, body: response.body, response: response)
             }
         }
     }
 
-    private var late: HTTPProblem { HTTPProblem(description: "no answer within \(timeoutMs) ms") }
+    private var late: HTTPProblem {
+        HTTPProblem(description: "no answer within \(Quantity.text(.milliseconds(timeoutMs)))")
+    }
 
     /// False when the deadline came first.
     private func wait(_ channel: Channel, _ events: Int32, _ deadline: UInt64) -> Bool {

@@ -1,5 +1,5 @@
-// HostsFile: the names that a machine has without a name server (hosts(5)). The C library looks there by itself, but not for whole names, nor
-// when name servers are asked that the file names. Pure but for `own`.
+// HostsFile: looks up names in a hosts(5) file. The C library doesn't consult it for names with a trailing dot, or when
+// Triad queries the configured `resolvers`.
 
 import Proxy
 
@@ -8,7 +8,7 @@ struct HostsFile {
 
     private let text: [UInt8]
 
-    /// This machine's, as it is now.
+    /// The current content of /etc/hosts.
     static var own: HostsFile { HostsFile((try? Disk().read("/etc/hosts", limit: bytesMax)) ?? []) }
 
     init(_ text: [UInt8]) { self.text = text }

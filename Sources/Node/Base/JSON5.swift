@@ -1,7 +1,7 @@
-// JSON5: a value tree that remembers where in the text each key and value stood, so that a message can point at it.
-// What is read is JSON5 in full (spec.json5.org, 1.0.0), with limits; nothing is written. JSON5Parser.swift makes it.
+// JSON5: a value tree that records the position of each key and value, for error messages. JSON5Parser.swift builds it
+// from full JSON5 (spec.json5.org, 1.0.0), within size limits.
 
-/// One value with its place in the text.
+/// One value with its position in the text.
 package struct JSON5: Sendable, Equatable {
     /// 1-based; columns count Unicode scalars, a tab as one.
     package struct Position: Sendable, Equatable, Comparable {
@@ -33,13 +33,13 @@ package struct JSON5: Sendable, Equatable {
         package var value: JSON5
     }
 
-    /// What is wrong with the text, and where.
+    /// A syntax error and its position.
     package struct Problem: Error, Sendable, Equatable {
         package var position: Position
         package var text: String
     }
 
-    /// What a text came to: its value unless a problem stopped the reading, and all problems found.
+    /// The result of parsing: the value, unless an error stopped the parser, and all errors found.
     package struct Parsed: Sendable, Equatable {
         package var value: JSON5?
         package var problems: [Problem]
@@ -57,7 +57,7 @@ package struct JSON5: Sendable, Equatable {
     /// Reads a whole text. A syntax error stops it; a duplicate key is reported and reading goes on.
     package static func parse(_ bytes: [UInt8], bytesMax: Int = Limit.bytes, valuesMax: Int = Limit.values) -> Parsed {
         guard bytes.count <= bytesMax else {
-            let text = "the file has \(bytes.count) bytes; at most \(bytesMax) are read"
+            let text = "the file has \(bytes.count) bytes; the limit is \(bytesMax)"
             return Parsed(value: nil, problems: [Problem(position: Position(line: 1, column: 1), text: text)])
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {

@@ -1,5 +1,5 @@
 // JSON5Parser: recursive descent over Unicode scalars, after the grammar of spec.json5.org (1.0.0).
-// It never traps on any input: depth, size and count are limited, and every problem names its place.
+// It never traps on any input: depth, size and count are limited, and every problem has a position.
 
 import Proxy
 
@@ -13,7 +13,7 @@ struct JSON5Parser {
     private var depth = 0
     private var values = 0
     private let valuesMax: Int
-    /// Within `headers`, whose values may be secrets: no message repeats them.
+    /// True inside `headers`, whose values may be secrets that messages must not repeat.
     private var isSecret = false
     /// Keys that appeared twice in one object; they don't stop the reading.
     private(set) var duplicates: [Problem] = []
@@ -26,7 +26,7 @@ struct JSON5Parser {
     /// One value with nothing but space and comments around it.
     mutating func document() throws(Problem) -> JSON5 {
         try skipBlank()
-        if peek == nil { throw problem("the file is empty; it must hold one object: { … }") }
+        if peek == nil { throw problem("the file is empty; it must contain one object: { … }") }
         let value = try value()
         try skipBlank()
         if let extra = peek { throw problem("unexpected \(show(extra)) after the end of the value") }
@@ -52,7 +52,7 @@ struct JSON5Parser {
     private mutating func word() throws(Problem) -> JSON5.Content {
         let start = position
         guard let next = peek, isIdentifierStart(next) else {
-            throw problem("unexpected \(show(peek)); a value should be here")
+            throw problem("unexpected \(show(peek)); expected a value")
         }
         let text = try identifier()
         switch text {
@@ -124,7 +124,7 @@ struct JSON5Parser {
         return elements
     }
 
-    /// Takes a comma, or leaves the closing bracket for the caller.
+    /// Consumes a comma, or leaves the closing bracket for the caller.
     private mutating func separator(
         orEnd end: Unicode.Scalar, after start: Position, opened: String
     ) throws(Problem) {
@@ -147,7 +147,7 @@ struct JSON5Parser {
     private mutating func key() throws(Problem) -> String {
         guard let next = peek else { throw problem("the file ends where a key should be") }
         if next == "\"" || next == "'" { return try string() }
-        guard isIdentifierStart(next) else { throw problem("unexpected \(show(next)); a key should be here") }
+        guard isIdentifierStart(next) else { throw problem("unexpected \(show(next)); expected a key") }
         return try identifier()
     }
 
@@ -159,7 +159,9 @@ struct JSON5Parser {
             if next == "\\" {
                 let escape = position
                 advance()
-                guard peek == "u" else { throw Problem(position: escape, text: "only \\uXXXX may escape in a key") }
+                guard peek == "u" else {
+                    throw Problem(position: escape, text: "a key without quotes allows only \\uXXXX escapes")
+                }
                 advance()
                 let scalar = Unicode.Scalar(try hexDigits(4))
                 guard let scalar, text.isEmpty ? isIdentifierStart(scalar) : isIdentifierPart(scalar), scalar != "\\"
@@ -403,7 +405,7 @@ struct JSON5Parser {
     private mutating func advance() {
         guard let scalar = peek else { return }
         index += 1
-        // CR LF is one line end: the LF counts it.
+        // CR LF is one line break, which is counted at the LF.
         if isLineEnd(scalar), !(scalar == "\r" && peek == "\n") {
             position = Position(line: position.line + 1, column: 1)
         } else {
@@ -434,7 +436,7 @@ struct JSON5Parser {
         switch scalar {
         case "#": return "'#' (a comment begins with //)"
         case "\u{201C}", "\u{201D}", "\u{201E}", "\u{2018}", "\u{2019}":
-            return "'\(scalar)' (strings have plain quotes: \")"
+            return "'\(scalar)' (strings need straight quotes: \")"
         default: return "'\(scalar)'"
         }
     }

@@ -1,4 +1,4 @@
-// JSONValue: a value of JSON that may be missing, read without ceremony: what isn't there, or is of another kind, is empty or zero.
+// JSONValue: lenient access to parsed JSON. A missing value, or one of another type, reads as empty or zero.
 
 package struct JSONValue {
     let value: JSON5?

@@ -1,5 +1,4 @@
-// JSONWriter: writes JSON (RFC 8259) as bytes, with commas and escapes in the right places. It never reads any;
-// JSON5.swift does. A value, used by whoever holds it.
+// JSONWriter: serializes JSON (RFC 8259) to bytes, inserting commas and escapes. JSON5.swift is the parser.
 
 import Proxy
 
@@ -45,7 +44,7 @@ package struct JSONWriter {
         raw("null")
     }
 
-    /// A text, or null.
+    /// A string, or null.
     package mutating func field(_ name: String, _ text: String?) {
         if let text { field(name, text) } else { null(name) }
     }
@@ -73,14 +72,14 @@ package struct JSONWriter {
         var scale = 1
         for _ in 0..<max(0, min(9, decimals)) { scale *= 10 }
         let scaled = (number.magnitude * Double(scale)).rounded()
-        // Beyond this a Double has no digits after the point to lose, and Int no room.
+        // Beyond this, a Double has no fractional digits, and the scaled value could overflow.
         guard scaled < 9e15 else { return String(Int64(max(-9.2e18, min(9.2e18, number)))) }
         let whole = Int64(scaled)
         let text = (number < 0 && whole > 0 ? "-" : "") + String(whole / Int64(scale))
         var fraction = whole % Int64(scale)
         guard fraction != 0 else { return text }
         while fraction % 10 == 0 { (fraction, scale) = (fraction / 10, scale / 10) }
-        // The digits after the point are those of a number that begins with 1.
+        // Adding `scale` and dropping its leading 1 pads the fraction with zeros.
         return "\(text).\(String(Int64(scale) + fraction).dropFirst())"
     }
 
@@ -110,7 +109,7 @@ package struct JSONWriter {
 
     private mutating func quote(_ text: String) {
         bytes.append(UInt8(ascii: "\""))
-        // Nearly every text is written as it is.
+        // Fast path: most strings need no escapes.
         if text.utf8.allSatisfy({ $0 >= 32 && $0 < 127 && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }) {
             bytes.append(contentsOf: text.utf8)
             return bytes.append(UInt8(ascii: "\""))
@@ -121,7 +120,7 @@ package struct JSONWriter {
             case "\n": raw("\\n")
             case "\r": raw("\\r")
             case "\t": raw("\\t")
-            // Whoever prints this JSON on a terminal isn't steered by it.
+            // Escapes control characters, so that printing the JSON can't manipulate a terminal.
             case _ where Printable.isSteering(character):
                 let digits = String(character.value, radix: 16)
                 raw("\\u" + String(repeating: "0", count: 4 - digits.count) + digits)

@@ -4,13 +4,13 @@ import Proxy
 
 package enum KeygenCommand {
     package static let command = Subcommand(
-        name: "keygen", summary: "prints a new key: 32 random bytes in base64",
+        name: "keygen", summary: "print a random gossip key or admin token (32 bytes in base64)",
         details: [
-            "  triad keygen > gossip.key    makes the cluster's key; copy the file to every node",
-            "  triad keygen > admin.token   makes a token for the admin commands",
+            "  triad keygen > gossip.key    creates the cluster's gossip key; copy the file to every node",
+            "  triad keygen > admin.token   creates a token for the admin commands",
         ],
         run: { _ in
-            // A key that wasn't written is worse than none: `triad keygen > gossip.key` on a full disk must not pass.
+            // A failed write must fail the command, as with `triad keygen > gossip.key` on a full disk.
             if Console.out(Base64.encode(key())) { return 0 }
             Console.error("triad keygen: the key could not be written")
             return 1

@@ -1,47 +1,47 @@
-// NameLookup: where a host name leads, asked of this machine's resolver (/etc/hosts, DNS, whatever nsswitch.conf says) or of the name
-// servers that the configuration has. It blocks: for commands, and for threads that nobody waits for.
+// NameLookup: resolves host names through the system resolver (nsswitch.conf) or the configured DNS servers. It blocks,
+// so only commands and background threads may use it.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux
 import Glibc
 package import Proxy
 
-/// A name that the file has for one server or for many.
+/// The configured host name of one server, or of a discovered group of servers.
 package struct HostName: Sendable, Hashable, CustomStringConvertible {
-    /// In lower case. With a dot at its end it is a whole one, for which no search list is tried.
+    /// In lower case. A trailing dot makes it fully qualified, which skips the search list.
     package var name: String
-    /// nil: its SRV records say it.
+    /// nil takes the ports from SRV records.
     package var port: UInt16?
 
     package init(name: String, port: UInt16? = nil) { (self.name, self.port) = (name, port) }
 
     package var description: String { port.map { "\(name):\($0)" } ?? name }
 
-    /// What its servers are called and certified as; of a service's name the part behind the service (RFC 4985).
+    /// The name for SNI and certificate verification, without the service labels of an SRV name (RFC 4985).
     package var host: String {
         name.withoutFinalDot.split(separator: ".").drop { $0.hasPrefix("_") }.joined(separator: ".")
     }
 }
 
-/// Why a name leads nowhere now.
+/// Why a name didn't resolve.
 package struct LookupProblem: Error, Equatable, CustomStringConvertible {
     package var description: String
 
     package init(description: String) { self.description = description }
 }
 
-/// The servers that a name leads to.
+/// The servers that a name resolves to.
 package struct FoundServers: Sendable, Equatable {
-    /// Sorted; never none.
+    /// Sorted and never empty.
     package var addresses: [SocketAddress]
-    /// What SRV records say of them.
+    /// Weights and backup roles from SRV records.
     package var shares: [SocketAddress: ServerShare] = [:]
 }
 
 package struct NameLookup {
     package static let resolversMax = 8
 
-    /// Name servers to ask in place of the machine's resolver, each only if those before it give no answer.
+    /// DNS servers to use instead of the system resolver, tried in order until one responds.
     var resolvers: [SocketAddress]
 
     package init(resolvers: [SocketAddress] = []) { self.resolvers = resolvers }
@@ -52,7 +52,7 @@ package struct NameLookup {
         return (all.first { !$0.isIPv6 } ?? all.first)?.host
     }
 
-    /// All that this machine's resolver finds, sorted; never none.
+    /// The addresses from the system resolver, sorted and never empty.
     package static func servers(of name: HostName) throws(LookupProblem) -> [SocketAddress] {
         try NameLookup().find(name).addresses
     }
@@ -61,24 +61,24 @@ package struct NameLookup {
         if let port = name.port { return FoundServers(addresses: try addresses(of: name.name, port: port)) }
         var targets: [(record: ServiceRecord, addresses: [SocketAddress])] = []
         for record in try services(of: name.name) {
-            // A target is a whole name, and one that is gone leaves the others.
+            // SRV targets are fully qualified. A target that doesn't resolve is skipped.
             let addresses = (try? addresses(of: record.target.lowercased() + ".", port: record.port)) ?? []
             targets.append((record, addresses))
         }
         let shares = ServerShare.all(targets)
-        if shares.isEmpty { throw LookupProblem(description: "its SRV records lead to no address") }
+        if shares.isEmpty { throw LookupProblem(description: "its SRV records resolve to no address") }
         return FoundServers(addresses: Self.sorted(shares.keys), shares: shares)
     }
 
     private func addresses(of name: String, port: UInt16) throws(LookupProblem) -> [SocketAddress] {
         let whole = name.withoutFinalDot
-        // The C library doesn't look there for names with a dot at their end.
+        // The C library skips /etc/hosts for names with a trailing dot.
         var found = whole != name || !resolvers.isEmpty ? HostsFile.own.addresses(of: whole) : []
         if found.isEmpty { found = try resolvers.isEmpty ? Self.resolve(name) : ask(whole) }
         let usable = found.filter { $0.unusableKind == nil }.map {
             SocketAddress(high: $0.high, low: $0.low, port: port, isIPv6: $0.isIPv6)
         }
-        if usable.isEmpty { throw LookupProblem(description: "it has no address that a server can have") }
+        if usable.isEmpty { throw LookupProblem(description: "it has no usable address") }
         return Self.sorted(Set(usable))
     }
 
@@ -89,8 +89,8 @@ package struct NameLookup {
     // MARK: This machine's resolver
 
     private static func resolve(_ name: String) throws(LookupProblem) -> [SocketAddress] {
-        // No IPv6 addresses where this machine has none. That of the loopback interface doesn't count for it, and names that lead there
-        // have both.
+        // AI_ADDRCONFIG omits IPv6 results if this machine has no IPv6 address. It ignores loopback addresses, so names
+        // that resolve to loopback get both families.
         let found = try resolve(name, AI_ADDRCONFIG)
         return try found.allSatisfy(\.isLoopback) ? resolve(name, 0) : found
     }
@@ -118,14 +118,14 @@ package struct NameLookup {
 
     // MARK: Name servers
 
-    /// Those of the configuration, for a whole name.
+    /// Queries the configured DNS servers for a fully qualified name.
     private func ask(_ name: String) throws(LookupProblem) -> [SocketAddress] {
         let found = try answer(name, .address).addresses
         let others = (try? answer(name, .addressV6).addresses) ?? []
-        // As for the machine's resolver: no IPv6 addresses where it has none.
+        // Like the system resolver, omits IPv6 addresses that this machine can't reach.
         let reachable = others.filter(Self.hasWay(to:))
         let all = [found, found.isEmpty && reachable.isEmpty ? others : reachable].flatMap(\.self)
-        if all.isEmpty { throw LookupProblem(description: "the name servers know no address of it") }
+        if all.isEmpty { throw LookupProblem(description: "the name servers have no address for it") }
         return all
     }
 
@@ -135,7 +135,7 @@ package struct NameLookup {
         return services
     }
 
-    /// The first answer; one that there is nothing of the kind is one, too.
+    /// The first response. A negative response counts too.
     private func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupProblem) -> DNSAnswer {
         for resolver in resolvers {
             if let answer = resolver.withSockaddr({ server, _ in Self.answer(of: server, name, kind) }) {
@@ -147,7 +147,7 @@ package struct NameLookup {
         throw LookupProblem(description: "no answer from \(resolvers.isEmpty ? "the machine's name servers" : asked)")
     }
 
-    /// nil: there is none.
+    /// nil if the server doesn't respond.
     private static func answer(
         of server: UnsafePointer<sockaddr>?, _ name: String, _ kind: DNSAnswer.Kind
     ) -> DNSAnswer? {
@@ -159,7 +159,7 @@ package struct NameLookup {
         return count < 0 ? nil : DNSAnswer(Array(bytes.prefix(count)))
     }
 
-    /// Whether this machine knows a way there. Nothing is sent.
+    /// Whether this machine has a route to the address. Sends nothing.
     private static func hasWay(to address: SocketAddress) -> Bool {
         guard let descriptor = try? System.socket(address.family, SOCK_DGRAM.rawValue) else { return false }
         defer { System.close(descriptor) }

@@ -1,7 +1,7 @@
-// Nearest: which known word someone probably meant. Used for keys, values, commands and options.
+// Nearest: suggests the known word closest to a misspelled key, value, command or option.
 
 package enum Nearest {
-    /// The known word closest to `word`, if it is close enough to be a slip; the first one wins a tie.
+    /// The known word closest to `word`, if it is close enough to be a typo; the first one wins a tie.
     package static func match(_ word: String, in known: [String]) -> String? {
         let limit = max(1, word.count / 3)
         var best: (word: String, distance: Int)?
@@ -13,7 +13,7 @@ package enum Nearest {
         return best?.word
     }
 
-    /// `did you mean "x"?`, or the list of what there is.
+    /// `did you mean "x"?`, or the list of known words.
     package static func suggestion(_ word: String, in known: [String]) -> String {
         if let match = match(word, in: known) { return "did you mean \"\(match)\"?" }
         return "known: " + known.joined(separator: ", ")

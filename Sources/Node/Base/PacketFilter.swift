@@ -1,6 +1,6 @@
-// PacketFilter: a program for the kernel (classic BPF, McCanne and Jacobson 1993) that lets a socket receive from
-// certain addresses only, such as the members'. What anybody else sends takes no room in the socket's buffer and none of its thread's
-// time. It authenticates nothing: who is on the same link can send from any address. Pure.
+// PacketFilter: builds a classic BPF program (McCanne and Jacobson 1993) that lets a socket receive only from certain
+// addresses, such as the members'. Other packets use no buffer space and no thread time. It isn't authentication: a
+// host on the same link can spoof any source address.
 
 package import CLinux
 package import Proxy
@@ -14,26 +14,26 @@ package enum PacketFilter {
     private static let accept = sock_filter(code: finish, jt: 0, jf: 0, k: .max)
     package static let refuse = sock_filter(code: finish, jt: 0, jf: 0, k: 0)
 
-    /// - Parameter addresses: of one family, as a socket is; at most one of each member.
+    /// - Parameter addresses: all in the socket's family, at most one per member.
     package static func program(accepting addresses: [SocketAddress]) -> [sock_filter] {
         addresses.flatMap { $0.isIPv6 ? six($0) : four($0) } + [refuse]
     }
 
-    /// Where a packet's source is: RFC 791, 3.1.
+    /// Matches an IPv4 source address (RFC 791, 3.1).
     private static func four(_ address: SocketAddress) -> [sock_filter] {
         match([UInt32(truncatingIfNeeded: address.high >> 32)], at: 12)
     }
 
-    /// RFC 8200, 3.
+    /// Matches an IPv6 source address (RFC 8200, 3).
     private static func six(_ address: SocketAddress) -> [sock_filter] {
         match([address.high, address.low].flatMap { [UInt32($0 >> 32), UInt32(truncatingIfNeeded: $0)] }, at: 8)
     }
 
-    /// Accepts when all words from `offset` on, counted from the network header, are as given; else goes on behind itself.
+    /// Accepts the packet if `words` are at `offset` from the network header; otherwise falls through.
     package static func match(_ words: [UInt32], at offset: UInt32) -> [sock_filter] {
         var lines: [sock_filter] = []
         for (index, word) in words.enumerated() {
-            // Left: the pairs of lines after this one, and `accept`.
+            // On a mismatch, skips the remaining instruction pairs and `accept`.
             let rest = UInt8(2 * (words.count - index - 1) + 1)
             lines.append(sock_filter(code: load, jt: 0, jf: 0, k: networkHeader + offset + 4 * UInt32(index)))
             lines.append(sock_filter(code: jumpIfEqual, jt: 0, jf: rest, k: word))

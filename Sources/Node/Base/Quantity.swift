@@ -1,5 +1,5 @@
-// Quantity: durations and sizes as people write them ("30ms", "1.5s", "16KiB"), and back for messages.
-// A unit is always written: a bare number would be guessed wrong by someone.
+// Quantity: parses and formats durations and sizes ("30ms", "1.5s", "16KiB"). The unit is required, because a bare
+// number is ambiguous.
 
 import Proxy
 
@@ -39,7 +39,7 @@ package enum Quantity {
         return "\(nanoseconds / 1000)us"
     }
 
-    /// The same for documents, which speak of seconds up to a minute: `60s`.
+    /// Like `text(_:)`, but writes one minute as `60s`, for the manual.
     package static func textInSeconds(_ span: Duration) -> String { span == .seconds(60) ? "60s" : text(span) }
 
     /// `16KiB`, `100B`.

@@ -1,4 +1,4 @@
-// SignalDescriptor: signals as a descriptor: for the control thread's reactor, and for commands that end on Ctrl-C.
+// SignalDescriptor: receives signals through a signalfd, for the control thread and for commands that stop on Ctrl-C.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import CLinux

@@ -1,4 +1,4 @@
-// SocketAddress+Kinds: what an address is for: one machine, this one, a whole network, or nobody.
+// SocketAddress+Kinds: classifies addresses as loopback, multicast, reserved or a likely network.
 
 package import Proxy
 
@@ -17,8 +17,8 @@ extension SocketAddress {
 
     package var isLoopback: Bool { isIPv6 ? high == 0 && low == 1 : high >> 56 == 127 }
 
-    /// The network that this address is the first one of, as people write networks without their length: `10.0.0.0/8` for
-    /// `10.0.0.0`; nil for an address that looks like one machine's.
+    /// The network that was probably meant if the prefix length was forgotten: `10.0.0.0/8` for `10.0.0.0`. nil for an
+    /// address that looks like a host's.
     package var likelyNetwork: String? {
         if isIPv6 {
             return low == 0 && high != 0

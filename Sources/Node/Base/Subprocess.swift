@@ -1,14 +1,14 @@
-// Subprocess: the operating-system calls of the fence and of its link: child processes, packet pairs, the timer that
-// kills. One function per call, no policy; errno is read right after each call.
+// Subprocess: system calls for child processes, their socket pairs, network interfaces and the kill timer. Each
+// function wraps one call, has no policy, and reads errno right after it.
 //
-// Any thread; none of it blocks, except `spawn`, which waits the fraction of a millisecond until the child has become
-// its program. Unsafe code is allowed in this file (see TidyTests).
+// Any thread may use it. `spawn` blocks for the fraction of a millisecond until the child calls exec.
+// Unsafe code is allowed in this file (see TidyTests).
 
 package import CLinux
 import Glibc
 package import Proxy
 
-/// What a read of one packet, or of what a stream has, came to.
+/// The result of reading one packet, or the available bytes of a stream.
 package enum ReadResult: Equatable {
     case bytes([UInt8])
     case nothing
@@ -22,13 +22,13 @@ package struct ChildProcess {
     package var process: Int32
     /// Our end of the pair that is the child's standard input (and, for a tool, its standard error).
     package var descriptor: Int32
-    /// The same of its standard output, where that is heard; else -1.
+    /// Our end of the child's standard output, or -1 if that isn't captured.
     var output: Int32 = -1
 }
 
 package enum Subprocess {
     /// Two joined local sockets, closed on exec; the first is non-blocking.
-    /// - Parameter packets: keeps the bounds of what is written (SOCK_SEQPACKET), else a stream.
+    /// - Parameter packets: preserves message boundaries (SOCK_SEQPACKET) instead of being a stream.
     static func pair(packets: Bool) throws(SystemError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         let type = packets ? SOCK_SEQPACKET : SOCK_STREAM
@@ -39,7 +39,8 @@ package enum Subprocess {
         return (ends[0], ends[1])
     }
 
-    /// Starts the fence: standard input is the packet pair, standard error is ours.
+    /// Starts the fence (the process that adds and removes the VIP). Its standard input is a packet pair, and it shares
+    /// our standard error.
     package static func spawnFence(program: String, environment: [String]) throws(SystemError) -> ChildProcess {
         let (ours, theirs) = try pair(packets: true)
         return try spawn(
@@ -47,8 +48,9 @@ package enum Subprocess {
             isTool: false)
     }
 
-    /// Starts the scout, which ends with the calling thread: standard input is a stream pair, standard error is ours.
-    /// - Parameter keep: what it has as descriptor 3.
+    /// Starts the scout (the process that runs checks, lookups and certificate orders), which dies with the calling
+    /// thread. Its standard input is a stream pair, and it shares our standard error.
+    /// - Parameter keep: passed to the child as descriptor 3.
     package static func spawnScout(program: String, options: [String], environment: [String], keep: Int32)
         throws(SystemError)
         -> ChildProcess
@@ -62,21 +64,21 @@ package enum Subprocess {
 
     /// Starts a tool that reads commands: standard input and error are one stream pair. It is killed by the kernel when
     /// the calling thread ends, whatever state either is in.
-    /// - Parameter keep: a descriptor that it holds open without knowing of it; -1 for none.
+    /// - Parameter keep: a descriptor that the tool inherits and so keeps open; -1 for none.
     package static func spawnTool(_ path: String, _ arguments: [String], keep: Int32) throws(SystemError)
         -> ChildProcess
     {
         let (ours, theirs) = try pair(packets: false)
         return try spawn(
             path, arguments,
-            // WHY HOME: `nft -i` writes all it was told to a file there when it ends, and reads it when it starts.
+            // WHY HOME: `nft -i` saves its command history there at exit, and loads it at startup.
             ["LC_ALL=C", "HOME=/dev/null", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"], ours: ours, input: theirs,
             error: theirs, keep: keep, isTool: true)
     }
 
-    /// Starts an operator's command in a session of its own: standard input and standard error are a stream pair, standard output
-    /// goes nowhere. Nothing of ours is left open in it, least of all the log, which it could fill.
-    /// - Parameter isHeard: its standard output is a stream pair, too, and it ends with the calling thread.
+    /// Starts an operator's command in its own session. Standard input and error are a stream pair, and standard output
+    /// is discarded. The command inherits no other descriptor, so it can't flood our log.
+    /// - Parameter isHeard: captures standard output too, and makes the command die with the calling thread.
     package static func spawnCommand(
         _ path: String, _ arguments: [String], _ environment: [String], isHeard: Bool = false
     ) throws(SystemError) -> ChildProcess {
@@ -95,12 +97,12 @@ package enum Subprocess {
         }
     }
 
-    /// What a program prints, and how it ended; nil where there is none, or it takes too long. Waits for it.
+    /// Runs a command and returns its output and exit status; nil if it is missing or times out. Blocks.
     package static func output(
         of program: String, _ arguments: [String], patienceMs: UInt64, bytesMax: Int = 8 << 20
     ) -> (text: String, end: End)? {
         guard let path = find(program),
-            // Its output comes the way that errors go.
+            // Redirects standard output to standard error, which is captured.
             let child = try? spawnCommand(
                 "/bin/sh", ["sh", "-c", "exec \"$0\" \"$@\" >&2", path] + arguments, [pathEntry, "LC_ALL=C"])
         else { return nil }
@@ -116,7 +118,7 @@ package enum Subprocess {
             }
         }
         if !isWhole { kill(child.process, SIGKILL) }
-        // It ends with its output.
+        // The output is closed, so the command is about to exit.
         while true {
             if let end = end(of: child.process) { return isWhole ? (String(decoding: bytes, as: UTF8.self), end) : nil }
             usleep(1_000)
@@ -155,18 +157,18 @@ package enum Subprocess {
         return body(copies)
     }
 
-    /// Kills a child and closes our end. It dies also while it is stopped.
+    /// Kills a child, even a stopped one, and closes our end of its pair.
     package static func destroy(_ child: ChildProcess) {
         kill(child.process, SIGKILL)
         System.close(child.descriptor)
     }
 
-    /// Nothing a terminal or an operator sends to a whole group of processes ends this one, nor its tool.
+    /// Ignores the signals that a terminal or operator sends to a process group. Children inherit this.
     package static func ignoreSignals() {
         for number in [SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGPIPE] { signal(number, SIG_IGN) }
     }
 
-    /// Takes a child's last status if it has ended.
+    /// Reaps a child; false if it is still running.
     package static func reap(_ process: Int32) -> Bool { end(of: process) != nil }
 
     /// How a process ended.
@@ -182,7 +184,7 @@ package enum Subprocess {
         }
     }
 
-    /// Takes a child's last status; nil while it runs.
+    /// Reaps a child and returns its status; nil if it is still running.
     package static func end(of process: Int32) -> End? {
         var status: Int32 = 0
         guard waitpid(process, &status, WNOHANG) != 0 else { return nil }
@@ -190,7 +192,7 @@ package enum Subprocess {
         return number == 0 ? .exited(status >> 8 & 0xff) : .signalled(number)
     }
 
-    /// The same of a child that has closed its descriptors, and so is about to end: waits for that for a millisecond.
+    /// Like `end(of:)`, but waits up to a millisecond, for a child that has already closed its descriptors.
     package static func endSoon(of process: Int32) -> End? {
         for _ in 0..<10 {
             if let end = end(of: process) { return end }
@@ -199,7 +201,7 @@ package enum Subprocess {
         return nil
     }
 
-    /// Writes one packet, or the whole of a short text to a stream. False when it can't take it.
+    /// Writes one packet, or a whole short text to a stream, without blocking.
     package static func write(_ descriptor: Int32, _ bytes: [UInt8]) -> Transfer {
         let count = Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL))
         let code = clinux_errno()
@@ -216,12 +218,12 @@ package enum Subprocess {
         return code == EAGAIN || code == EINTR ? .nothing : .failed(code)
     }
 
-    /// Sends one datagram; failures are left to the repetition.
+    /// Sends one datagram and ignores errors, since callers repeat it.
     package static func send(_ descriptor: Int32, _ bytes: [UInt8], to peer: SocketAddress) {
         _ = bytes.withUnsafeBytes { System.send(descriptor, $0, to: peer) }
     }
 
-    /// Where a command is, by PATH and by nothing else.
+    /// Finds a command in PATH only.
     package static func find(_ command: String) -> String? { find(command, in: searchPath) }
 
     /// - Parameter searchPath: directories with colons between them.
@@ -233,12 +235,12 @@ package enum Subprocess {
         return nil
     }
 
-    /// `PATH=…` as this process has it, for a child that is to get nothing else of our environment.
+    /// This process's `PATH=…` entry, for a child that inherits no other variable.
     package static var pathEntry: String { "PATH=" + searchPath }
 
     package static var searchPath: String { getenv("PATH").map { String(cString: $0) } ?? "" }
 
-    /// What the kernel says of an interface; nil when there is none of that name.
+    /// The state of a network interface; nil if there is none with that name.
     package static func interface(_ name: String) -> clinux_interface? {
         var found = clinux_interface()
         return clinux_find_interface(name, &found) == 0 ? found : nil
@@ -265,9 +267,9 @@ package enum Subprocess {
     }
 }
 
-/// The kernel's own deadline for this process: it is killed at that time, also while it is stopped.
+/// A kernel timer that kills this process at a deadline, even while the process is stopped.
 package struct KillTimer: ~Copyable {
-    /// nil is a handle like any other: glibc's timer handles are the kernel's numbers, which start at 0.
+    /// nil is a valid handle: glibc's timer handles are the kernel's numbers, which start at 0.
     private let timer: UnsafeMutableRawPointer?
 
     package init() throws(SystemError) {

@@ -1,4 +1,4 @@
-// Terminal: what stdout is connected to, for commands that draw.
+// Terminal: the size and capabilities of the terminal on stdout, for commands that draw.
 
 import CLinux
 import Glibc

@@ -1,7 +1,7 @@
-// TextPieces: small readings and writings of text that many need: parts for places with a limit in bytes, lists, numbers.
+// TextPieces: small text helpers: splitting by byte length, trimming, and formatting lists and numbers.
 
 extension StringProtocol where SubSequence == Substring {
-    /// As much from the start as fits `limit` bytes of UTF-8.
+    /// The longest prefix that fits `limit` bytes of UTF-8.
     package func cut(toBytes limit: Int) -> Substring {
         guard utf8.count > limit else { return self[...] }
         var count = limit
@@ -11,13 +11,13 @@ extension StringProtocol where SubSequence == Substring {
         }
     }
 
-    /// All of it, in parts that each fit `limit` bytes; where there are line ends, they part it.
+    /// Splits the text into parts of at most `limit` bytes, preferably at line breaks.
     package func pieces(ofBytes limit: Int) -> [Substring] {
         var pieces: [Substring] = []
         var rest = self[...]
         while rest.utf8.count > limit {
             let piece = rest.cut(toBytes: limit)
-            // A character that is longer than all there is room for: there is no place to part it.
+            // A single character exceeds the limit and can't be split.
             guard !piece.isEmpty else { break }
             let end = piece.dropFirst().lastIndex(where: \.isNewline) ?? piece.endIndex
             pieces.append(rest[..<end])
@@ -42,7 +42,7 @@ extension [String] {
         return "\(dropLast().joined(separator: ", ")) and \(last)"
     }
 
-    /// The same without what there is no room for: `a, b, c and 7 more`.
+    /// Lists at most `limit` elements: `a, b, c and 7 more`.
     package func listed(atMost limit: Int) -> String {
         count <= limit ? listed : "\(prefix(limit).joined(separator: ", ")) and \(count - limit) more"
     }
@@ -54,7 +54,7 @@ extension Double {
 }
 
 extension Collection<UInt8> {
-    /// A station's address on its link: `02:77:00:00:00:0b`.
+    /// The bytes as a MAC address: `02:77:00:00:00:0b`.
     package var stationText: String {
         let digits = Array("0123456789abcdef")
         return map { String([digits[Int($0 >> 4)], digits[Int($0 & 15)]]) }.joined(separator: ":")

@@ -1,23 +1,23 @@
-// VersionCommand: which version this is, and `triad version`.
+// VersionCommand: the version number, and `triad version`.
 
 package import Synchronization
 
 package enum Version {
-    /// How many there were when this program was built: so each build has a version of its own, and a later one a higher.
+    /// The number of commits at build time. It is the patch number, so later builds have higher versions.
     package static let commits = Atomic(0)
     package static let text = "0.2.\(commits.load(ordering: .relaxed))"
 
-    /// As one number for the metrics that nodes tell each other: 20 bits each for major, minor and patch.
+    /// The version as one number that nodes exchange: 20 bits each for major, minor and patch.
     package static let number = number(of: text)
 
-    /// 0 for what isn't three numbers.
+    /// 0 unless the text is three dot-separated numbers.
     static func number(of text: String) -> UInt64 {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map { UInt64($0) ?? .max }
         guard parts.count == 3, parts.allSatisfy({ $0 < 1 << 20 }) else { return 0 }
         return parts.reduce(0) { $0 << 20 | $1 }
     }
 
-    /// nil for 0: a version that doesn't tell.
+    /// nil for 0, which means that the node didn't report a version.
     package static func text(of number: UInt64) -> String? {
         if number == 0 { return nil }
         return [40, 20, 0].map { String(number >> $0 & 0xfffff) }.joined(separator: ".")
@@ -25,7 +25,7 @@ package enum Version {
 }
 
 package enum VersionCommand {
-    package static let command = Subcommand(name: "version", summary: "prints the version") { _ in
+    package static let command = Subcommand(name: "version", summary: "print the version") { _ in
         Console.out("triad \(Version.text)")
         return 0
     }

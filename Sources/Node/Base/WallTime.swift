@@ -1,6 +1,7 @@
-// WallTime: the time of day as people and machines read it. For display and for what others advise, never for a decision of the cluster.
+// WallTime: parses and formats timestamps, for display and for times that other systems send. The cluster's decisions
+// never use it.
 //
-// Years go from 1970 to 9999, as in RFC 3339. Whatever lies outside is no time when it is read, and shown as the nearest one.
+// Years range from 1970 to 9999. Parsing rejects times outside this range, and formatting clamps them.
 
 package enum WallTime {
     /// The last millisecond of 9999.
@@ -32,7 +33,7 @@ package enum WallTime {
         return min(max(0, (minutes &* 60 &+ parts[5]) &* 1000 &+ thousandths), msMax)
     }
 
-    /// The minutes that a place's time is ahead.
+    /// The UTC offset in minutes.
     private static func offset(_ text: Substring) -> Int64? {
         if text == "Z" || text == "z" { return 0 }
         let parts = text.dropFirst().split(separator: ":").map { number($0) ?? -1 }
@@ -41,7 +42,7 @@ package enum WallTime {
         return text.first == "+" ? minutes : text.first == "-" ? -minutes : nil
     }
 
-    /// The same for a time in HTTP: `Sun, 06 Nov 1994 08:49:37 GMT`.
+    /// Milliseconds since 1970 of an HTTP date: `Sun, 06 Nov 1994 08:49:37 GMT`.
     package static func ms(http text: String) -> Int64? {
         let parts = text.split(separator: " ")
         let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
@@ -49,7 +50,7 @@ package enum WallTime {
         return ms("\(parts[3])-\(digits(Int64(clamping: month + 1), 2))-\(parts[1])T\(parts[4])Z")
     }
 
-    /// Digits alone, and few enough for any sum here.
+    /// Parses a number of digits only, short enough that no sum here overflows.
     private static func number(_ text: some StringProtocol) -> Int64? {
         guard text.utf8.count <= 4, text.utf8.allSatisfy({ 0x30...0x39 ~= $0 }), let number = Int64(text)
         else { return nil }

@@ -1,10 +1,10 @@
-// WebAddress: the address of something at a web server, as far as HTTPS clients need it (RFC 3986).
+// WebAddress: parses the parts of an HTTPS URL that a client needs (RFC 3986).
 
 package struct WebAddress: Sendable, Equatable {
     let text: String
     package let host: String
     package let port: UInt16
-    /// With its query.
+    /// Includes the query.
     package let path: String
 
     /// nil unless it is `https://HOST[:PORT][/PATH]` in visible ASCII.
@@ -16,7 +16,7 @@ package struct WebAddress: Sendable, Equatable {
         let path = rest.dropFirst(authority.count).prefix { $0 != "#" }
         let parts = authority.split(separator: ":", omittingEmptySubsequences: false)
         let port = parts.count == 2 ? UInt16(parts[1]) ?? 0 : 443
-        // An authority certifies names; its own server may be known by an IPv4 address in a private network.
+        // The host may be an IPv4 address, as for a CA in a private network.
         guard parts.count <= 2, !parts[0].isEmpty, port > 0, !authority.contains("@"), !authority.contains("[")
         else { return nil }
         self.text = text

@@ -1,4 +1,4 @@
-// CheckCommand: `triad check FILE`: is this configuration right, and if not, everything that is wrong with it.
+// CheckCommand: `triad check FILE` validates a configuration and prints all of its errors.
 
 import Node
 import NodeBase
@@ -6,16 +6,16 @@ import NodeConfiguration
 
 enum CheckCommand {
     static let command = Subcommand(
-        name: "check", summary: "checks a configuration file: exit 0, or 1 with every problem on a line",
+        name: "check", summary: "validate a configuration file and list its errors",
         positionals: [.init(name: "FILE", values: .file)],
-        options: [.flag("platform", "asks the platform where it leads the VIPs, as this node would (vip.platform)")],
+        options: [.flag("platform", "also query the cloud API for the node that each VIP is routed to (vip.platform)")],
         details: [
-            "A problem names its place and what would be right: FILE:LINE:COLUMN: path: what is wrong; what would be right.",
-            "A warning, on standard error, names something that is valid and probably a mistake; the exit code stays 0.",
-            "Key and token files are read too, and files are named that others than their owner can write.",
-            "On a node, as root, it names ports that the machine's firewall closes, with the command that opens them.",
-            "It also tests files and scripts as the systemd service will see them, and prints the drop-in that a hidden one needs.",
-            "Nothing is started and no address is touched. With --platform the platform's program says where a VIP leads, and why it can't.",
+            "Each error is one line: FILE:LINE:COLUMN: KEY: problem; remedy. The exit code is 1 if there are errors.",
+            "Warnings about settings that are valid but probably mistakes go to standard error and don't change the exit code.",
+            "The command also reads key and token files, and warns of files that group or others can write.",
+            "Run as root on a node, it lists the ports that the local firewall blocks, with the command that opens them.",
+            "It tests files and scripts as the systemd service will see them, and prints a drop-in for any that the service can't access.",
+            "It starts no node and changes no address.",
         ],
         run: { arguments in run(arguments.required("FILE"), asksPlatform: arguments.has("platform")) })
 

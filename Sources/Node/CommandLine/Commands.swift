@@ -1,4 +1,4 @@
-// Commands: the table of all commands, and choosing one of them. A command is listed here once it works.
+// Commands: the table of all commands, and the dispatcher.
 
 import Node
 import NodeBase
@@ -29,12 +29,12 @@ enum Commands {
             HelpCommand.command,
         ]
 
-    /// What this machine has to say of a configuration.
+    /// The warnings about a configuration that depend on this machine.
     private static let advice: InitCommand.Advice = {
         LocalFirewall.problems(of: $0, at: LocalFirewall.place(in: $0)) + VIPAdvice.problems(of: $0)
     }
 
-    /// Runs what the words after `triad` ask for; returns the exit code.
+    /// Runs the command given by the words after `triad`, and returns the exit code.
     static func run(_ words: [String]) -> Int32 {
         guard let first = words.first else {
             Console.error(HelpCommand.overview)
@@ -42,7 +42,7 @@ enum Commands {
         }
         let name = aliases[first] ?? first
         let rest = Array(words.dropFirst())
-        // Not in the table, since it takes any words: those of a command line that isn't finished.
+        // Not in the table, because its arguments are an unfinished command line that the parser would reject.
         if name == Completion.word {
             Console.raw(Completion.lines(Completion.candidates(rest)))
             return 0
@@ -65,7 +65,7 @@ enum Commands {
         }
     }
 
-    /// Those that help shows.
+    /// The commands that help lists.
     static var listed: [Subcommand] { all.filter { !$0.hidden } }
 
     static let aliases = ["--help": "help", "-h": "help", "--version": "version", "-V": "version"]

@@ -1,26 +1,26 @@
-// Completion: what may come next on a command line, from the table of commands. The shells' scripts (CompletionScripts)
-// ask with `triad complete WORD…`, where the last word is the one that is being written, and print nothing of their own:
-// so a script that was installed once completes what the program takes that is installed now.
+// Completion: shell completion, derived from the table of commands. The shell scripts (CompletionsCommand.swift) run
+// `triad complete WORD…`, where the last word is the one being typed, and offer its output. So an installed script
+// always matches the installed binary.
 
 import NodeBase
 import NodeReport
 
 enum Completion {
-    /// The hidden command by which the scripts ask.
+    /// The hidden command that the scripts call.
     static let word = "complete"
-    /// Stands alone in an answer: file names, which the shell knows best.
+    /// The output that tells the shell to complete file names itself.
     static let files = ":files"
-    /// Someone waits at a prompt.
+    /// Short, because a user is waiting at the prompt.
     private static let timeoutMs = 500
 
     struct Candidate: Equatable, Sendable {
         var text: String
-        /// A few words on it; may be empty.
+        /// A short description; may be empty.
         var summary = ""
     }
 
-    /// What may stand in the place of the last of `words`, which are those after `triad`.
-    /// - Parameter report: the status of the node that answers at the given `--url`, or at the usual place.
+    /// The completions for the last of `words`, which are the words after `triad`.
+    /// - Parameter report: fetches the status of the node at the given `--url`, or at the default URL.
     static func candidates(
         _ words: [String], report: (String?) -> StatusReport? = { Self.report($0) }
     ) -> [Candidate] {
@@ -43,7 +43,7 @@ enum Completion {
         return found.filter { $0.text.hasPrefix(begun == "=" ? "" : begun) }
     }
 
-    /// As the scripts read them: a line each, a tab before the summary.
+    /// The output for the scripts: one candidate per line, with a tab before the summary.
     static func lines(_ candidates: [Candidate]) -> String {
         candidates.map { $0.summary.isEmpty ? "\($0.text)\n" : "\($0.text)\t\($0.summary)\n" }.joined()
     }
@@ -53,13 +53,13 @@ enum Completion {
     }
 
     private static var aliases: [Candidate] {
-        Commands.aliases.sorted { $0.key < $1.key }.map { Candidate(text: $0.key, summary: "the same as \($0.value)") }
+        Commands.aliases.sorted { $0.key < $1.key }.map { Candidate(text: $0.key, summary: "alias for \($0.value)") }
     }
 
     private static func options(_ command: Subcommand, without given: Set<String>) -> [Candidate] {
         let left = command.options.filter { !given.contains($0.name) }
         return left.map { Candidate(text: "--\($0.name)", summary: $0.summary) }
-            + [Candidate(text: "--help", summary: "shows how it is used")]
+            + [Candidate(text: "--help", summary: "show help for this command")]
     }
 
     private static func candidates(_ values: Subcommand.Values, _ report: () -> StatusReport?) -> [Candidate] {
@@ -78,7 +78,7 @@ enum Completion {
         }
     }
 
-    /// nil when no node answers in time: then there is nothing to offer.
+    /// nil if no node responds in time.
     private static func report(_ url: String?) -> StatusReport? {
         let given = url ?? StatusCommand.urlOption.variable.flatMap { Environment.variable($0) } ?? LocalNode.url
         guard let url = try? StatusURL(given) else { return nil }
@@ -87,16 +87,16 @@ enum Completion {
 }
 
 extension Completion {
-    /// Where on a command's line the last word stands; walks the words as `Subcommand.parse` does.
+    /// Determines what kind of argument the last word is, by scanning the words as `Subcommand.parse` does.
     private struct Place {
         enum Next {
-            /// A value, and what of the word stands before it: `--fencing=`.
+            /// A value, and the part of the word before it, such as `--fencing=`.
             case value(Subcommand.Values, prefix: String)
             case option
         }
 
         var next = Next.option
-        /// The names of the options before, and the values of those that have one.
+        /// The names and values of the preceding options.
         var given: Set<String> = []
         var values: [String: String] = [:]
 

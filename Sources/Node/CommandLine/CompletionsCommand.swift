@@ -1,4 +1,4 @@
-// CompletionsCommand: `triad completions SHELL`, a script that makes a shell ask this program what may come next.
+// CompletionsCommand: `triad completions SHELL` prints a shell completion script.
 
 import NodeBase
 
@@ -8,14 +8,14 @@ enum CompletionsCommand {
     }
 
     static let command = Subcommand(
-        name: "completions", summary: "prints a script with which a shell completes triad's command lines",
+        name: "completions", summary: "print a shell completion script for bash, zsh or fish",
         positionals: [.init(name: "SHELL", values: .words(Shell.allCases.map(\.rawValue)))],
         details: [
-            "  bash  source <(triad completions bash), or into /usr/share/bash-completion/completions/triad",
-            "  zsh   source <(triad completions zsh) after compinit, or into a folder of $fpath, as _triad",
-            "  fish  triad completions fish | source, or into ~/.config/fish/completions/triad.fish",
+            "  bash  source <(triad completions bash), or save it as /usr/share/bash-completion/completions/triad",
+            "  zsh   source <(triad completions zsh) after compinit, or save it as _triad in a directory of $fpath",
+            "  fish  triad completions fish | source, or save it as ~/.config/fish/completions/triad.fish",
             "",
-            "Names of servers and nodes are those that the node at --url, or on this machine, knows.",
+            "The script gets the names of servers and nodes from the node at --url, or from the local node.",
         ],
         run: { arguments in
             guard let shell = Shell(rawValue: arguments.required("SHELL")) else { return 2 }
@@ -32,7 +32,7 @@ enum CompletionsCommand {
     }
 
     private static let bash = #"""
-        # triad(1) completion for bash: the program says what may come next.
+        # triad(1) completion for bash: `triad complete` supplies the candidates.
         _triad() {
             local line current=${COMP_WORDS[COMP_CWORD]}
             COMPREPLY=()
@@ -52,7 +52,7 @@ enum CompletionsCommand {
 
     private static let zsh = #"""
         #compdef triad
-        # triad(1) completion for zsh: the program says what may come next.
+        # triad(1) completion for zsh: `triad complete` supplies the candidates.
         compdef _triad triad
         _triad() {
             local line word
@@ -64,13 +64,13 @@ enum CompletionsCommand {
             done
             _describe triad found
         }
-        # Loaded from $fpath this file is the function itself.
+        # When loaded from $fpath, this file is the function itself.
         [[ $funcstack[1] == _triad ]] && _triad "$@"
 
         """#
 
     private static let fish = #"""
-        # triad(1) completion for fish: the program says what may come next.
+        # triad(1) completion for fish: `triad complete` supplies the candidates.
         function __triad_complete
             set -l words (commandline -opc)
             set -l current (commandline -ct)

@@ -1,11 +1,11 @@
-// FirewallRules: whether this machine's packet filter lets the first packet of another machine in. Pure.
+// FirewallRules: determines whether the local firewall accepts a new connection from another machine. Does no I/O.
 //
-// It reads the text of `nft list ruleset`, which has the rules of firewalld, ufw and iptables, too, and follows the packet through the
-// chains of the input hook as nft(8) says. A condition that isn't understood may hold or not. So a port counts as closed only where no
-// rule can let the packet in.
+// It parses `nft list ruleset`, which includes the rules of firewalld, ufw and iptables, and traces a packet through
+// the chains of the input hook as nft(8) describes. An unknown condition may or may not match, so a port counts as
+// blocked only if no rule can accept the packet.
 
 struct FirewallRules {
-    /// A port, and how packets for it come.
+    /// A port, with the protocol, interface and address family of its packets.
     struct Port: Sendable, Hashable {
         /// `tcp` or `udp`.
         var transport: String
@@ -14,27 +14,27 @@ struct FirewallRules {
         var interface: String
     }
 
-    /// What keeps a packet out.
+    /// The location of the rules that block a packet.
     struct BlockingRule: Sendable, Hashable {
         /// With its family: `inet filter`.
         var table: String
-        /// In which the packet begins.
+        /// The base chain that the packet enters.
         var chain: String
-        /// In which it ends.
+        /// The chain that drops the packet.
         var end: String
     }
 
     private struct Chain {
         var rules: [[String]] = []
-        /// Packets for this machine begin here.
+        /// A base chain of the input hook.
         var isEntrance = false
-        /// What becomes of those that no rule decides.
+        /// The chain's policy is drop.
         var drops = false
     }
 
     /// By table and name.
     private var chains: [String: [String: Chain]] = [:]
-    /// The elements of sets with names, by table and name.
+    /// The elements of named sets, by table and name.
     private var sets: [String: [String: [String]]] = [:]
 
     /// nft refuses deeper jumps.
@@ -63,7 +63,7 @@ struct FirewallRules {
                 let elements = Self.elements(words.firstIndex(of: "{").map { words.dropFirst($0 + 1) } ?? words[...])
                 sets[table]?[set]?.append(contentsOf: elements.compactMap(\.first))
             } else if words.first == "flags", words.contains("dormant") {
-                // What follows is asked by nobody.
+                // A dormant table isn't evaluated.
                 table = ""
             } else if words.last == "{" {
                 switch words.first {
@@ -80,7 +80,7 @@ struct FirewallRules {
         }
     }
 
-    /// A text in quotes is one word, and a comma behind a word is one of its own.
+    /// Splits a line into words. A quoted string is one word, and a trailing comma is a separate word.
     private static func words(_ line: Substring) -> [String] {
         line.split(separator: "\"", omittingEmptySubsequences: false).enumerated().flatMap { index, part in
             if index % 2 == 1 { return [String(part)] }
@@ -95,20 +95,20 @@ struct FirewallRules {
         words.prefix { $0 != "}" }.split(separator: ",")
     }
 
-    // MARK: The packet's way
+    // MARK: Tracing a packet
 
-    /// What becomes of a packet by a rule.
+    /// A rule's verdict.
     private enum Action {
         case enter, block, leave
-        /// On through another chain, and back.
+        /// `jump`: evaluates another chain and returns.
         case visit(String)
-        /// On through another chain for good.
+        /// `goto`: continues in another chain without returning.
         case move(String)
 
         init?(_ words: ArraySlice<String>) {
             let name = words.dropFirst().first ?? ""
             switch words.first {
-            // A program that gets the packet may let it in.
+            // A userspace program that gets a queued packet may accept it.
             case "accept", "queue": self = .enter
             case "drop", "reject": self = .block
             case "return": self = .leave
@@ -119,21 +119,21 @@ struct FirewallRules {
         }
     }
 
-    /// A verdict, and whether it certainly is this packet's.
+    /// A verdict, and whether the rule is certain to match the packet.
     private typealias Outcome = (isSure: Bool, verdict: Action)
 
-    /// What may become of a packet in a chain.
+    /// The possible results of a chain for a packet.
     private struct Verdict {
         var mayEnter = false
-        /// It may come out of the chain undecided.
+        /// The packet may leave the chain without a verdict.
         var mayPass = false
-        /// Where it ended, if it can do neither.
+        /// The chain that drops the packet, if it can neither be accepted nor pass.
         var end = ""
     }
 
     func contains(chain: String, in table: String) -> Bool { chains[table]?[chain] != nil }
 
-    /// nil: something may let it in.
+    /// The rules that block the port; nil if some rule may accept it.
     func lock(of door: Port) -> BlockingRule? {
         let packet = Packet(to: door)
         let families = ["inet ", door.isIPv6 ? "ip6 " : "ip "]
@@ -175,10 +175,10 @@ struct FirewallRules {
 
     // MARK: A rule
 
-    /// What a log line is to have; each has a value.
+    /// The options of `log`, each of which takes a value.
     private static let logWords: Set<String> = ["prefix", "level", "group", "snaplen", "queue-threshold", "flags"]
 
-    /// Nothing when the rule is for other packets, or only counts and logs.
+    /// The possible verdicts of a rule; empty if it doesn't match, or only counts or logs.
     private func outcomes(of rule: [String], for packet: Packet, _ table: String) -> [Outcome] {
         // `ip saddr . tcp dport { … }` is one condition with two parts.
         let isPlain = !rule.contains(".")
@@ -208,7 +208,7 @@ struct FirewallRules {
         return []
     }
 
-    /// Whether the condition holds whose value comes next; nil: it may.
+    /// Whether the condition whose value comes next matches; nil if that is unknown.
     private func isMet(_ fact: Fact, _ rest: inout ArraySlice<String>, _ table: String) -> Bool? {
         let isNot = rest.first == "!="
         if isNot { rest = rest.dropFirst() }
@@ -225,7 +225,7 @@ struct FirewallRules {
         return answers.contains(nil) ? nil : isNot
     }
 
-    /// `vmap { 22 : accept, 80 : jump web }`; one with a name can change at any time.
+    /// Evaluates `vmap { 22 : accept, 80 : jump web }`. A named map can change at any time, so it may accept.
     private static func choices(_ fact: Fact, _ rest: ArraySlice<String>) -> [Outcome] {
         if rest.dropFirst().first != "{" { return [(false, .enter)] }
         return elements(rest.dropFirst(2)).compactMap { element in
@@ -242,16 +242,16 @@ struct FirewallRules {
 
 extension FirewallRules {
     private struct Fact {
-        /// The first words of conditions about it.
+        /// The leading words of the conditions that test this fact.
         var words: [String]
-        /// Whether a value is the packet's; nil: that isn't known.
+        /// Whether a value matches the packet; nil if that is unknown.
         var test: (String) -> Bool?
     }
 
-    /// The first one of a connection, or of a peer.
+    /// The first packet of a connection, or the first datagram from a peer.
     private struct Packet {
         var facts: [Fact]
-        /// First words of conditions that it never meets.
+        /// The leading words of conditions that never match this packet.
         var isNever: Set<String>
 
         init(to door: Port) {

@@ -1,4 +1,4 @@
-// HelpCommand: `triad help [COMMAND]`, made from the table of commands.
+// HelpCommand: `triad help [COMMAND]`, generated from the table of commands.
 
 import NodeBase
 
@@ -6,7 +6,7 @@ enum HelpCommand {
     static let usage = "triad COMMAND [ARGUMENTS] (`triad help` lists the commands)"
 
     static let command = Subcommand(
-        name: "help", summary: "lists the commands, or explains one",
+        name: "help", summary: "list the commands, or show the help for one command",
         positionals: [.init(name: "COMMAND", required: false, values: .command)],
         run: { arguments throws(UsageProblem) in try run(arguments) })
 
@@ -26,19 +26,20 @@ enum HelpCommand {
     /// All commands with their usage.
     static var overview: String {
         var lines = [
-            "triad \(Version.text): a load balancer whose nodes stand in for each other", "",
+            "triad \(Version.text): a replicated load balancer with automatic failover", "",
             "usage: triad COMMAND [ARGUMENTS]",
             "",
         ]
         let width = (Commands.listed.map(\.name.count).max() ?? 0) + 2
         for command in Commands.listed { lines.append("  \(padded(command.name, width))\(command.summary)") }
-        lines += ["", "`triad help COMMAND` explains a command. Exit codes: 0 done, 1 it did not work, 2 wrong usage."]
+        lines += ["", "`triad help COMMAND` explains a command. Exit codes: 0 success, 1 failure, 2 usage error."]
         return lines.joined(separator: "\n")
     }
 
     /// One command in full.
     static func text(of command: Subcommand) -> String {
-        var lines = ["usage: \(command.usage)", "", "\(command.name) \(command.summary)."]
+        let summary = command.summary.prefix(1).uppercased() + command.summary.dropFirst()
+        var lines = ["usage: \(command.usage)", "", "\(summary)."]
         if !command.details.isEmpty { lines += [""] + command.details }
         if !command.options.isEmpty {
             lines.append("")
@@ -56,7 +57,7 @@ enum HelpCommand {
 
     private static let columns = 118
 
-    /// At spaces, into lines of at most `width` characters where words allow it.
+    /// Wraps text at spaces into lines of at most `width` characters. Longer words aren't split.
     private static func wrapped(_ text: String, _ width: Int) -> [String] {
         var lines = [""]
         for word in text.split(separator: " ") {

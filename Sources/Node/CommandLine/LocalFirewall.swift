@@ -1,6 +1,8 @@
-// LocalFirewall: which ports of this node the machine's own firewall closes, and the command that opens them, for `triad check`.
+// LocalFirewall: finds this node's ports that the local firewall blocks, and the command that opens them, for `triad
+// check`.
 //
-// Nothing is said where the machine is none of the file's nodes, or the rules can't be read, which takes root.
+// There is no warning if the machine isn't one of the configured nodes, or if the rules can't be read (which needs
+// root).
 
 import Glibc
 import Proxy
@@ -9,13 +11,13 @@ import NodeConfiguration
 import NodeFence
 
 enum LocalFirewall {
-    /// A port that others have to reach, and what for.
+    /// A port that other machines must reach, and its purpose.
     struct NeededPort: Equatable {
         var purpose: String
         var door: FirewallRules.Port
     }
 
-    /// - Parameter place: which node this machine is, and the interface that has its address; nil: it is none.
+    /// - Parameter place: this machine's node index and the interface with its address; nil if it isn't a node.
     static func problems(
         of configuration: Configuration, at place: (node: Int, interface: String)?
     ) -> [ConfigurationProblem] {
@@ -40,7 +42,7 @@ enum LocalFirewall {
         return nil
     }
 
-    /// What `nft list ruleset` prints; nil where it refuses or takes too long.
+    /// The output of `nft list ruleset`; nil if the command fails or times out.
     private static func rules() -> String? {
         let said = Subprocess.output(of: "nft", ["list", "ruleset"], patienceMs: 2_000)
         return said?.end == .exited(0) ? said?.text : nil
@@ -64,7 +66,7 @@ enum LocalFirewall {
         if isOpenToOthers(configuration.status.address) { ports.append(port("status", "tcp", own.statusPort)) }
         for frontend in configuration.frontends where !own.votesOnly && isOpenToOthers(frontend.address) {
             let usual = port("frontend \(frontend.name)", "tcp", frontend.port)
-            // Clients come to the VIPs, unless the frontend has another address or there are none.
+            // Clients connect to the VIPs, unless the frontend has another address or there are no VIPs.
             let vips = configuration.vips.filter { frontend.address == nil || frontend.address == $0.host }
             ports +=
                 vips.isEmpty
@@ -82,7 +84,7 @@ enum LocalFirewall {
 
     // MARK: What to do
 
-    /// A line for each program that has rules which close ports.
+    /// One warning for each firewall tool whose rules block ports.
     static func warnings(about ports: [NeededPort], _ rules: FirewallRules) -> [String] {
         var closed: [(keeper: Keeper, ports: [NeededPort])] = []
         for port in ports {
@@ -97,19 +99,19 @@ enum LocalFirewall {
         return closed.map { keeper, ports in
             let names = ports.map { "\($0.door.transport.uppercased()) \($0.door.port) (\($0.purpose))" }
             return
-                "this machine's firewall lets nobody in to \(names.joined(separator: ", ")); open what others are to reach: "
+                "this machine's firewall blocks \(names.joined(separator: ", ")); open the ports that other machines need: "
                 + keeper.command(for: ports.map(\.door))
         }
     }
 
-    /// The program that the rules belong to, and that opens a port.
+    /// The tool that manages the rules.
     private enum Keeper: Equatable {
-        /// nil: its default zone.
+        /// nil selects the default zone.
         case firewalld(zone: String?)
         case ufw
         /// `iptables` or `ip6tables`.
         case iptables(String)
-        /// Whoever wrote them; the table and chain where packets come in.
+        /// Plain nftables rules, with the table and chain of the input hook.
         case nobody(String)
 
         init(_ lock: FirewallRules.BlockingRule, _ rules: FirewallRules) {
@@ -128,7 +130,7 @@ enum LocalFirewall {
             func each(_ command: (FirewallRules.Port) -> String) -> String {
                 doors.map(command).joined(separator: " && ")
             }
-            let untilReload = "   (until the rules are loaded again, so write it into their file, too)"
+            let untilReload = "   (add it to the saved rules too, or it is lost when they are reloaded)"
             switch self {
             case .firewalld(let zone):
                 let ports = doors.map { " --add-port=\($0.port)/\($0.transport)" }.joined()

@@ -1,11 +1,12 @@
-// Program: what the executable calls. It is a module of its own, so that a new version number costs one small file, not this module.
+// Program: the entry point. The executable is a separate module, so that a new version number recompiles only one small
+// file.
 
 import CLinux
 import Glibc
 import NodeBase
 
 package enum Program {
-    /// - Parameter commits: how many there were when this program was built; 0 when nobody knows.
+    /// - Parameter commits: the number of commits at build time; 0 if unknown.
     package static func run(commits: Int) -> Never {
         Version.commits.store(commits, ordering: .relaxed)
         // In the container image, the binary's file capabilities are permitted but not yet effective.

@@ -1,11 +1,11 @@
-// VIPAdvice+Machine: what the machine on which `triad check` runs knows of VIPs that aren't spare addresses.
+// VIPAdvice+Machine: warns in `triad check` of VIPs that conflict with this machine's router or networks.
 
 import Proxy
 import NodeConfiguration
 import NodeFence
 
 extension VIPAdvice {
-    /// What this machine knows.
+    /// Warnings for VIPs that are this machine's router, or a network or broadcast address of its networks.
     static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
         let addresses = ownAddresses()
         return configuration.vips.compactMap { vip -> ConfigurationProblem? in
@@ -29,7 +29,7 @@ extension VIPAdvice {
         }
     }
 
-    /// On the way to an address that nobody has.
+    /// The gateway of the route to an unassigned address, which is normally the default gateway.
     private static func router(isIPv6: Bool) -> String? {
         guard var links = try? LinkCheck(), let far = ConflictWatch.unused.first(where: { $0.isIPv6 == isIPv6 }) else {
             return nil

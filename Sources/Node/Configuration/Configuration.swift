@@ -1,14 +1,13 @@
-// Configuration: what the file says, as plain values with every default filled in and every rule already checked.
+// Configuration: the parsed and validated configuration file, with all defaults filled in.
 //
-// ConfigurationReader.swift makes one from a file or says all that is wrong with it; nothing else should make one
-// outside tests. A value of this type is immutable once made, belongs to no thread and is handed around freely.
-// Secrets (keys, token, password) are part of the value, and never part of `digest` or of a description.
+// Outside tests, only ConfigurationReader.swift should create one. It is a plain value that any thread may use. Secrets
+// (keys, token, password) are part of the value, but never of `digest` or of a description.
 
 package import Proxy
 package import NodeBase
 
 package struct Configuration: Sendable, Equatable {
-    /// Where it was read from, for messages.
+    /// The file's path, for messages.
     package var file = ""
     package var cluster = ""
     /// Sorted by id, so that a node's index here is its `MemberID`. An odd number, at most `Limits.membersMax`.
@@ -19,12 +18,12 @@ package struct Configuration: Sendable, Equatable {
     /// Absolute path of the directory that holds this node's term, vote, log and snapshot.
     package var data = Self.dataDirectory
     package static let dataDirectory = "/var/lib/triad"
-    /// Those that frontends with `tls` have.
+    /// The top-level certificates, used by frontends with `tls`.
     package var certificates: [TLSCertificate] = []
-    /// Those that the cluster orders, and who from.
+    /// The certificates that the cluster orders through ACME.
     package var orderedSites: [OrderedSite] = []
     package var acme = ACMESection()
-    /// What the cluster has agreed on, and no file has.
+    /// The certificates in the replicated state, as opposed to those from files.
     package var agreedCertificates: [TLSCertificate] = []
     package var source = ConfigurationSource()
     package var frontends: [Frontend] = []
@@ -36,19 +35,19 @@ package struct Configuration: Sendable, Equatable {
     package var timeouts = Timeouts()
     package var limits = ProxyLimits()
     package var log = LogSection()
-    /// The command that hears of events; nil: none.
+    /// The command to run on events; nil if there is none.
     package var notify: NotifySection?
-    /// 16 hex digits of a SHA-256 over the content, the same on nodes that read the same file. Comments,
-    /// spacing, key order, secrets and what belongs to one machine (`data`, `workers`) don't count.
+    /// 16 hex digits of a SHA-256 over the content, equal on nodes with the same configuration. Comments, spacing, key
+    /// order, secrets and per-machine values (`data`, `workers`) don't count.
     package var digest = ""
-    /// The same for each section, in the order of `Section`; tells nodes what differs between their files.
+    /// A digest of each section, in the order of `Section`. Nodes use them to find the sections that differ.
     package var sectionDigests: [UInt32] = []
-    /// What is valid in the file, and likely not what was meant.
+    /// Settings that are valid but probably mistakes.
     package var warnings: [ConfigurationProblem] = []
-    /// What `triad check` says besides: a choice that is right in some networks, so that a node doesn't repeat it at each start.
+    /// Warnings that only `triad check` prints. These settings are right in some networks, so nodes don't log them.
     package var advice: [ConfigurationProblem] = []
 
-    /// Of the node with this id: its `MemberID.index`.
+    /// The `MemberID.index` of the node with this id.
     package func index(of id: String) -> Int? { nodes.firstIndex { $0.id == id } }
 
     /// A problem at the key that names a file.
@@ -58,72 +57,75 @@ package struct Configuration: Sendable, Equatable {
 }
 
 extension Configuration {
-    static let keyTable = KeyTable("", "The file is one object with these keys.", Configuration()) {
+    static let keyTable = KeyTable("", "The file contains one object with these keys.", Configuration()) {
         Key(
             "cluster", \.cluster, .name("a cluster"),
-            "The cluster's name. Nodes ignore gossip from a cluster with another name.",
+            "The name of the cluster. Nodes ignore gossip from clusters with another name.",
             required: "a name for the cluster: cluster: \"web\""
         ).afterRestart
         Key(
             "nodes", \.nodes, Form("[ NODE… ]", digested: { .objects(NodeEntry.keyTable, $0) }),
-            "The cluster's machines: 1, 3, 5 or 7.",
+            "The nodes of the cluster: 1, 3, 5 or 7. A majority of them is the quorum.",
             required: "the machines of the cluster: nodes: [{ id: \"n1\", address: \"10.0.0.11\" }, …]")
         Key(
             "vip", \.vip, Form("VIP | [ VIP… ]", digested: { $0.digested }),
-            "The virtual IP that the leader owns. Without it the nodes only balance."
+            "The virtual IP address (VIP) that the leader owns, or a list of VIPs. Without one, the nodes only balance traffic."
         ).afterRestart(telling: { $0.fencing == $1.fencing || $1.vips.isEmpty ? [] : ["vip.fencing"] })
         Key(
             "gossip", object: \.gossip, GossipSection.keyTable,
-            "How the nodes talk to each other. Two nodes or more need a key.", read: { $1.gossip($0) }
+            "Heartbeats and leader election between nodes. A cluster of several nodes needs `gossip.keyFile`.",
+            read: { $1.gossip($0) }
         ).privileged
         Key(
             "status", object: \.status, StatusSection.keyTable,
-            "The port for the status, the page and the admin commands.", read: { $1.status($0) }
+            "The port for the status page, metrics and admin commands.", read: { $1.status($0) }
         ).privileged
         Key(
             "data", \.data, Form("PATH", files: .data, written: { "\"\($0)\"" }, digested: { .text($0) }),
-            "The directory for the node's votes and the agreed state. `TRIAD_DATA` overrides it."
+            "The directory where the node stores its votes and the replicated state. `TRIAD_DATA` overrides it."
         ).privileged.ownToNode.afterRestart
         Key(
             "certificates", elsewhere: "[ CERTIFICATE… ]", standard: "[]",
-            "Certificates for frontends with `tls`.")
+            "TLS certificates for frontends with `tls`, from files or ordered through ACME.")
         Key(
             "acme", object: \.acme, ACMESection.keyTable,
-            "Who issues the certificates that the cluster orders.")
+            "The certificate authority (CA) for automatic certificates. By default Let's Encrypt.")
         Key(
             "frontends", \.frontends, Form("[ FRONTEND… ]", digested: { .objects(Frontend.keyTable, $0) }),
-            "What clients connect to.", required: ConfigurationReader.frontendsExample)
+            "The ports that clients connect to.", required: ConfigurationReader.frontendsExample)
         Key(
             "backends", \.backends, Form("[ BACKEND… ]", digested: { .objects(Backend.keyTable, $0) }),
-            "Groups of servers.", required: ConfigurationReader.backendsExample)
+            "The pools of servers that traffic is forwarded to.", required: ConfigurationReader.backendsExample)
         Key(
             "resolvers", object: \.resolvers, ResolversSection.keyTable,
-            "Name servers of one's own for the names of servers."
+            "DNS servers for resolving the host names of servers."
         ).ownToNode
         Key(
             "leadership", object: \.leadership, LeadershipSection.keyTable,
-            "When a leader hands over to a node that is fitter or preferred.")
+            "When the leader hands over to a healthier or preferred node.")
         Key(
             "workers", optional: \.workers, .number(1...ConfigurationReader.Bound.workers, "a number of threads"),
-            "Threads that forward traffic; by default one per core. `TRIAD_WORKERS` overrides it."
+            "The number of threads that forward traffic. By default one per core. `TRIAD_WORKERS` overrides it."
         ).ownToNode.afterRestart
-        Key("timeouts", object: \.timeouts, Timeouts.keyTable, "How long to wait for clients and servers.")
+        Key("timeouts", object: \.timeouts, Timeouts.keyTable, "Timeouts for clients and servers.")
         Key(
             "limits", object: \.limits, ProxyLimits.keyTable,
-            "The largest requests and the most connections that a node accepts.", read: { $1.limits($0) })
-        Key("log", object: \.log, LogSection.keyTable, "The node's own log and the access log.").ownToNode
-        Key("notify", optionalObject: \.notify, NotifySection.keyTable, "A command to run when something happens.")
+            "Limits on request sizes, connections and retries.", read: { $1.limits($0) })
+        Key("log", object: \.log, LogSection.keyTable, "The node's event log and the access log.").ownToNode
+        Key(
+            "notify", optionalObject: \.notify, NotifySection.keyTable, "A command to run on events such as a failover."
+        )
     }
 }
 
-/// One thing that is wrong with a configuration, with its place in the file and what would be right.
+/// One error or warning in a configuration, with its position and a remedy.
 package struct ConfigurationProblem: Error, Sendable, Equatable, CustomStringConvertible {
     package var file: String
     /// nil when the file itself is the problem.
     var position: JSON5.Position?
     /// As in `backends[0].servers[1].weight`; empty for the file as a whole.
     package var path: String
-    /// What is wrong; what would be right.
+    /// The problem and its remedy, separated by a semicolon.
     package var text: String
 
     package init(file: String, position: JSON5.Position? = nil, path: String, text: String) {
@@ -132,7 +134,7 @@ package struct ConfigurationProblem: Error, Sendable, Equatable, CustomStringCon
 
     package var description: String { described("") }
 
-    /// For a file that is valid all the same: `FILE:LINE:COLUMN: warning: path: …`.
+    /// The problem formatted as a warning: `FILE:LINE:COLUMN: warning: path: …`.
     package var asWarning: String { described(" warning:") }
 
     private func described(_ kind: String) -> String {
@@ -141,35 +143,37 @@ package struct ConfigurationProblem: Error, Sendable, Equatable, CustomStringCon
     }
 }
 
-/// What is wrong with a configuration, in the order of the file. Never empty.
+/// The errors in a configuration, in file order. Never empty.
 package struct ConfigurationProblems: Error, Sendable, Equatable, CustomStringConvertible {
     /// The first hundred at most.
     package var all: [ConfigurationProblem]
-    /// How many more there are.
+    /// The number of errors beyond those in `all`.
     var more = 0
-    /// What is only to be thought about.
     package var warnings: [ConfigurationProblem] = []
 
     package var description: String {
-        let rest = more == 0 ? [] : ["\(all[0].file): \(more) more mistakes, \(all.count + more) in all"]
+        let rest =
+            more == 0
+            ? [] : ["\(all[0].file): \(more) more \(more == 1 ? "error" : "errors"), \(all.count + more) in all"]
         return (all.map(\.description) + rest).joined(separator: "\n")
     }
 }
 
-/// What a configuration was read from. That says nothing of its meaning, so all are equal.
+/// The text and files that a configuration was read from. All values compare equal: the source isn't part of its
+/// meaning.
 package struct ConfigurationSource: Sendable, Equatable {
     package var text: [UInt8] = []
-    /// SHA-256 of it, in hexadecimal digits.
+    /// The SHA-256 of `text`, in hexadecimal.
     package var hash = ""
-    /// Where it stands, if that isn't the configuration's file.
+    /// The path that `text` was read from, if it isn't the configuration file.
     package var place: String?
-    /// Files and folders that certificates, keys and authorities are in.
+    /// The files and directories that contain certificates, keys and CAs.
     package var files: [FileState] = []
     /// Every file that a key names.
     package var namedFiles: [NamedFile] = []
     /// The named files that `FileGuard` warns about.
     var misplacedFiles: [NamedFile] = []
-    /// Why certificates of these aren't used (`KeptCertificates`); nil: all are.
+    /// Why some certificates in these files were rejected (`KeptCertificates`); nil if all are in use.
     package var certificateProblem: String?
 
     package static func == (left: ConfigurationSource, right: ConfigurationSource) -> Bool { true }

@@ -4,25 +4,25 @@ import Gossip
 package import Proxy
 import NodeBase
 
-/// Names that share one certificate, which the file has the cluster order.
+/// The names of one certificate that the cluster orders.
 package struct OrderedSite: Sendable, Equatable {
-    /// In lower case; `*.example.com` stands for every name below.
+    /// In lower case; `*.example.com` is a wildcard.
     package var names: [String]
-    /// Where the authority writes to; nil: nowhere.
+    /// The contact address for the CA.
     package var email: String?
 
     package init(names: [String], email: String? = nil) { (self.names, self.email) = (names, email) }
 }
 
 extension Configuration {
-    /// Who issues certificates, and how it is shown that a name leads here.
+    /// The CA and the challenge settings.
     package struct ACMESection: Sendable, Equatable {
         static let production = "https://acme-v02.api.letsencrypt.org/directory"
         static let staging = "https://acme-staging-v02.api.letsencrypt.org/directory"
 
         package var directory = production
         package var isStaging = false
-        /// For an authority whose own server isn't trusted by the system.
+        /// The trust roots for a CA whose HTTPS certificate the system doesn't trust.
         package var authorities: CABundle?
         package var account: ExternalAccount?
         package var dns: DNSCommand?
@@ -31,51 +31,52 @@ extension Configuration {
         package init() {}
 
         static let keyTable = KeyTable(
-            "acme", "The authority that `certificates[].acme` are ordered from.", ACMESection()
+            "acme", "The CA that issues the certificates marked with `certificates[].acme`.", ACMESection()
         ) {
             Key(
                 "directory", \.directory,
                 Form("URL", written: { "\"\($0)\"" }, digested: { .text($0) }, read: { $1.directory($0) }),
-                "The address of the authority's ACME directory. By default Let's Encrypt's.")
+                "The URL of the CA's ACME directory. By default that of Let's Encrypt.")
             Key(
                 "staging", \.isStaging, .flag,
-                "Let's Encrypt's test authority, which has higher limits, and whose certificates browsers refuse."
-            ).unless { $0.directory == production ? nil : "belongs to Let's Encrypt; leave it or directory out" }
+                "Uses the Let's Encrypt staging CA, for tests. Its rate limits are higher, and browsers reject its certificates."
+            ).unless { $0.directory == production ? nil : "applies only to Let's Encrypt; remove staging or directory" }
             Key(
                 "caFile", optional: \.authorities, .authorities,
-                "A PEM file with the authorities that the directory's own certificate is trusted by. By default the system's."
+                "A PEM file with the CAs that verify the ACME server's own HTTPS certificate. By default the system's CAs."
             )
             Key(
                 "account", optionalObject: \.account, ExternalAccount.keyTable,
-                "An account that you have at the authority, where it wants one (external account binding).",
+                "External account binding (EAB), for CAs that require an existing account.",
                 read: { $1.externalAccount($0) })
             Key(
                 "dns", optionalObject: \.dns, DNSCommand.keyTable,
-                "A command that changes your DNS. Needed for `*.` names; the other names are shown with it, too.")
+                "A command that publishes DNS-01 challenges. Wildcard names require it. When set, it is used for the other names too."
+            )
             Key(
                 "profile", optional: \.profile,
                 Form("NAME", digested: { .text($0) }) { $0.name("a profile", &$1.report) },
-                "The kind of certificate, where the authority offers several, such as Let's Encrypt's `shortlived`.")
+                "The certificate profile, if the CA offers several, such as `shortlived` at Let's Encrypt.")
         }
 
-        /// The address that counts.
+        /// The URL of the directory in use.
         package var url: String { isStaging ? Self.staging : directory }
     }
 
     package struct ExternalAccount: Sendable, Equatable {
         package var id: String
-        /// What the authority gave for it. Secret.
+        /// The HMAC key that the CA issued. Secret.
         package var key: [UInt8]
 
         package init(id: String = "", key: [UInt8] = []) { (self.id, self.key) = (id, key) }
 
-        static let keyTable = KeyTable("acme.account", "Both come from the authority.", ExternalAccount()) {
+        static let keyTable = KeyTable("acme.account", "The EAB credentials that the CA issued.", ExternalAccount()) {
             Key(
                 "id", \.id, Form("TEXT", digested: { .text($0) }) { $0.string("the key's id", &$1.report) },
-                "The key's id.", required: "the id that the authority gave you: id: \"…\"")
+                "The EAB key id.", required: "the key id from the CA: id: \"…\"")
             Key(
                 "keyFile", elsewhere: "PATH", files: .confidential,
-                "A file with the HMAC key, as the authority shows it (base64url).")
+                "A file with the EAB HMAC key, in base64url as the CA shows it.")
         }
     }
 
@@ -87,22 +88,24 @@ extension Configuration {
             (self.command, self.wait) = (command, wait)
         }
 
-        static let keyTable = KeyTable("acme.dns", "The command that writes TXT records.", DNSCommand()) {
+        static let keyTable = KeyTable(
+            "acme.dns", "The command that creates and deletes TXT records for DNS-01 challenges.", DNSCommand()
+        ) {
             Key(
                 "command", \.command, .command,
                 """
-                The program's absolute path and its arguments. It gets three more: `present` or `cleanup`, the record's name, which ends
-                with a dot, and its value.
-                """, required: "the program: command: [\"/usr/local/bin/dns\"]")
+                The absolute path of the command, and its arguments. Triad appends three arguments: `present` or
+                `cleanup`, the record's name with a trailing dot, and the record's value.
+                """, required: "the command and its arguments: command: [\"/usr/local/bin/dns\"]")
             Key(
                 "wait", \.wait, .duration(.zero...Duration.seconds(3_600)),
-                "How long your name servers take until all of them have a new record.")
+                "How long to wait for a new record to propagate to all of your name servers.")
         }
     }
 }
 
 extension Form where Value == OrderedSite {
-    /// Beside `names`.
+    /// The `acme` key of a certificate. The names come from the `names` key beside it.
     static var acme: Form {
         Form("true | { email: ADDRESS }", digested: { .list([$0.email ?? ""] + $0.names) }) { setting, reader in
             guard case .object = setting.value.content else {
@@ -127,7 +130,7 @@ extension Form where Value == [String] {
             if elements.isEmpty || elements.count > ConfigurationReader.certificateNamesMax {
                 reader.report.add(
                     setting,
-                    "has \(elements.count) names; a certificate has from 1 to \(ConfigurationReader.certificateNamesMax)"
+                    "has \(elements.count) names; a certificate needs 1 to \(ConfigurationReader.certificateNamesMax)"
                 )
             }
             return elements.compactMap { element in
@@ -141,7 +144,7 @@ extension Form where Value == [String] {
                 }
                 reader.report.add(
                     element,
-                    "\(element.shown) isn't a host name that an authority certifies; write one with a dot, such as "
+                    "\(element.shown) isn't a host name that a CA can certify; use a name with a dot, such as "
                         + "\"shop.example.com\" or \"*.example.com\"")
                 return nil
             }
@@ -152,10 +155,10 @@ extension Form where Value == [String] {
 extension ConfigurationReader {
     /// Let's Encrypt's limit.
     static let certificateNamesMax = 100
-    /// As many as the agreed state has room for.
+    /// Limited by the size of the replicated state.
     static let orderedSitesMax = 256
 
-    /// Stricter than what a route may name.
+    /// Stricter than the rule for the host of a route.
     static func isCertificateName(_ name: String) -> Bool {
         let host = name.hasPrefix("*.") ? name.dropFirst(2) : name[...]
         let labels = host.split(separator: ".", omittingEmptySubsequences: false)
@@ -171,7 +174,7 @@ extension ConfigurationReader {
         if WebAddress(text) != nil { return text }
         report.add(
             setting,
-            "\(setting.shown) isn't the URL of a directory; write it as the authority does: \"https://HOST/PATH\"")
+            "\(setting.shown) isn't an ACME directory URL; expected \"https://HOST/PATH\"")
         return nil
     }
 
@@ -187,14 +190,14 @@ extension ConfigurationReader {
         else { return nil }
         guard let key = Base64.decodeURL(text.trimmed), !key.isEmpty else {
             let path = resolve(name)
-            report.add(file, "\(path) must hold the HMAC key as the authority shows it: base64url on one line")
+            report.add(file, "\(path) must contain the HMAC key as the CA shows it: base64url on one line")
             return nil
         }
         account.key = key
         return account
     }
 
-    /// What orders need beyond themselves.
+    /// Checks the settings that ACME orders depend on.
     mutating func checkACME(_ configuration: Configuration, _ fields: Fields) {
         guard let place = fields.optional("certificates"), !orderedSites.isEmpty else { return }
         if orderedSites.count > Self.orderedSitesMax {
@@ -203,14 +206,15 @@ extension ConfigurationReader {
         if configuration.gossip.keys.isEmpty {
             report.add(
                 place,
-                "the nodes keep what they order encrypted with the gossip key, and there is none: run "
+                "ACME needs a gossip key, which encrypts the stored certificates and their keys: run "
                     + "`triad keygen > gossip.key` and add gossip: { keyFile: \"gossip.key\" }")
         }
         if let wildcard = orderedSites.flatMap(\.names).first(where: { $0.hasPrefix("*") }),
             configuration.acme.dns == nil
         {
             report.add(
-                place, "\(wildcard) can be shown to lead here by DNS only: add acme: { dns: { command: [\"…\"] } }")
+                place,
+                "\(wildcard) is a wildcard, which needs the DNS-01 challenge: add acme: { dns: { command: [\"…\"] } }")
         }
     }
 }

@@ -1,5 +1,5 @@
-// ConfigurationAddresses: IP addresses in the file, with and without a port, and what to write in place of what is none. Only
-// servers may have names.
+// ConfigurationAddresses: parses IP addresses with and without a port, and suggests corrections. Only servers may have
+// host names.
 
 import Proxy
 
@@ -32,7 +32,7 @@ extension Setting {
             return nil
         }
         if address.port == 0 {
-            report.add(self, "port 0 can't be connected to; use 1 to 65535")
+            report.add(self, "can't connect to port 0; use 1 to 65535")
             return nil
         }
         return usable(address, &report)
@@ -47,26 +47,26 @@ extension Setting {
     }
 
     private static func addressAdvice(_ text: String) -> String {
-        if SocketAddress(text) != nil { return "the port doesn't belong here" }
+        if SocketAddress(text) != nil { return "remove the port" }
         if let slash = text.firstIndex(of: "/"),
             SocketAddress(address: String(text.prefix(upTo: slash)), port: 0) != nil
         {
-            return "the prefix doesn't belong here: \"\(text.prefix(upTo: slash))\""
+            return "remove the prefix length: \"\(text.prefix(upTo: slash))\""
         }
         if text.contains(where: \.isLetter), !text.contains(":") {
             return
-                "names aren't looked up, since a lookup can block or give each node another answer: write the address itself"
+                "host names aren't allowed here, because a DNS lookup can block or differ between nodes: use the IP address"
         }
         return "write it as \"10.0.0.11\" or \"2001:db8::11\""
     }
 
-    /// What would be right in place of `text`, which is no address with a port.
+    /// Suggests a correction for `text`, which isn't a valid address with a port.
     static func socketAddressAdvice(_ text: String) -> String {
         if let bare = withoutURL(text) {
             return SocketAddress(bare) == nil
                 ? socketAddressAdvice(bare) : "write the address and port alone: \"\(bare)\""
         }
-        // `::1:80` is an address as it stands, and hardly meant as one.
+        // `::1:80` is a valid address, but the 80 is probably meant as a port.
         if let colon = text.lastIndex(of: ":"), let port = UInt16(text.suffix(from: text.index(after: colon))),
             port > 0,
             let host = SocketAddress(address: String(text.prefix(upTo: colon)), port: port), host.isIPv6
@@ -80,7 +80,7 @@ extension Setting {
         }
         guard let colon = text.lastIndex(of: ":") else {
             return text.contains(where: \.isLetter)
-                ? "names aren't looked up: write the address and port, such as \"10.0.0.21:8080\""
+                ? "host names aren't allowed here: use the IP address and port, such as \"10.0.0.21:8080\""
                 : "write it as \"10.0.0.21:8080\" or \"[2001:db8::21]:8080\""
         }
         let port = text.suffix(from: text.index(after: colon))
@@ -90,12 +90,12 @@ extension Setting {
         }
         if host.contains(where: \.isLetter), !host.contains(":") {
             return
-                "names aren't looked up, since a lookup can block or give each node another answer: write the address itself"
+                "host names aren't allowed here, because a DNS lookup can block or differ between nodes: use the IP address"
         }
         return "write it as \"10.0.0.21:8080\" or \"[2001:db8::21]:8080\""
     }
 
-    /// `10.0.0.21:443` for `https://10.0.0.21/health`; nil for what has neither scheme nor path.
+    /// `10.0.0.21:443` for `https://10.0.0.21/health`; nil if the text has neither a scheme nor a path.
     static func withoutURL(_ text: String) -> String? {
         let parts = text.split(separator: "://", maxSplits: 1, omittingEmptySubsequences: false)
         let rest = parts[parts.count - 1].prefix { $0 != "/" && $0 != "?" }

@@ -1,26 +1,26 @@
-// ConfigurationBackends: groups of servers: `backends` and their `servers`. Most of a backend is what the data plane does for it.
+// ConfigurationBackends: `backends` and their `servers`. Most keys map directly to the data plane's settings.
 
 import Gossip
 package import Proxy
 package import NodeBase
 
 extension Configuration {
-    /// What the data plane's settings have, it has, too.
+    /// A pool of servers. The members of `BackendSettings` can be read directly on it.
     @dynamicMemberLookup
     package struct Backend: Sendable, Equatable {
-        /// Complete once the file is read, but for what `proxySettings(_:stickKeys:)` adds.
+        /// Complete after parsing, except for the values that `proxySettings(_:stickKeys:)` adds.
         var settings = BackendSettings(name: "")
         var check = ProbeSettings()
         package var servers: [Server] = []
         /// Every address of this name is a server, too.
         package var discovery: HostName?
-        /// Only for HTTP frontends. nil: nothing keeps clients with their servers.
+        /// For HTTP frontends only; nil without sticky sessions.
         package var stickCookie: StickCookie?
-        /// Requests in flight (TCP: connections) from one node to each server that doesn't say otherwise; nil: any number.
+        /// The default limit on requests in flight (TCP: connections) per node and server; nil is unlimited.
         var maxConnections: Int?
-        /// Percent of its servers that have to be up for verdicts to count; nil: they always do.
+        /// Health checks are ignored while fewer than this percentage of servers are up; nil disables panic mode.
         var panicThreshold: Int?
-        /// How many servers it should have; nil: as many as it has.
+        /// nil without autoscaling.
         package var autoscale: ScalingRules?
         var timeouts: OwnTimeouts = [:]
         var checkTLS = CheckTLS.automatic
@@ -29,111 +29,116 @@ extension Configuration {
             settings[keyPath: path]
         }
 
-        static let keyTable = KeyTable("backends[]", "Servers that answer the same requests.", Backend()) {
+        static let keyTable = KeyTable("backends[]", "A pool of servers that handle the same requests.", Backend()) {
             Key(
                 "name", \.settings.name, .name("a backend"),
-                "The backend's name. Commands call its servers `BACKEND/SERVER`.",
+                "The name of the backend. Commands refer to its servers as `BACKEND/SERVER`.",
                 required: "a name for this backend: name: \"api\"")
             Key(
                 "check", object: \.check, ProbeSettings.keyTable,
-                "How servers are checked. By default a server is up when it accepts connections.",
+                "The health check. By default a server is up if it accepts TCP connections.",
                 read: { $1.check($0) })
             Key(
                 "tls", optional: \.settings.tls, .servers,
-                "Servers speak TLS, and their certificates are verified. By default they speak clear text.")
+                "Connects to servers over TLS and verifies their certificates. By default connections are unencrypted.")
             Key(
                 "servers", \.servers, Form("[ SERVER… ]", digested: { Server.digested($0) }),
-                "The servers. Needed without `discover`; `[]` when all are added at run time.")
+                "The servers. Required unless `discover` is set. Use `[]` if all servers are added at run time.")
             Key(
                 "discover", optionalObject: \.discovery, HostName.keyTable,
-                "Every address of a name becomes a server. By default none.", read: { $1.discovery($0) },
+                "DNS service discovery: creates a server for each address of a name. Off by default.",
+                read: { $1.discovery($0) },
                 digested: { .optional($0?.description) })
             Key(
                 "sendProxy", optional: \.settings.sendProxy, .choice("PROXY header"),
-                "The version of the PROXY header to send to servers. By default none is sent.")
+                "Sends a PROXY protocol header of this version to servers. Off by default.")
             Key(
                 "stickCookie", \.stickCookie,
                 Form("NAME | { … }", digested: { $0?.digested ?? .bytes([]) }),
-                "A cookie that keeps each client on one server. By default none.")
+                "Sticky sessions: the cookie that keeps each client on one server. Needs a gossip key. Off by default.")
             Key(
                 "balance", \.settings.balance, .choice("balance", instead: otherBalances),
-                "How a request's server is chosen.")
+                "The balancing algorithm. `roundrobin`: in turn, by weight. `leastconn`: fewest requests in flight. `random`: the less busy of two. `hash`: consistent hashing of `hashOn`. `first`: the first server below its `maxConnections`."
+            )
             Key(
                 "hashOn", \.settings.hashOn, .hashOn,
-                "With `hash`: requests with the same value go to the same server. By default the client's address."
+                "The hash key for `balance: \"hash\"`. Requests with the same key go to the same server. By default the client's address."
             ).unless { needsHash($0, "hashOn") }
             Key(
                 "hashBound", \.settings.hashBoundPercent, .hashBound,
-                "With `hash`: a server above this share of the average load passes requests on. By default `\"125%\"`."
+                "For `balance: \"hash\"`: a server above this percentage of the average load passes requests to others. By default `\"125%\"`."
             ).unless { needsHash($0, "hashBound") }
             Key(
                 "backups", \.settings.usesOneBackup, .words("all", "first", "backups"),
-                "Which `backup` servers are used when no other server can serve: all, or only the first usable one.")
+                "Whether all `backup` servers get requests when no regular server is available, or only the first usable one."
+            )
             Key(
                 "slowStart", \.settings.slowStartMs, .slowStart,
-                "How long a server that came up takes to reach its full weight. By default it has it at once.")
+                "The time over which a server that came up ramps up to its full weight. Off by default.")
             Key(
                 "maxConnections", optional: \.maxConnections, .limit,
-                "Requests (TCP: connections) of one node at each server; more of them wait. By default no limit."
+                "The maximum number of concurrent requests (TCP: connections) from each node to each server. Further requests are queued. By default unlimited."
             ) { .number($0 ?? 0) }
             Key(
                 "queue", \.settings.queueMax,
-                .number(0...65_536, "how many requests of a worker may wait, 0 for none"),
-                "Requests per worker that may wait while all servers are full.")
+                .number(0...65_536, "a queue length per worker (0 for no queue)"),
+                "The maximum number of requests per worker that wait while all servers are at `maxConnections`. Further requests get 503."
+            )
             Key(
                 "retries", object: \.settings.retries, RetrySettings.keyTable,
-                "How often failed requests are tried on other servers.")
+                "Limits on retrying failed requests on other servers.")
             Key(
                 "replayBody", \.settings.replayBytesMax, .size(0...replayBodyMax),
-                "Request bodies up to this size are kept, so that they can be sent again to another server.")
+                "Request bodies up to this size (at most 192KiB) are buffered, so that they can be retried on another server."
+            )
             Key(
                 "outlier", optionalObject: \.settings.outlier, OutlierSettings.keyTable,
-                "Takes servers out of use that pass their checks and fail requests. Off by default.",
+                "Outlier detection (passive health checks): ejects servers that pass their checks but fail requests. Off by default.",
                 digested: { OutlierSettings.keyTable.digested($0 ?? OutlierSettings(errors: 0)) })
             Key(
                 "panicThreshold", optional: \.panicThreshold, .percent(1...100),
-                "When fewer servers than this are up, all of them get requests. Off by default."
+                "Panic mode: if fewer than this percentage of servers are up, servers get requests even if their checks fail. Off by default."
             ) { .number($0 ?? 0) }
             Key(
                 "autoscale", optionalObject: \.autoscale, ScalingRules.keyTable,
-                "Starts and stops servers by load. Off by default.", read: { $1.scaling($0) })
+                "Adjusts the number of servers to the load. Off by default.", read: { $1.scaling($0) })
             Key(
                 "timeouts", \.timeouts, .ownTimeouts(Timeouts.backendKeyTable),
-                "Timeouts that differ from the file's `timeouts`.")
+                "Overrides the top-level `timeouts` for this backend.")
             Key(
                 "reuse", \.settings.reuse, .choice("value of reuse"),
                 """
-                `safe`: connections to servers are shared by clients, except those on which a client signed in (NTLM, Negotiate). `never`:
-                each client has connections of its own.
+                Reuse of server connections. `safe`: clients share idle connections, except those authenticated with
+                NTLM or Negotiate. `never`: each client has its own connections.
                 """)
             Key(
                 "http2", \.settings.speaksHTTP2, .flag,
-                "Servers speak HTTP/2, also in clear text. Needed for gRPC.")
+                "Uses HTTP/2 to servers, with or without TLS. gRPC requires it.")
             Key(
                 "onDown", \.settings.resetsWhenDown, .words("finish", "reset", "value of onDown"),
-                "When a server goes down, its connections may `finish` or are `reset`.")
+                "Whether the open connections of a server that goes down may `finish` or are `reset`.")
             Key(
                 "abortOnClose", \.settings.abortsOnClose, .flag,
-                "When a client leaves, its request at the server is aborted.")
+                "Aborts the request to the server when the client closes its connection.")
         }
 
-        /// With a head of the usual size it fits one of a worker's large buffers.
+        /// Together with a typical request head, a body of this size fits one of a worker's large buffers.
         private static let replayBodyMax = 192 << 10
     }
 
     package struct Server: Sendable, Equatable {
         package var id: String
-        /// `unspecified` as long as nobody knows where its name leads.
+        /// `unspecified` until the host name is resolved.
         package var address: SocketAddress
-        /// nil: the file has its address.
+        /// nil if the configuration gives an IP address.
         package var hostName: HostName?
         /// 0…256; 0 means no new request.
         var weight: Int
         /// Gets requests only while no other server of its backend is usable.
         var isBackup: Bool
-        /// In its backend's place.
+        /// Overrides the backend's limit.
         var maxConnections: Int?
-        /// In its certificate, if that is neither the backend's `tls.name` nor its own `hostName`.
+        /// The name in the server's certificate, overriding the backend's `tls.name` and `hostName`.
         var tlsName: String?
 
         package init(
@@ -144,30 +149,31 @@ extension Configuration {
             self.isBackup = isBackup
         }
 
-        static let keyTable = KeyTable("backends[].servers[]", "A server.", Server()) {
+        static let keyTable = KeyTable("backends[].servers[]", "One server of a backend.", Server()) {
             Key(
-                "id", \.id, .name("a server"), "The server's name. Commands call it `BACKEND/SERVER`.",
+                "id", \.id, .name("a server"), "The name of the server. Commands refer to it as `BACKEND/SERVER`.",
                 required: "a name for this server: id: \"api_1\"")
             Key(
                 "address", \.place, .serverPlace,
-                "Where it listens: an IP address or a host name, and the port. Names are looked up again and again.",
-                required: "where it listens: address: \"10.0.0.21:8080\"")
+                "The server's IP address or host name, and its port. Host names are resolved periodically.",
+                required: "the server's address and port: address: \"10.0.0.21:8080\"")
             Key(
                 "weight", \.weight, .number(0...Limits.weightMax, "a weight"),
-                "Its share of the requests, 0 to 256. With 0 it gets none.")
-            Key("backup", \.isBackup, .flag, "The server gets requests only while no other server can serve.")
+                "The server's relative share of requests, from 0 to 256. With 0 it gets no new requests.")
+            Key("backup", \.isBackup, .flag, "The server gets requests only while no regular server is available.")
             Key(
                 "maxConnections", optional: \.maxConnections, .limit,
-                "This server's own limit, if it isn't the backend's."
+                "Overrides the backend's `maxConnections` for this server."
             ) { .number($0 ?? 0) }
             Key(
                 "tls", optional: \.tlsName, .ownTLSName,
-                "The name in its certificate, if that is neither the backend's `tls.name` nor the name in `address`.")
+                "The name to verify in this server's certificate. By default the backend's `tls.name`, or else the host in `address`."
+            )
         }
 
         var names: ServerNames { ServerNames(host: hostName?.host, certificate: tlsName) }
 
-        /// As the file has it.
+        /// The `address` key as configured: an IP address or a host name.
         var place: Place {
             get { hostName.map { .name($0) } ?? .address(address) }
             set {
@@ -201,41 +207,45 @@ extension Configuration {
 
 extension RetrySettings {
     static let keyTable = KeyTable(
-        "backends[].retries", "When failed requests are tried on other servers.", RetrySettings()
+        "backends[].retries", "Limits on retrying failed requests on other servers.", RetrySettings()
     ) {
         Key(
             "max", optional: \.max, .number(0...7, "a limit"),
-            "Other servers to try for one request. By default `limits.retries`."
+            "The maximum number of retries for one request, from 0 to 7. By default `limits.retries`."
         ) { .number(($0 ?? -1) + 1) }
-        Key("budget", \.budgetPercent, .percent(0...100), "Retries are at most this share of all requests.")
         Key(
-            "perSecondMin", \.perSecondMin, .number(0...1000, "retries a second"),
-            "Each worker may retry this often per second, whatever the budget.")
+            "budget", \.budgetPercent, .percent(0...100),
+            "The maximum share of retries, as a percentage of all requests.")
+        Key(
+            "perSecondMin", \.perSecondMin, .number(0...1000, "retries per second"),
+            "The number of retries per second that each worker may make regardless of `budget`.")
     }
 }
 
 extension OutlierSettings {
     static let keyTable = KeyTable(
-        "backends[].outlier", "Servers that pass their checks and fail requests.", OutlierSettings()
+        "backends[].outlier", "Temporarily ejects servers that pass their health checks but fail requests.",
+        OutlierSettings()
     ) {
         Key(
-            "errors", \.errors, .number(1...1000, "errors in a row"),
-            "Errors in a row before a node takes a server out of use. Then all nodes check it.")
-        Key("statusErrors", \.countsStatus, .flag, "Responses with status 500 and above count as errors.")
+            "errors", \.errors, .number(1...1000, "consecutive errors"),
+            "The number of consecutive errors after which a node ejects a server. All nodes then check the server at once."
+        )
+        Key("statusErrors", \.countsStatus, .flag, "Counts responses with status 500 and above as errors too.")
     }
 }
 
 extension ConfigurationReader {
     struct FileBackend {
         var backend: Configuration.Backend
-        /// Of the servers' addresses.
+        /// The `address` value of each server, for error positions.
         var addresses: [Setting]
     }
 
     static let backendsExample =
         "the servers: backends: [{ name: \"api\", servers: [{ id: \"api_1\", address: \"10.0.0.21:8080\" }] }]"
 
-    /// - Parameter hasKey: there is a gossip key, or it has been reported that there is none.
+    /// - Parameter hasKey: a gossip key exists, or its absence has already been reported.
     mutating func backends(_ setting: Setting?, hasKey: Bool) -> [FileBackend] {
         guard let setting, let elements = setting.elements("a list of backends", &report) else { return [] }
         if elements.isEmpty { report.add(setting, "is empty; add \(Self.backendsExample)") }
@@ -249,7 +259,7 @@ extension ConfigurationReader {
             if let setting = fields.optional("name"), !backend.name.isEmpty,
                 backends.contains(where: { $0.backend.name == backend.name })
             {
-                report.add(setting, "another backend is called \"\(backend.name)\"; names must differ")
+                report.add(setting, "another backend is named \"\(backend.name)\"; names must be unique")
             }
             if fields.optional("servers") == nil, fields.optional("discover") == nil {
                 let example = "servers: [{ id: \"api_1\", address: \"10.0.0.21:8080\" }]"
@@ -263,22 +273,24 @@ extension ConfigurationReader {
                 if backend.sendProxy != nil {
                     report.add(
                         setting,
-                        "shares connections among clients; leave out http2 or sendProxy, which names one client")
+                        "HTTP/2 shares connections between clients, but a PROXY header names one client; remove http2 or sendProxy"
+                    )
                 }
                 if backend.settings.reuse == .never {
-                    report.add(setting, "shares connections among clients; leave out http2 or reuse: \"never\"")
+                    report.add(setting, "HTTP/2 shares connections between clients; remove http2 or reuse: \"never\"")
                 }
             }
             if let place = fields.optional("check")?.member("tls") {
                 backend.checkTLS = Form.checkTLS.read?(place, &self) ?? .automatic
-                if backend.check.kind == .icmp { report.add(place, "an icmp check speaks no TLS") }
+                if backend.check.kind == .icmp { report.add(place, "an icmp check can't use TLS") }
             }
             if backend.tls == nil, [.automatic, .never].contains(backend.checkTLS),
                 let setting = fields.optional("servers"),
                 let named = backend.servers.first(where: { $0.tlsName != nil })
             {
                 report.add(
-                    setting, "\"\(named.id)\" has a tls.name, and this backend speaks no TLS; add tls: true to it")
+                    setting,
+                    "\"\(named.id)\" has a tls.name, but the backend doesn't use TLS; add tls: true to the backend")
             }
             backend.stickCookie = stickCookie(fields.optional("stickCookie"), hasKey: hasKey, hashOn: backend.hashOn)
             backends.append(FileBackend(backend: backend, addresses: servers.map(\.setting)))
@@ -296,7 +308,7 @@ extension ConfigurationReader {
         for element in elements {
             guard let (server, fields) = object(element, Configuration.Server.keyTable) else { continue }
             if let setting = fields.optional("id"), !server.id.isEmpty, !ids.insert(server.id).inserted {
-                report.add(setting, "another server of this backend has the id \"\(server.id)\"; ids must differ")
+                report.add(setting, "another server of this backend has the id \"\(server.id)\"; ids must be unique")
             }
             guard let setting = fields.optional("address"), server.place != .address(.unspecified) else { continue }
             if !places.insert(server.place.description).inserted {
@@ -312,12 +324,12 @@ extension ConfigurationReader {
 }
 
 extension Configuration.Backend {
-    /// What the data plane is told.
-    /// - Parameter standard: the file's.
+    /// The settings for the data plane.
+    /// - Parameter standard: the top-level timeouts.
     func proxySettings(_ standard: Configuration.Timeouts, stickKeys: [StickKey]) -> BackendSettings {
         var settings = self.settings
         settings.timeouts = standard.settings(with: timeouts)
-        // A checked configuration with such a cookie has keys.
+        // A validated configuration with a sticky cookie always has keys.
         if let stickCookie, !stickKeys.isEmpty {
             settings.stickCookie = stickCookie.settings(keys: stickKeys)
         }

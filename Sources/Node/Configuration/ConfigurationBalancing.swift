@@ -1,20 +1,20 @@
-// ConfigurationBalancing: how a backend's server is chosen for a request, beyond the name of the method.
+// ConfigurationBalancing: the options of the balancing algorithms: `hashOn`, `hashBound` and `slowStart`.
 
 import Gossip
 import Proxy
 
 extension Configuration.Backend {
-    /// What other balancers call them.
+    /// Advice for the algorithm names of haproxy and nginx.
     static let otherBalances = [
         "source": "write balance: \"hash\", hashOn: \"source\"",
         "ip_hash": "write balance: \"hash\", hashOn: \"source\"",
         "uri": "write balance: \"hash\", hashOn: \"uri\"", "least_conn": "write \"leastconn\"",
     ]
 
-    /// Why this key says nothing; nil: it does.
+    /// The error for a hash option on a backend that doesn't hash; nil if it does.
     static func needsHash(_ backend: Self, _ key: String) -> String? {
         backend.balance == .hash
-            ? nil : "means nothing without balance: \"hash\"; add that, or leave \(key) out"
+            ? nil : "requires balance: \"hash\"; add that, or remove \(key)"
     }
 }
 
@@ -27,7 +27,7 @@ extension Form where Value == HashOn {
 }
 
 extension Form where Value == Int {
-    /// 0: none.
+    /// 0 means no bound.
     static var hashBound: Form {
         Form("PERCENT | \"none\"", digested: { .number($0) }) { setting, reader in
             setting.value.content == .string("none") ? 0 : setting.percent(101...10_000, or: "none", &reader.report)
@@ -45,7 +45,7 @@ extension Form where Value == Int {
 extension ConfigurationReader {
     fileprivate mutating func hashOn(_ setting: Setting) -> HashOn? {
         let expected = "\"source\", \"uri\", \"header:NAME\" or \"cookie:NAME\""
-        guard let text = setting.string("what a request's server is chosen by: \(expected)", &report) else {
+        guard let text = setting.string("a hash key: \(expected)", &report) else {
             return nil
         }
         switch text {
@@ -55,34 +55,34 @@ extension ConfigurationReader {
         }
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2, ["header", "cookie"].contains(parts[0]) else {
-            report.add(setting, "\(setting.shown) isn't part of a request; write \(expected)")
+            report.add(setting, "\(setting.shown) isn't a valid hash key; write \(expected)")
             return nil
         }
         guard let name = token(parts[1]) else {
             report.add(
                 setting,
-                "\(setting.shown) names no \(parts[0] == "header" ? "header" : "cookie"): a name has 1 to "
+                "\(setting.shown) has an invalid \(parts[0] == "header" ? "header" : "cookie") name: a name has 1 to "
                     + "\(Configuration.tokenBytesMax) letters, digits or any of !#$%&'*+-.^_`|~")
             return nil
         }
         return parts[0] == "header" ? .header(name) : .cookie(name)
     }
 
-    /// A TCP frontend sees no request and no response, so there is nothing to choose by but the client's address.
+    /// A TCP frontend doesn't see requests or responses, so it can only hash the client's address.
     mutating func checkBalancing(_ backend: Configuration.Backend, isTCP: Bool, at setting: Setting) {
         guard isTCP else { return }
         if backend.balance == .hash, backend.hashOn != .source {
             report.add(
                 setting,
                 "the frontend's mode is \"tcp\", and hashOn: \"\(backend.hashOn)\" of backend "
-                    + "\"\(backend.name)\" needs requests to look into; use hashOn: \"source\", or a backend of its own"
+                    + "\"\(backend.name)\" needs HTTP; use hashOn: \"source\", or a separate backend"
             )
         }
         if let cookie = backend.stickCookie {
             report.add(
                 setting,
                 "the frontend's mode is \"tcp\", and stickCookie: \"\(cookie.name)\" of backend \"\(backend.name)\" needs "
-                    + "responses to set a cookie in; use balance: \"hash\" in its place, or a backend of its own")
+                    + "HTTP; use balance: \"hash\" instead, or a separate backend")
         }
     }
 }
@@ -91,7 +91,7 @@ extension Configuration {
     static let tokenBytesMax = 64
 }
 
-/// A field's or cookie's name (RFC 9110, 5.6.2); nil for something else.
+/// Returns `text` if it is a valid header or cookie name (RFC 9110, 5.6.2); otherwise nil.
 package func token(_ text: Substring) -> String? {
     let marks = "!#$%&'*+-.^_`|~".utf8
     let isToken = text.utf8.allSatisfy { byte in

@@ -1,4 +1,4 @@
-// ConfigurationCertificates: files with certificates and authorities (`certificates`), and folders of them.
+// ConfigurationCertificates: loads certificates (`certificates`) and CAs from files and directories.
 
 package import Proxy
 import NodeBase
@@ -7,7 +7,7 @@ extension Configuration {
     package struct CertificateFile: Sendable, Equatable {
         package var file = ""
         var keyFile: String?
-        /// In place of a file.
+        /// The names to order through ACME, instead of a file.
         var names: [String] = []
         var order: OrderedSite?
 
@@ -15,31 +15,35 @@ extension Configuration {
         package var paths: [String] { [file] + (keyFile.map { [$0] } ?? []) }
 
         static let keyTable = KeyTable(
-            "certificates[]", "Certificates of sites. Clients get the one for the name that they ask for.",
+            "certificates[]",
+            "A TLS certificate. Each client gets the certificate for the name that it requests (SNI).",
             CertificateFile()
         ) {
             Key(
                 "file", \.file, .file,
                 """
-                A PEM file with the certificate, those of its issuers, and the key unless `keyFile` has it. Or a folder with such files
-                (`shop.pem`, the key in it or in `shop.key`), or with folders as certbot has them.
+                A PEM file with the certificate, its chain and, unless `keyFile` is set, its private key. Or a directory
+                of such files (`shop.pem`, with the key inside or in `shop.key`), or of certbot's subdirectories.
                 """)
-            Key("keyFile", optional: \.keyFile, .file, "A PEM file with the key.")
+            Key("keyFile", optional: \.keyFile, .file, "A PEM file with the private key, if `file` doesn't contain it.")
             Key(
                 "names", \.names, .certificateNames,
-                "With `acme`, in place of a file: the host names of a certificate that the cluster orders."
-            ).unless { $0.file.isEmpty ? nil : "stand in the certificate's file; leave names or file out" }
+                "The host names of a certificate to order. Use it with `acme`, instead of `file`."
+            ).unless {
+                $0.file.isEmpty
+                    ? nil : "can't be combined with file, whose certificate has its own names; remove names or file"
+            }
             Key(
                 "acme", optional: \.order, .acme,
                 """
-                The leader orders the certificate, renews it, and shares it with all nodes. The authority writes to `email` if something
-                is wrong.
+                Orders the certificate automatically. The leader orders and renews it, and replicates it to all nodes.
+                `email` is the contact address for the CA.
                 """
-            ).unless { $0.file.isEmpty ? nil : "orders a certificate, and there is a file; leave one of them out" }
+            ).unless { $0.file.isEmpty ? nil : "can't be combined with file; remove acme or file" }
         }
     }
 
-    /// Every certificate that clients may meet, each once.
+    /// All certificates that clients may get, without duplicates.
     package var servedCertificates: [TLSCertificate] {
         var seen: Set<String> = []
         let all = agreedCertificates + certificates + frontends.flatMap { $0.settings.tls?.certificates ?? [] }
@@ -93,13 +97,13 @@ extension ConfigurationReader {
             let found = CertificateFolder.entries(entry.file, names) { Disk.names(in: $0) ?? [] }
             if found.isEmpty {
                 report.add(
-                    place, "the folder \(entry.file) has no certificates: files that end with .pem, .crt or .cer")
+                    place, "the directory \(entry.file) has no certificates (.pem, .crt or .cer files)")
             }
             return found.compactMap { certificate($0, at: place) }
         }
     }
 
-    /// One that the cluster gets by itself.
+    /// Records a certificate that the cluster orders through ACME.
     private mutating func order(_ entry: Configuration.CertificateFile, _ fields: Fields) {
         guard let place = fields.optional("names"), fields.optional("acme") != nil else {
             let missing = fields.optional("acme") != nil ? "names" : fields.optional("names") != nil ? "acme" : "file"
@@ -107,30 +111,29 @@ extension ConfigurationReader {
                 "names": "the host names: names: [\"shop.example.com\"]",
                 "acme": "acme: true, or acme: { email: \"…\" }",
                 "file":
-                    "its file: file: \"site.pem\"; or have the cluster order one: names: [\"shop.example.com\"], acme: true",
+                    "a certificate file: file: \"site.pem\"; or order one automatically: names: [\"shop.example.com\"], acme: true",
             ]
             return fields.reportMissing(missing, example[missing] ?? "", &report)
         }
         guard var site = entry.order, !entry.names.isEmpty else { return }
         site.names = entry.names
         let isDouble = Set(site.names).count < site.names.count
-        if isDouble { return report.add(place, "has a name twice") }
+        if isDouble { return report.add(place, "lists a name twice") }
         let double = site.names.first { name in
             name.firstIndex(of: ".").map { !name.hasPrefix("*") && site.names.contains("*\(name[$0...])") } ?? false
         }
         if let double {
             report.warn(
                 place,
-                "\(double) is one of the names below the one with `*`: Let's Encrypt refuses both in one order; leave it out"
+                "\(double) is already covered by the wildcard, and Let's Encrypt rejects an order with both; remove it"
             )
         }
-        // A frontend may name one that the file has for all.
+        // A frontend may repeat a top-level entry.
         if !orderedSites.contains(where: { $0.names == site.names }) { orderedSites.append(site) }
     }
 
-    /// - Parameters:
-    ///   - setting: which names it, for messages.
-    ///   - isServer: it is shown to clients, and not to servers.
+    /// Loads a certificate, and reports errors at `setting`.
+    /// - Parameter isServer: false for a client certificate that is presented to servers.
     mutating func certificate(
         _ entry: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
     ) -> TLSCertificate? {
@@ -148,11 +151,11 @@ extension ConfigurationReader {
     }
 }
 
-/// Which files of a folder are certificates, and where their keys are. Pure.
+/// Finds the certificates in a directory and pairs them with their keys. Does no I/O itself.
 package enum CertificateFolder {
     /// - Parameters:
-    ///   - names: what the folder holds.
-    ///   - list: what a folder in it holds; nothing for a file.
+    ///   - names: the directory's entries.
+    ///   - list: returns the entries of a subdirectory; empty for a file.
     package static func entries(
         _ folder: String, _ names: [String], list: (String) -> [String]
     ) -> [Configuration.CertificateFile] {
@@ -168,7 +171,7 @@ package enum CertificateFolder {
         }
     }
 
-    /// With both kinds of key for the same names, as haproxy has them: `shop.pem.rsa`, `shop.pem.ecdsa`.
+    /// Includes haproxy's suffixes for RSA and ECDSA certificates with the same names.
     private static let endings = [".pem", ".crt", ".cer", ".pem.rsa", ".pem.ecdsa"]
 
     private static func certbot(_ path: String, _ names: [String]) -> Configuration.CertificateFile? {

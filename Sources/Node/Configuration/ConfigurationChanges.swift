@@ -1,4 +1,5 @@
-// ConfigurationChanges: what differs between two configurations, in one line for the event log, and what of it a running node takes over.
+// ConfigurationChanges: summarizes the differences between two configurations for the event log, and merges a reloaded
+// configuration into the running one.
 
 extension Configuration {
     /// Such as `frontend admin added; backend api: servers +api_3, check; timeouts`.
@@ -6,7 +7,7 @@ extension Configuration {
         var parts = Self.parts("frontend", frontends, after.frontends, name: \.name, differences: Frontend.differences)
         parts += Self.parts("backend", backends, after.backends, name: \.name, differences: Backend.differences)
         parts += Self.changes(from: vips, to: after.vips)
-        // The rest of the sections have their names; what needs no agreement among nodes has no digest.
+        // The other sections are listed by name. Per-node settings have no digest, so they are compared directly.
         let told: Set<Section> = [.frontends, .backends, .vip]
         for (index, section) in Section.allCases.enumerated() where !told.contains(section) {
             if sectionDigests[index] != after.sectionDigests[index] { parts.append(section.rawValue) }
@@ -16,12 +17,12 @@ extension Configuration {
         if (status.token, status.user) != (after.status.token, after.status.user)
             || status.password != after.status.password
         {
-            parts.append("status: who may ask")
+            parts.append("status: credentials")
         }
         let gone = Set(servedCertificates.flatMap(\.names)).subtracting(after.servedCertificates.flatMap(\.names))
-        if !gone.isEmpty { parts.append("no certificate any more for \(gone.sorted().listed(atMost: 10))") }
+        if !gone.isEmpty { parts.append("certificates removed for \(gone.sorted().listed(atMost: 10))") }
         if let problem = after.source.certificateProblem {
-            parts.append("certificates that are no longer good aren't used, and the former ones stay: \(problem)")
+            parts.append("new certificates were rejected, and the previous ones stay in use: \(problem)")
         }
         return parts.isEmpty ? "nothing has changed for this node" : parts.joined(separator: "; ")
     }
@@ -57,7 +58,7 @@ extension Configuration.Frontend {
 }
 
 extension Configuration.Backend {
-    /// A line that names thousands is read by nobody.
+    /// Keeps the line readable when thousands of servers change.
     private static let serversShownMax = 32
 
     fileprivate static func differences(_ before: Self, _ after: Self) -> [String] {
@@ -70,7 +71,7 @@ extension Configuration.Backend {
         }
     }
 
-    /// `+api_3 -api_1 api_2`: one came, one went, one is another.
+    /// `+api_3 -api_1 api_2`: added, removed, changed.
     private static func servers(_ before: Self, _ after: Self) -> String {
         let old = Dictionary(before.servers.map { ($0.id, $0) }) { first, _ in first }
         let staying = Set(after.servers.map(\.id))
@@ -78,36 +79,36 @@ extension Configuration.Backend {
             old[server.id].map { $0 == server ? nil : server.id } ?? "+\(server.id)"
         }
         servers += before.servers.filter { !staying.contains($0.id) }.map { "-\($0.id)" }
-        if servers.isEmpty { return "in another order" }
+        if servers.isEmpty { return "reordered" }
         let rest = servers.count > serversShownMax ? " and \(servers.count - serversShownMax) more" : ""
         return servers.prefix(serversShownMax).joined(separator: " ") + rest
     }
 }
 
 extension Configuration {
-    /// Whether gossip can go on with that file's keys.
+    /// Whether `fresh` has different gossip keys that the running node can switch to.
     package func takesKeys(of fresh: Configuration) -> Bool {
         let keys = fresh.gossip.keys
-        // A running node has places for members that aren't there.
+        // A running node has empty slots for absent members.
         return keys != gossip.keys && (!keys.isEmpty || nodes.count { !$0.id.isEmpty } == 1)
     }
 
-    /// What a process that runs by this one makes of a changed file.
-    /// - Parameter connectionsMax: what `limits.connections` can grow to.
+    /// The configuration that a node running this one uses after it reloads `fresh`.
+    /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
     package func after(_ fresh: Configuration, connectionsMax: Int) -> Configuration {
         var after = self
         after.takeOver(fresh, connectionsMax: connectionsMax)
         after.keepCertificates(of: self)
-        // Cookies are made with them, too.
+        // Sticky cookies are derived from the gossip keys too.
         if takesKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }
         return after
     }
 
-    /// Members and VIPs are the cluster's: no file changes them by itself.
+    /// Keeps the members and VIPs in use. They are replicated state, which a file alone doesn't change.
     package mutating func keepAgreed(of used: Configuration) { (nodes, vips) = (used.nodes, used.vips) }
 
-    /// Becomes `fresh`, but for what a process has for life: the keys that are `afterRestart`.
-    /// - Parameter connectionsMax: what `limits.connections` can grow to.
+    /// Becomes `fresh`, except for the keys marked `afterRestart`.
+    /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
     package mutating func takeOver(_ fresh: Configuration, connectionsMax: Int) {
         var taken = fresh
         Self.keyTable.keep(self, in: &taken)
@@ -119,14 +120,14 @@ extension Configuration {
         self = taken
     }
 
-    /// What of `fresh` this configuration, which took it over as far as that goes, doesn't have, as paths in the file.
+    /// The paths of the changes in `fresh` that need a restart. Call it on the result of `takeOver`.
     package func whatNeedsRestart(comparedTo fresh: Configuration) -> [String] {
         let hasFewer = limits.connectionsMax < fresh.limits.connectionsMax
         return Self.keyTable.waiting(self, fresh)
             + (hasFewer ? ["limits.connections (above \(limits.connectionsMax))"] : [])
     }
 
-    /// Those that the paths belong to: `limits` for `limits.buffer`.
+    /// The sections that the paths belong to: `limits` for `limits.buffer`.
     package static func sections(named paths: [String]) -> [Section] {
         paths.compactMap { Section(rawValue: String($0.prefix { $0 != "[" && $0 != "." && $0 != " " })) }
     }

@@ -1,10 +1,10 @@
-// ConfigurationChecks: how a backend's servers are checked: `backends[].check`.
+// ConfigurationChecks: health checks (`backends[].check`).
 
 import Proxy
 import NodeBase
 
 extension ProbeSettings {
-    /// What an HTTP check asks for.
+    /// The settings of an HTTP check.
     fileprivate var http: HTTPCheck {
         get { if case .http(let check) = kind { check } else { HTTPCheck(path: "/") } }
         set { if case .http = kind { kind = .http(newValue) } }
@@ -13,22 +13,22 @@ extension ProbeSettings {
     private static let needsHTTP: @Sendable (ProbeSettings) -> String? = {
         switch $0.kind {
         case .http: nil
-        case .tcp: "belongs to a check of type \"http\"; a tcp check only opens a connection"
-        case .icmp: "belongs to a check of type \"http\"; an icmp check only sends an echo"
-        case .service(let check): "belongs to a check of type \"http\", not \"\(check.service.rawValue)\""
+        case .tcp: "applies only to checks of type \"http\"; a tcp check only opens a connection"
+        case .icmp: "applies only to checks of type \"http\"; an icmp check only sends a ping"
+        case .service(let check): "applies only to checks of type \"http\", not \"\(check.service.rawValue)\""
         }
     }
 
-    /// What a check in another protocol says and expects.
+    /// The settings of a check in a protocol other than HTTP.
     fileprivate var service: ServiceCheck {
         get { if case .service(let check) = kind { check } else { ServiceCheck(.text) } }
         set {
-            // A tcp check that has something to say is such a one, too.
+            // A tcp check with `send` or `receive` becomes a service check too.
             if case .service = kind { kind = .service(newValue) } else if kind == .tcp { kind = .service(newValue) }
         }
     }
 
-    /// For keys that only some of those checks have.
+    /// Rejects a key unless the check has one of these types.
     private static func needs(_ services: ServiceCheck.Service...) -> @Sendable (ProbeSettings) -> String? {
         {
             let own: ServiceCheck.Service? =
@@ -39,41 +39,41 @@ extension ProbeSettings {
                 }
             if let own, services.contains(own) { return nil }
             let types = services.map { "\"\($0.rawValue)\"" }.joined(separator: " or ")
-            return "belongs to a check of type \(types)"
+            return "applies only to checks of type \(types)"
         }
     }
 
     static let keyTable = KeyTable(
-        "backends[].check", "How servers are checked. Every node checks, and the majority decides.",
+        "backends[].check", "The health check. Every node checks every server, and the majority decides.",
         ProbeSettings(kind: .http(HTTPCheck(path: "/")))
     ) {
         Key(
             "type", \.kind, .checkType,
             """
-            `http` sends a request, `tcp` opens a connection, `icmp` pings; `postgresql`, `mysql`, `redis`, `smtp` and `grpc` ask such a
-            server in its own protocol.
+            `http` sends a request, `tcp` opens a connection and `icmp` pings. `postgresql`, `mysql`, `redis`, `smtp`
+            and `grpc` check the server in its own protocol.
             """,
-            required: "what to check: type: \"http\" or \"tcp\"")
-        Key("method", \.http.method, .checkMethod, "For `http` checks, as are the next six keys.").unless(needsHTTP)
+            required: "the check type: type: \"http\" or \"tcp\"")
+        Key("method", \.http.method, .checkMethod, "For `http` checks: the request method.").unless(needsHTTP)
         Key(
             "path", \.http.path,
             Form("PATH", written: { "\"\($0)\"" }, digested: { .text($0) }, read: { $1.checkPath($0) }),
-            "The path to request."
+            "For `http` checks: the path to request."
         ).unless(needsHTTP)
         Key(
             "host", optional: \.http.host,
             Form("NAME", digested: { .text($0) }, read: { $1.visible($0, "a host name") }),
-            "The Host header. By default the server's name, or its address."
+            "For `http` checks: the Host header. By default the server's host name or address."
         ).unless(needsHTTP)
-        Key("expect", \.http.expect, .statuses, "Statuses that mean that the server is up.").unless(needsHTTP)
+        Key("expect", \.http.expect, .statuses, "For `http` checks: the status codes that pass.").unless(needsHTTP)
         Key(
             "expectBody", optional: \.http.expectBody,
             Form("TEXT", digested: { .text($0) }, read: { $1.bodyText($0) }),
-            "Text that the first 256 KiB of the body must contain."
+            "For `http` checks: text that the first 256KiB of the body must contain."
         ).unless(needsHTTP)
         Key(
             "sameContent", \.http.sameContent, .flag,
-            "The body must be the same as that of more than half of the servers."
+            "For `http` checks: the body must be identical to that of the majority of servers."
         ).unless(needsHTTP)
         Key(
             "headers", \.http.headers,
@@ -81,61 +81,65 @@ extension ProbeSettings {
             Form(
                 "{ NAME: TEXT … }", written: { $0.isEmpty ? "{}" : nil },
                 digested: { .named($0.map { ("header", $0.name) }) }, read: { $1.checkFields($0) }),
-            "More request headers, such as `Authorization`."
+            "For `http` checks: additional request headers, such as `Authorization`."
         ).unless(needsHTTP)
         Key(
             "send", optional: \.service.send, .checkText,
-            "For `tcp` checks: text that is sent first, such as `\"PING\\r\\n\"`."
+            "For `tcp` checks: text to send after connecting, such as `\"PING\\r\\n\"`."
         ).unless(needs(.text))
         Key(
             "receive", optional: \.service.receive, .checkText,
-            "For `tcp` checks: text that the server's answer must contain."
+            "For `tcp` checks: text that the server's response must contain."
         ).unless(needs(.text))
         Key(
             "user", optional: \.service.user, .checkText,
             """
-            Who the check is: for `postgresql` (`postgres`), for `mysql` a user without a password and without rights (`triad`), or for
-            `redis`.
+            The user name for `postgresql` (by default `postgres`), `mysql` (by default `triad`; it should have no
+            password and no privileges) or `redis` checks.
             """
         ).unless(needs(.postgresql, .mysql, .redis))
         Key(
             "database", optional: \.service.database, .checkText,
-            "For `postgresql`: the database to ask for (`postgres`)."
+            "For `postgresql` checks: the database to connect to. By default `postgres`."
         )
         .unless(needs(.postgresql))
         Key(
             "hello", optional: \.service.hello,
             Form("NAME", digested: { .text($0) }, read: { $1.visible($0, "a host name") }),
-            "For `smtp`: the name to greet with. By default the node's address."
+            "For `smtp` checks: the name to send in EHLO. By default the node's address."
         ).unless(needs(.smtp))
         Key(
             "passwordFile", optional: \.service.password,
             Form("PATH", files: .exposed, digested: { _ in .text("") }, read: { $1.checkPassword($0) }),
-            "For `redis`: a file with the password."
+            "For `redis` checks: a file with the password."
         ).unless(needs(.redis)).ownToNode
         Key(
             "role", \.service.role, .choice("role"),
-            "For `redis`: which servers count as up. By default `master`, so that a replica gets no writes."
+            "For `redis` checks: the replication role that passes. By default `master`, so that replicas get no writes."
         ).unless(needs(.redis)).defaultInMeaning
         Key(
             "service", optional: \.service.name, .checkText,
-            "For `grpc`: the service to ask about. By default the server as a whole."
+            "For `grpc` checks: the service whose health is queried. By default the whole server."
         ).unless(needs(.grpc))
-        Key("port", optional: \.port, .port, "Another port to check than the server's own.")
+        Key("port", optional: \.port, .port, "The port to check. By default the server's port.")
             .unless { $0.kind == .icmp ? "an icmp check has no port" : nil }
-        Key("address", optional: \.address, .host, "Another address to check than the server's own.")
+        Key("address", optional: \.address, .host, "The IP address to check. By default the server's address.")
         Key(
             "tls", elsewhere: "true | false | { … }",
             """
-            Whether the check speaks TLS, with the keys of `backends[].tls`. By default like the requests, and not where `port` or
-            `address` say another place.
+            Whether the check uses TLS. An object takes the keys of `backends[].tls`. By default the check uses the
+            backend's `tls`, or no TLS if `port` or `address` is set.
             """)
-        Key("interval", \.interval, .duration(.milliseconds(50)...spanMax), "The time between two checks.")
+        Key("interval", \.interval, .duration(.milliseconds(50)...spanMax), "The time between checks.")
         Key(
             "timeout", \.timeout, .duration(.milliseconds(10)...spanMax),
-            "The longest that a check may take, with its answer.")
-        Key("rise", \.rise, .number(1...100, "a count"), "Successes in a row before a server counts as up.")
-        Key("fall", \.fall, .number(1...100, "a count"), "Failures in a row before it counts as down.")
+            "The time limit for a whole check, including the response. At most `interval`.")
+        Key(
+            "rise", \.rise, .number(1...100, "a count"), "The number of consecutive successes that mark a server as up."
+        )
+        Key(
+            "fall", \.fall, .number(1...100, "a count"),
+            "The number of consecutive failures that mark a server as down.")
     }
 
     private static let spanMax = Duration.seconds(3600)
@@ -145,7 +149,7 @@ extension Form where Value == ProbeSettings.Kind {
     fileprivate static var checkType: Form {
         let others = [
             "https": "write type: \"http\" and tls: true",
-            "ping": "\"icmp\" sends an echo",
+            "ping": "write type: \"icmp\"",
         ]
         return Form(
             (["http", "icmp"] + ServiceCheck.Service.allCases.map(\.rawValue)).map { "\"\($0)\"" }.joined(
@@ -169,7 +173,7 @@ extension Form where Value == ProbeSettings.Kind {
             case "tcp": .tcp
             case "icmp": .icmp
             case let name? where name != "http": ServiceCheck.Service(rawValue: name).map { .service(ServiceCheck($0)) }
-            // Nothing that may belong to the type that was meant is reported.
+            // Treats an unknown type as http, so that the http keys cause no follow-up errors.
             default: .http(HTTPCheck(path: "/"))
             }
         }
@@ -177,11 +181,11 @@ extension Form where Value == ProbeSettings.Kind {
 }
 
 extension Form where Value == String {
-    /// Line ends and the like are part of it.
+    /// Text that may contain control characters such as line breaks.
     fileprivate static var checkText: Form {
         Form("TEXT", digested: { .text($0) }) { setting, reader in
             guard case .string(let text) = setting.value.content, 1...1_024 ~= text.utf8.count else {
-                reader.report.add(setting, "expected a text of at most 1024 bytes, found \(setting.shown)")
+                reader.report.add(setting, "expected a string of 1 to 1024 bytes, found \(setting.shown)")
                 return nil
             }
             return text
@@ -214,19 +218,19 @@ extension ConfigurationReader {
                 report.add(
                     timeout,
                     "\(Quantity.text(check.timeout)) is longer than the interval "
-                        + "(\(Quantity.text(check.interval))): a check must be over before the next begins")
+                        + "(\(Quantity.text(check.interval))): a check must finish before the next one starts")
             }
         } else {
             check.timeout = min(check.timeout, check.interval)
         }
         let http = check.http
         if http.method == "HEAD", let setting = fields.optional(http.sameContent ? "sameContent" : "expectBody") {
-            report.add(setting, "an answer to HEAD has no body; use method: \"GET\"")
+            report.add(setting, "a response to HEAD has no body; use method: \"GET\"")
         }
         return check
     }
 
-    /// The first line of a file.
+    /// Reads the password from the first line of a file.
     fileprivate mutating func checkPassword(_ setting: Setting) -> String? {
         guard let name = setting.string("the path of a file with the password", &report),
             let text = secretFile(setting, name, remedy: "write the password into it, on every node")
@@ -246,7 +250,7 @@ extension ConfigurationReader {
     private static let fieldsMax = 16
     private static let fieldBytesMax = 4_096
 
-    /// What a check sends beside its own fields. No message shows a value: it may be a secret.
+    /// Parses the additional request headers. Messages never show a value, which may be a secret.
     fileprivate mutating func checkFields(_ setting: Setting) -> [CheckField] {
         let example = "{ \"Authorization\": \"Basic …\" }"
         guard case .object(let members) = setting.value.content else {
@@ -258,39 +262,40 @@ extension ConfigurationReader {
         return members.compactMap { member in
             let field = Setting(value: member.value, path: "\(setting.path).\(member.key.printable)")
             guard let name = token(member.key[...]) else {
-                report.add(member.keyPosition, field.path, "can't name a header; write it as in \(example)")
+                report.add(member.keyPosition, field.path, "isn't a valid header name; write it as in \(example)")
                 return nil
             }
             let lower = name.lowercased()
             if HTTPCheck.ownFields.contains(lower) {
-                let remedy = lower == "host" ? "use check.host" : "leave it out"
+                let remedy = lower == "host" ? "use check.host" : "remove it"
                 report.add(member.keyPosition, field.path, "a check sets this header itself; \(remedy)")
             }
             if !names.insert(lower).inserted {
                 report.add(member.keyPosition, field.path, "appears twice; a check sends each header once")
             }
             guard case .string(let value) = member.value.content else {
-                report.add(field, "expected the header's text, found \(member.value.kind)")
+                report.add(field, "expected the header's value as a string, found \(member.value.kind)")
                 return nil
             }
             let isSendable = value.utf8.allSatisfy { (32...126).contains($0) || $0 == 9 } && value == value.trimmed
             if !isSendable || value.utf8.count > Self.fieldBytesMax {
                 report.add(
                     field,
-                    "may hold ASCII characters only, at most \(Self.fieldBytesMax), without line ends and without space "
-                        + "around them")
+                    "must be at most \(Self.fieldBytesMax) ASCII characters, without line breaks or leading or trailing "
+                        + "spaces")
             }
             return CheckField(name: name, value: value)
         }
     }
 
-    /// `200`, `"200-399"`, or a list of such.
+    /// Parses `200`, `"200-399"`, or a list of these.
     fileprivate mutating func statusRanges(_ setting: Setting) -> StatusRanges? {
         guard case .array = setting.value.content else { return statusRange(setting).map { StatusRanges([$0]) } }
         guard let elements = setting.elements("a list of HTTP statuses", &report) else { return nil }
         if elements.isEmpty || elements.count > Self.statusesMax {
             report.add(
-                setting, "holds \(elements.count) statuses; from 1 to \(Self.statusesMax), such as [200, \"300-399\"]")
+                setting, "has \(elements.count) statuses; expected 1 to \(Self.statusesMax), such as [200, \"300-399\"]"
+            )
             return nil
         }
         let ranges = elements.compactMap { statusRange($0) }
@@ -317,18 +322,18 @@ extension ConfigurationReader {
     }
 
     fileprivate mutating func bodyText(_ setting: Setting) -> String? {
-        guard let text = setting.string("text that the body must hold", &report) else { return nil }
+        guard let text = setting.string("text that the body must contain", &report) else { return nil }
         if text.utf8.count <= 1024 { return text }
-        report.add(setting, "is longer than 1024 bytes; the part of it that matters will do")
+        report.add(setting, "is longer than 1024 bytes; use a shorter part of the body")
         return nil
     }
 
-    /// What goes into a request head as it is: no space, no control character, nothing beyond ASCII.
+    /// Parses text that goes into a request head verbatim: visible ASCII without spaces.
     fileprivate mutating func visible(_ setting: Setting, _ expected: String) -> String? {
         guard let text = setting.string(expected, &report) else { return nil }
         if text.utf8.allSatisfy({ (33...126).contains($0) }), text.utf8.count <= 1024 { return text }
         report.add(
-            setting, "may hold only visible ASCII characters without spaces, at most 1024 (escape others as %XX)")
+            setting, "must be at most 1024 visible ASCII characters without spaces (escape others as %XX)")
         return nil
     }
 }

@@ -1,5 +1,4 @@
-// ConfigurationClients: lists of header fields of HTTP frontends: those that are hidden from clients, and those that the proxies in front
-// write.
+// ConfigurationClients: the header lists of HTTP frontends: `hideHeaders` and `trustedHeaders`.
 
 import Proxy
 
@@ -33,12 +32,12 @@ extension Form where Value == ProxyFields {
             [
                 ("X-Forwarded-For", .xFor), ("X-Forwarded-Proto", .xProto), ("X-Forwarded-Host", .xHost),
                 ("X-Forwarded-*", .others), ("Forwarded", .forwarded),
-            ], "the headers that the proxies in front write: [\"X-Forwarded-For\"]")
+            ], "the headers that the trusted proxies set: [\"X-Forwarded-For\"]")
     }
 }
 
 extension Form where Value: OptionSet, Value.RawValue == UInt8 {
-    /// A list of fields, each by its name.
+    /// A list of header names, parsed into an option set.
     fileprivate static func fields(_ known: [(name: String, field: Value)], _ what: String) -> Form {
         let names = known.map { "\"\($0.name)\"" }
         return Form(

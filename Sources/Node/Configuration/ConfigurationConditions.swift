@@ -1,8 +1,8 @@
-// ConfigurationConditions: which requests a rule is for (`frontends[].rules`): host, path, method, headers, query, client, scheme.
+// ConfigurationConditions: the conditions of `frontends[].rules`: host, path, method, headers, query, client, scheme.
 
 package import Proxy
 
-/// What has the keys of conditions.
+/// An object that has the condition keys.
 protocol Conditional: Sendable {
     var conditions: Configuration.Conditions { get set }
 }
@@ -15,11 +15,11 @@ extension Configuration.Conditions: Conditional {
 }
 
 extension Configuration {
-    /// All that is said must hold; of what is a list, one is enough.
+    /// All conditions must match. A list matches if any of its elements does.
     package struct Conditions: Sendable, Equatable {
-        /// Like those of routes.
+        /// Host patterns, as in routes.
         package var hosts: [String] = []
-        /// Beginnings, by whole segments.
+        /// Path prefixes, matched by whole segments.
         package var paths: [String] = []
         package var wholePaths: [String] = []
         package var pathEnds: [String] = []
@@ -34,7 +34,7 @@ extension Configuration {
 
         package enum Scheme: String, Sendable, CaseIterable { case http, https }
 
-        /// What a header or parameter may be; no texts: anything.
+        /// The accepted values of a header or query parameter. Empty `texts` accepts any value.
         package struct Choices: Sendable, Equatable {
             package var name: String
             package var texts: [String]
@@ -42,52 +42,53 @@ extension Configuration {
             package init(name: String, texts: [String]) { (self.name, self.texts) = (name, texts) }
         }
 
-        /// The keys of an object that says them, with others or alone.
+        /// The condition keys, shared by rules and their `unless` objects.
         static func keys<Owner: Conditional>() -> [Key<Owner>] {
             [
                 Key(
                     "host", \.conditions.hosts, .oneOrMore("NAME") { $1.routeHost($0) },
-                    "The host that clients ask for, or a list of hosts. `*.example.com` matches every name below example.com."
+                    "Matches the requested host. `*.example.com` matches all subdomains."
                 ),
                 Key(
                     "path", \.conditions.paths, .oneOrMore("PATH") { $1.rulePath($0) },
                     """
-                    The beginning of the path, or a list: `/v1` matches `/v1` and `/v1/users`, not `/v10`, which `/v1*` matches, too;
-                    `*login*` matches paths with this text anywhere.
+                    Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`. `/v1*`
+                    also matches `/v10`. `*login*` matches any path that contains `login`.
                     """),
                 Key(
                     "pathIs", \.conditions.wholePaths, .oneOrMore("PATH") { $1.routePath($0) },
-                    "The whole path, or a list."),
+                    "Matches the exact path."),
                 Key(
                     "pathEnds", \.conditions.pathEnds, .oneOrMore("TEXT") { $1.pathEnd($0) },
-                    "The end of the path, or a list: `[\".css\", \".js\"]`."),
+                    "Matches a path suffix, such as `[\".css\", \".js\"]`."),
                 Key(
                     "method", \.conditions.methods, .oneOrMore("METHOD") { $1.ruleMethod($0) },
-                    "The request's method, or a list."),
+                    "Matches the request method."),
                 Key(
                     "header", \.conditions.headers, .conditionHeaders,
                     """
-                    Header values, in any case: `{ "User-Agent": "*bot*" }`. `*` at an end stands for any text, a list for one of its
-                    values, `true` for any value.
+                    Matches header values, ignoring case: `{ "User-Agent": "*bot*" }`. `*` at either end is a wildcard.
+                    A list matches any of its values, and `true` matches any value.
                     """),
                 Key(
                     "query", \.conditions.parameters, .conditionParameters,
-                    "Parameters of the query: `{ debug: \"1\" }`, a list of values, or `true` for any value."),
-                Key("from", \.conditions.from, .clients, "Networks of clients."),
-                Key("notFrom", \.conditions.notFrom, .clients, "All clients but those of these networks."),
+                    "Matches query parameters: `{ debug: \"1\" }`. A list matches any of its values, and `true` matches any value."
+                ),
+                Key("from", \.conditions.from, .clients, "Matches clients in these networks."),
+                Key("notFrom", \.conditions.notFrom, .clients, "Matches clients outside these networks."),
                 Key(
                     "scheme", \.conditions.scheme, .scheme,
-                    "How the client came, here or to a trusted proxy in front."),
+                    "Matches the scheme that the client used to reach Triad or a trusted proxy in front of it."),
             ]
         }
 
         static let keyTable = KeyTable(
-            "frontends[].rules[].unless[]", "Requests that a rule isn't for, by the same keys.", Conditions()
+            "frontends[].rules[].unless[]", "Exceptions to a rule, with the same condition keys.", Conditions()
         ) { keys() }
 
         package var isEmpty: Bool { self == Conditions() }
 
-        /// What the data plane is told.
+        /// The conditions for the data plane.
         var settings: [RuleCondition] {
             var all: [RuleCondition] = []
             func add(_ part: RequestPart, _ patterns: [TextPattern]) {
@@ -105,7 +106,7 @@ extension Configuration {
             return all
         }
 
-        /// Groups of which none may hold.
+        /// Groups of conditions that exclude a request if any group matches.
         var exceptions: [[RuleCondition]] { notFrom.isEmpty ? [] : [[.source(notFrom)]] }
 
         private static func pathPattern(_ text: String) -> TextPattern {
@@ -129,14 +130,14 @@ extension Configuration {
 }
 
 extension Form where Value == [String] {
-    /// One text, or a list of them.
+    /// One string or a list of strings.
     fileprivate static func oneOrMore(
         _ what: String, _ read: @escaping @Sendable (Setting, inout ConfigurationReader) -> String?
     ) -> Form {
         Form("\(what) | [ \(what)… ]", digested: { .list($0) }) { setting, reader in
             guard case .array = setting.value.content else { return read(setting, &reader).map { [$0] } }
             guard let elements = setting.elements("a list", &reader.report) else { return nil }
-            if elements.isEmpty { reader.report.add(setting, "is empty, so no request would fit; leave it out") }
+            if elements.isEmpty { reader.report.add(setting, "is empty, so no request would match; remove it") }
             return elements.compactMap { read($0, &reader) }
         }
     }
@@ -165,7 +166,7 @@ extension Form where Value == [Configuration.Conditions.Choices] {
                 let value = Setting(value: member.value, path: "\(setting.path).\(member.key.printable)")
                 guard let name = name(member.key) else {
                     reader.report.add(
-                        member.keyPosition, value.path, "can't be a name there; write it as in \(example)")
+                        member.keyPosition, value.path, "isn't a valid name; write it as in \(example)")
                     return nil
                 }
                 return reader.choices(value).map { .init(name: name, texts: $0) }
@@ -188,28 +189,28 @@ extension Form where Value == Configuration.Conditions.Scheme? {
 }
 
 extension ConfigurationReader {
-    /// `true`, a text or a list of texts.
+    /// Parses `true`, a string or a list of strings.
     fileprivate mutating func choices(_ setting: Setting) -> [String]? {
         if case .boolean(true) = setting.value.content { return [] }
         guard case .array = setting.value.content else { return choice(setting).map { $0 == "*" ? [] : [$0] } }
-        guard let elements = setting.elements("a list of texts", &report) else { return nil }
-        if elements.isEmpty { report.add(setting, "is empty, so no request would fit; write true for any value") }
+        guard let elements = setting.elements("a list of strings", &report) else { return nil }
+        if elements.isEmpty { report.add(setting, "is empty, so no request would match; write true for any value") }
         return elements.compactMap { choice($0) }
     }
 
     private mutating func choice(_ setting: Setting) -> String? {
-        guard let text = setting.string("a text, or true for any value", &report) else { return nil }
+        guard let text = setting.string("a string, or true for any value", &report) else { return nil }
         return isShort(setting, text) ? text : nil
     }
 
-    /// Whether a text fits into rules; says so if not.
+    /// Whether the text is short enough for a rule. Reports an error if not.
     mutating func isShort(_ setting: Setting, _ text: String) -> Bool {
         if text.utf8.count <= RequestRule.textBytesMax { return true }
         report.add(setting, "is longer than \(RequestRule.textBytesMax) bytes")
         return false
     }
 
-    /// As in routes, or with a star behind it or around it.
+    /// Parses a route's path prefix, or the wildcard forms `/prefix*` and `*part*`.
     fileprivate mutating func rulePath(_ setting: Setting) -> String? {
         if case .string(let text) = setting.value.content, text.hasPrefix("*"), text.hasSuffix("*"), text.utf8.count > 2
         {
@@ -224,19 +225,19 @@ extension ConfigurationReader {
         return routePath(setting)
     }
 
-    /// Part of a decoded path.
+    /// Whether the text can be part of a decoded path.
     private static func isPathText(_ text: Substring) -> Bool {
         !text.contains("?") && text.utf8.allSatisfy { $0 > 32 && $0 != 127 }
     }
 
     fileprivate mutating func pathEnd(_ setting: Setting) -> String? {
-        guard let text = setting.string("the end of a path, such as \".css\"", &report) else { return nil }
+        guard let text = setting.string("a path suffix, such as \".css\"", &report) else { return nil }
         if text.hasPrefix("*") {
-            report.add(setting, "fits paths that end so anyway; write \"\(text.drop { $0 == "*" })\"")
+            report.add(setting, "is a suffix and needs no wildcard; write \"\(text.drop { $0 == "*" })\"")
             return nil
         }
         guard Self.isPathText(text[...]) else {
-            report.add(setting, "\(setting.shown) isn't the end of a path: write it decoded, without a query or spaces")
+            report.add(setting, "\(setting.shown) isn't a path suffix: write it decoded, without a query or spaces")
             return nil
         }
         return isShort(setting, text) ? text : nil
@@ -245,7 +246,7 @@ extension ConfigurationReader {
     fileprivate mutating func ruleMethod(_ setting: Setting) -> String? {
         guard let text = setting.string("a method, such as \"POST\"", &report) else { return nil }
         if token(text[...]) != nil, text == text.uppercased() { return text }
-        report.add(setting, "\(setting.shown) isn't a method; write it in capitals, such as \"POST\"")
+        report.add(setting, "\(setting.shown) isn't a method; write it in upper case, such as \"POST\"")
         return nil
     }
 }

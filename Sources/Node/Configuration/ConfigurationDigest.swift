@@ -1,28 +1,27 @@
-// ConfigurationDigest: what tells whether two nodes read the same file, and if not, in which sections it differs.
+// ConfigurationDigest: the digests that show whether two nodes have the same configuration, and which sections differ.
 //
-// Each section is written as bytes, and SHA-256 makes a short number of them. Secrets never go in, nor what belongs to one
-// machine. The bytes of a file may not change from version to version, or nodes of two versions would see a difference
-// where there is none. So the keys of the first versions are written in the order that they had there, and a key that came
-// later only where it doesn't have its default.
+// Each section is serialized and hashed with SHA-256, without secrets and per-machine values. The serialization must be
+// stable across versions, or nodes of different versions would report false differences. So the original keys keep
+// their order, and a newer key is written only if its value isn't the default.
 
 import Gossip
 import Proxy
 
-/// What of a value goes into a digest.
+/// A value as it is encoded in a digest.
 enum DigestValue {
     case number(Int)
     case flag(Bool)
     case text(String)
     case optional(String?)
     case list([String])
-    /// Of an object, or of what has a form of its own.
+    /// An object, or a value with a custom encoding.
     case bytes([UInt8])
 
     static func span(_ span: Duration) -> DigestValue { .number(Int(max(0, span.nanoseconds))) }
 
     static func numbers(_ numbers: [Int]) -> DigestValue { composed { for number in numbers { $0.varint(number) } } }
 
-    /// Values with names that the file gives them.
+    /// Name-value pairs whose names come from the configuration.
     static func named(_ values: [(String, String)]) -> DigestValue {
         composed { for value in values { $0.added(value.0, value.1) } }
     }
@@ -33,12 +32,12 @@ enum DigestValue {
         return .bytes(writer.bytes)
     }
 
-    /// Those of objects one after the other.
+    /// The concatenated encodings of several objects.
     static func objects<Owner>(_ table: KeyTable<Owner>, _ objects: [Owner]) -> DigestValue {
         composed { for object in objects { $0.digest(table.digested(object)) } }
     }
 
-    /// The same in one word.
+    /// The value as one string.
     var word: String {
         switch self {
         case .number(let number): String(number)
@@ -57,11 +56,11 @@ struct DigestEntry<Owner: Sendable>: Sendable {
     let rule: Rule
 
     enum Rule: Sendable {
-        /// Its value alone.
+        /// Writes the value without a name.
         case always
-        /// The same, but nothing where the key can't stand.
+        /// Writes the value without a name, unless the key isn't allowed in this object.
         case whereItMayStand
-        /// With its name, and nothing of it where it has its default.
+        /// Writes the name and the value, unless the value is the default.
         case unlessDefault
     }
 
@@ -79,8 +78,8 @@ struct DigestEntry<Owner: Sendable>: Sendable {
     }
 }
 
-/// The keys that have a place in the digests of earlier versions, by their object's path. A new key isn't added here.
-/// `+` stands before one that is written like a new key, `?` before one that is written only where it may stand.
+/// The order of keys in the digests of older versions, by object path. Never add a new key here. The prefix `+` selects
+/// `unlessDefault`, and `?` selects `whereItMayStand`.
 private enum DigestOrder {
     static let byPath = [
         "nodes[]": "id address priority gossipPort statusPort interface",
@@ -176,8 +175,8 @@ extension Configuration {
         SHA256.digest(bytes).prefix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// A node that reloaded runs by the new file, but for the sections in which something waits for a restart: others must
-    /// see that these differ. Its VIPs are proposed at once, whatever becomes of their fencing.
+    /// Takes the digests of a reloaded file. Sections that await a restart keep their old digest, so that other nodes
+    /// see the difference. The VIPs count as changed at once, even if their fencing awaits a restart.
     package mutating func adoptDigests(of fresh: Configuration, without waiting: [Section]) {
         for (index, section) in Section.allCases.enumerated() {
             if !waiting.contains(section) {
@@ -190,7 +189,7 @@ extension Configuration {
     }
 
     private mutating func setWholeDigest() {
-        // Earlier versions know nothing of sections that came later: an empty one of those doesn't count.
+        // Older versions don't know the `acme` section, so an empty one is omitted.
         let isEmptyACME = sectionDigests.last == Self.digest(ofSection: [])
         let bytes = sectionDigests.dropLast(isEmptyACME ? 1 : 0).flatMap { (word: UInt32) -> [UInt8] in
             [24, 16, 8, 0].map { (shift: UInt32) in UInt8(truncatingIfNeeded: word >> shift) }
@@ -198,8 +197,8 @@ extension Configuration {
         digest = SHA256.digest(bytes).prefix(8).hexadecimal()
     }
 
-    /// The sections in which another node's file differs, by what it told; empty when it told nothing yet. A node of
-    /// another version may know fewer or more sections than this one: those both know are compared.
+    /// The sections that differ from another node's digests; empty if it hasn't sent any. If that node's version has
+    /// more or fewer sections, only the common ones are compared.
     package func sectionsDiffering(from other: [UInt32]) -> [Section] {
         zip(Section.allCases, zip(sectionDigests, other)).filter { $0.1.0 != $0.1.1 }.map(\.0)
     }

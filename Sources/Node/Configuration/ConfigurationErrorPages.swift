@@ -1,4 +1,4 @@
-// The pages that clients get in place of triad's own errors: files beside the configuration, the same on every node.
+// ConfigurationErrorPages: loads the custom error pages (`errorPages`), which must be the same on every node.
 
 import Glibc
 import Gossip
@@ -15,7 +15,7 @@ extension Form where Value == [ErrorPage] {
                         writer.varint(page.status)
                         writer.string(page.contentType)
                         writer.varint(page.body.count)
-                        // Pages are files beside this one: nodes must have the same.
+                        // Includes the content, because all nodes must have the same pages.
                         writer.raw(SHA256.digest(page.body))
                     }
                 }
@@ -37,19 +37,21 @@ extension ConfigurationReader {
         guard let name = setting.string("the path of a page, such as \"\(status).html\"", &report) else { return nil }
         let path = resolve(name)
         let bytesMax = bufferBytes - ProxyLimits.errorPageRoom
-        let room = "what fits one buffer (limits.buffer) with \(ProxyLimits.errorPageRoom) bytes for the head"
+        let room = "the size of limits.buffer minus \(ProxyLimits.errorPageRoom) bytes for the headers"
         do {
             let saved = try disk.read(path, limit: bytesMax)
             let text = (try? SavedText.decode(saved)).map { Array($0.utf8) }
             switch SavedPage(text ?? saved, named: name) {
             case .headAlone:
                 report.add(
-                    setting, "\(path) has the head of a response, and no empty line after it; add one, then the page")
+                    setting,
+                    "\(path) starts with HTTP headers but has no empty line after them; add one, followed by the page")
             case .unknown:
-                report.add(setting, "\(setting.shown) must end in .html, .json or .txt, which says what it is")
+                report.add(
+                    setting, "\(setting.shown) must end in .html, .json or .txt, which determines its content type")
             case .page(let type, let body):
                 if text == nil {
-                    report.warn(setting, "\(path) is not UTF-8 text, and clients are told that it is; save it as UTF-8")
+                    report.warn(setting, "\(path) is not UTF-8 text, but is served as UTF-8; save it as UTF-8")
                 }
                 if body.count <= bytesMax { return ErrorPage(status: status, contentType: type, body: body) }
                 report.add(setting, "\(path) is larger than \(bytesMax) bytes in UTF-8, \(room)")
@@ -57,7 +59,7 @@ extension ConfigurationReader {
         } catch  where error.code == EFBIG {
             report.add(setting, "\(path) is larger than \(bytesMax) bytes, \(room)")
         } catch {
-            let remedy = error.readingRemedy ?? "write the page there, on every node"
+            let remedy = error.readingRemedy ?? "create the page on every node"
             report.add(setting, "can't read \(path): \(error.reason); \(remedy)")
         }
         return nil

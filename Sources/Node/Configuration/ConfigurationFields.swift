@@ -1,27 +1,27 @@
-// ConfigurationFields: reading one value of a configuration, and saying what is wrong with it.
+// ConfigurationFields: parses single configuration values and reports their errors.
 //
-// Every function returns nil when the value isn't what it must be, after adding the problem to the report: the
-// caller puts a default in its place and goes on, so that one run finds everything.
+// For an invalid value, each function adds the error to the report and returns nil. The caller continues with a
+// default, so that one run finds all errors.
 
 import Gossip
 import Proxy
 import NodeBase
 
-/// What was found wrong so far, and what is only to be thought about.
+/// The errors and warnings found so far.
 struct ConfigurationReport {
-    /// A file may hold a mistake in each line; who mends the first hundred has learned from them.
+    /// A file can have an error on every line, and the first hundred are enough to act on.
     static let shownMax = 100
 
     let file: String
-    /// How many there are. `problems` has the first of them.
+    /// The total number of errors. `problems` holds the first `shownMax`.
     private(set) var count = 0
-    /// In the order of the file, those without a place last.
+    /// In file order; errors without a position come last.
     private(set) var problems: [ConfigurationProblem] = []
     private(set) var warnings: [ConfigurationProblem] = []
 
     init(file: String) { self.file = file }
 
-    /// - Parameter text: made only if it is among those that are shown.
+    /// - Parameter text: evaluated only if the error will be shown.
     mutating func add(_ position: JSON5.Position?, _ path: @autoclosure () -> String, _ text: @autoclosure () -> String)
     {
         count += 1
@@ -35,7 +35,7 @@ struct ConfigurationReport {
         add(setting.value.position, setting.path, text())
     }
 
-    /// Something that is valid, and likely not what was meant.
+    /// Reports a value that is valid but probably a mistake.
     mutating func warn(_ setting: Setting, _ text: @autoclosure () -> String) {
         warn(setting.value.position, setting.path, text())
     }
@@ -60,7 +60,7 @@ struct ConfigurationReport {
     }
 }
 
-/// A value and what it is called: `backends[0].name`.
+/// A value and its path, such as `backends[0].name`.
 struct Setting {
     let value: JSON5
     let path: String
@@ -101,7 +101,9 @@ struct Setting {
         guard let text = string("\(what), such as \"web-1\"", &report) else { return nil }
         if Limits.isName(text) { return text }
         report.add(
-            self, "\(shown) can't name \(what): use 1 to \(Limits.nameBytesMax) letters, digits, \"-\", \"_\" or \".\"")
+            self,
+            "\(shown) isn't a valid name for \(what): use 1 to \(Limits.nameBytesMax) letters, digits, \"-\", \"_\" or \".\""
+        )
         return nil
     }
 
@@ -158,7 +160,7 @@ struct Setting {
         if range.contains(span) { return span }
         report.add(
             self,
-            "\(shown) is out of range; from \"\(Quantity.text(range.lowerBound))\" to "
+            "\(shown) is out of range; use \"\(Quantity.text(range.lowerBound))\" to "
                 + "\"\(Quantity.text(range.upperBound))\"")
         return nil
     }
@@ -182,13 +184,13 @@ struct Setting {
         if range.contains(size) { return size }
         report.add(
             self,
-            "\(shown) is out of range; from \"\(Quantity.text(bytes: range.lowerBound))\" to "
+            "\(shown) is out of range; use \"\(Quantity.text(bytes: range.lowerBound))\" to "
                 + "\"\(Quantity.text(bytes: range.upperBound))\"")
         return nil
     }
 
-    /// A part as people write it: `20%`.
-    /// - Parameter word: what may stand in its place, for the message.
+    /// Parses a percentage such as `20%`.
+    /// - Parameter word: a keyword that is also accepted, for the error message.
     func percent(_ range: ClosedRange<Int>, or word: String? = nil, _ report: inout ConfigurationReport) -> Int? {
         if case .string(let text) = value.content, text.hasSuffix("%"), let number = Int(text.dropLast()),
             range.contains(number)
@@ -214,8 +216,8 @@ struct Setting {
     }
 
     /// - Parameters:
-    ///   - later: words that only a later version knows.
-    ///   - instead: what does that which other words stand for, where the nearest word does something else.
+    ///   - later: words that this version doesn't support yet.
+    ///   - instead: advice for particular wrong words, where the closest valid word would mislead.
     func word(
         of known: [String], later: [String] = [], instead: [String: String] = [:], _ what: String,
         _ report: inout ConfigurationReport
@@ -229,16 +231,16 @@ struct Setting {
         if let advice = instead[text.lowercased()] {
             report.add(self, "there is no \(what) \(shown): \(advice)")
         } else if later.contains(text) {
-            report.add(self, "this version doesn't have \(what) \(shown); it has \(list)")
+            report.add(self, "\(what) \(shown) isn't supported by this version; use \(list)")
         } else if let near = Nearest.match(text, in: known) {
-            report.add(self, "unknown \(what) \(shown); did you mean \"\(near)\"? This version has \(list)")
+            report.add(self, "unknown \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
         } else {
-            report.add(self, "unknown \(what) \(shown); this version has \(list)")
+            report.add(self, "unknown \(what) \(shown); expected \(list)")
         }
         return nil
     }
 
-    /// What an object has under this key; nil for anything else.
+    /// The object's member with this key; nil if it is missing or the value isn't an object.
     func member(_ key: String) -> Setting? {
         guard case .object(let members) = value.content, let member = members.first(where: { $0.key == key }) else {
             return nil

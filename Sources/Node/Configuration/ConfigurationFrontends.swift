@@ -1,31 +1,32 @@
-// ConfigurationFrontends: the ports that clients connect to: `frontends`. Most of a frontend is what the data plane does for it.
+// ConfigurationFrontends: the ports that clients connect to (`frontends`). Most keys map directly to the data plane's
+// settings.
 
 package import Proxy
 import NodeBase
 
 extension Configuration {
-    /// What the data plane's settings have, it has, too.
+    /// A listening port. The members of `FrontendSettings` can be read directly on it.
     @dynamicMemberLookup
     package struct Frontend: Sendable, Equatable {
-        /// Complete once the file is read, but for what `proxySettings(_:)` adds.
+        /// Complete after parsing, except for the values that `proxySettings(_:)` adds.
         package var settings = FrontendSettings(name: "", address: .unspecified, backend: 0)
         /// The one IP address to bind; nil: every address of this machine.
         package var address: String?
         package var port: UInt16 = 0
-        /// Its number changes with the file's order.
+        /// Identifies the default backend across reloads, since its index depends on the order in the file.
         package var backendName = ""
-        /// Which requests go to another backend, in the order in which they are asked. Only for `http`.
+        /// Routes to other backends, in matching order.
         package var routes: [Route] = []
-        /// What is done with which requests. Only for `http`.
+        /// For `http` only.
         package var requestRules: [RequestRule] = []
-        /// What each client may do; nil: as it likes.
+        /// Limits per client; nil is unlimited.
         var perSource: PerSource?
         var timeouts: OwnTimeouts = [:]
-        /// nil: clients speak clear text.
+        /// nil without TLS.
         package var tlsOptions: TLSOptions?
-        /// nil: over TLS only.
+        /// nil offers HTTP/2 over TLS only.
         var http2: Bool?
-        /// Requests are sent on to the same address over HTTPS.
+        /// Redirects requests to the same URL over HTTPS.
         package var redirects = false
 
         package subscript<Value>(dynamicMember path: KeyPath<FrontendSettings, Value>) -> Value {
@@ -37,91 +38,93 @@ extension Configuration {
 
         private static let otherModes = ["https", "tls", "ssl"].reduce(into: [:]) {
             $0[$1] =
-                "write mode: \"http\", tls: true, and certificates: [{ file: \"site.pem\" }] for the whole file; "
-                + "mode: \"tcp\" passes TLS on to servers that end it"
+                "write mode: \"http\", tls: true, and a top-level certificates: [{ file: \"site.pem\" }]; "
+                + "mode: \"tcp\" passes TLS through to servers that terminate it"
         }
 
-        /// For what looks into requests and responses.
+        /// Rejects keys that need HTTP parsing on a TCP frontend.
         private static let needsHTTP: @Sendable (Frontend) -> String? = {
             $0.mode == .http
-                ? nil : "belongs to a frontend of mode \"http\"; mode \"tcp\" doesn't look into what it forwards"
+                ? nil : "requires mode \"http\"; mode \"tcp\" doesn't inspect the traffic"
         }
 
         static let keyTable = KeyTable("frontends[]", "A port that clients connect to.", Frontend()) {
             Key(
-                "name", \.settings.name, .name("a frontend"), "The frontend's name in status and log.",
+                "name", \.settings.name, .name("a frontend"), "The name of the frontend in the status and in logs.",
                 required: "a name for this frontend: name: \"http\"")
             Key(
                 "address", optional: \.address, .listenAddress,
-                "The only address to listen on. By default every address of the machine.")
-            Key("port", \.port, .port, "The TCP port.", required: "the port to listen on: port: 80")
+                "The IP address to listen on. By default all addresses of the machine.")
+            Key("port", \.port, .port, "The TCP port to listen on.", required: "the port to listen on: port: 80")
             Key(
                 "mode", \.settings.mode, .choice("mode", instead: otherModes),
-                "`http` balances requests, `tcp` connections.")
+                "`http` balances requests (layer 7). `tcp` balances connections (layer 4).")
             Key(
                 "backend", \.backendName, Form("NAME", digested: { .text($0) }),
-                "The backend for all other requests. Needed unless `redirect` or a rule answers them.")
+                "The default backend, for traffic that no route or rule sends elsewhere. Required unless `redirect` or a rule handles all requests."
+            )
             Key(
                 "routes", \.routes, Form("[ ROUTE… ]", digested: { Route.digested($0) }),
-                "Which requests go to another backend, for `tcp` which connections. The first route that matches counts."
+                "Selects a backend by host and path or, in mode `tcp`, by SNI. The first matching route wins."
             )
             Key(
                 "rules", \.requestRules,
                 Form("[ RULE… ]", digested: { .objects(RequestRule.keyTable, $0) }),
-                "What is done with which requests: redirections, answers, backends, paths and headers."
+                "Rules that redirect, deny, authenticate or route requests, or rewrite their paths and headers."
             ).unless(needsHTTP)
             Key(
                 "requestId", \.settings.namesRequests, .flag,
-                "Gives requests without an `X-Request-Id` one, for the logs of servers and triad."
+                "Adds an `X-Request-Id` header to requests that have none, to correlate the logs of Triad and the servers."
             ).unless(needsHTTP)
             Key(
                 "acceptProxy", \.settings.acceptProxy, .proxies,
-                "Networks whose connections must begin with a PROXY header (version 1 or 2).")
+                "Networks whose connections must start with a PROXY protocol header (version 1 or 2).")
             Key(
-                "perSource", optionalObject: \.perSource, PerSource.keyTable, "Limits for each client address.",
+                "perSource", optionalObject: \.perSource, PerSource.keyTable,
+                "Rate limits and connection limits per client address.",
                 read: { $1.perSource($0) })
             Key(
                 "maxConnections", optional: \.settings.connectionsMax, .limit,
-                "Client connections per node; more of them wait. By default no limit."
+                "The maximum number of client connections per node. Further clients wait in the kernel's queue. By default unlimited."
             ) { .number($0 ?? 0) }
             Key(
                 "forwarded", \.settings.forwarded, .choice("value of forwarded"),
-                "The request headers that tell servers about the client."
+                "The headers that pass the client's address, scheme and host to servers: `X-Forwarded-*`, `Forwarded` (RFC 7239), both or none."
             ).unless(needsHTTP)
             Key(
                 "trustedProxies", \.settings.trustedProxies,
                 .networks("the networks of the proxies in front: trustedProxies: [\"10.0.0.0/8\"]"),
-                "Networks of HTTP proxies in front of triad whose X-Forwarded headers are believed."
+                "Networks of HTTP proxies in front of Triad whose forwarding headers are trusted."
             ).unless(needsHTTP)
             Key(
                 "trustedHeaders", optional: \.settings.proxyFields, .proxyHeaders,
-                "The headers about clients that these proxies write themselves. Others come from their clients, and aren't believed."
+                "The forwarding headers that `trustedProxies` set themselves. Other forwarding headers aren't trusted. By default the address header, `X-Forwarded-Proto`, and `X-Forwarded-Host` if `Host` is an address or has no dot."
             ).unless(needsHTTP)
-            Key("hideHeaders", \.settings.hides, .hiddenHeaders, "Response headers that are removed.")
+            Key("hideHeaders", \.settings.hides, .hiddenHeaders, "Headers to remove from responses.")
                 .unless(needsHTTP)
             Key(
                 "errorPages", \.settings.errorPages, .errorPages,
-                "Your own error pages by status: `.html`, `.json` or `.txt` files."
+                "Custom pages (`.html`, `.json` or `.txt` files) for the errors that Triad generates, by status: \(ErrorPage.statuses.map(String.init).joined(separator: ", "))."
             ).unless(needsHTTP)
             Key(
                 "clientScheme", \.settings.isClientSecure, .words("http", "https", "scheme"),
-                "`https` when a proxy in front ends TLS and sends no header that says so."
+                "The scheme that clients use. Set `https` if a proxy in front terminates TLS without adding a forwarding header."
             ).unless(needsHTTP)
             Key(
                 "tls", optional: \.tlsOptions, .tls,
-                "Clients speak TLS (HTTPS), with the file's `certificates`. By default they speak clear text.")
+                "Terminates TLS (HTTPS), using the top-level `certificates`. Off by default.")
             Key(
                 "http2", optional: \.http2, .flag,
-                "HTTP/2 for clients that ask for it. By default over TLS only; `true` also allows it in clear text."
+                "Offers HTTP/2 to clients. By default only over TLS; `true` also allows it without TLS (h2c)."
             ).unless(needsHTTP)
             Key(
                 "redirect", \.redirects, .redirect,
-                "`\"https\"`: clients are sent to the same address over HTTPS (308)."
+                "Redirects requests to the same URL over HTTPS, with status 308."
             )
             .unless(needsHTTP)
             Key(
                 "timeouts", \.timeouts, .ownTimeouts(Timeouts.frontendKeyTable),
-                "Timeouts that differ from the file's `timeouts`.")
+                "Overrides the top-level `timeouts` for this frontend.")
         }
     }
 }
@@ -145,7 +148,7 @@ extension Form where Value == [Network] {
             let what = "the networks of the proxies that send a PROXY header: \(example)"
             if case .array(let values) = setting.value.content, values.isEmpty {
                 reader.report.add(
-                    setting, "is empty, so nobody's header would be read; leave it out, or name networks: \(example)")
+                    setting, "is empty, so no PROXY header would be accepted; remove it, or list networks: \(example)")
             }
             return reader.networks(setting, what)
         }
@@ -155,12 +158,12 @@ extension Form where Value == [Network] {
 extension ConfigurationReader {
     struct FileFrontend {
         var frontend: Configuration.Frontend
-        /// Of its port.
+        /// The `port` value, for error positions.
         var setting: Setting
     }
 
     static let frontendsExample =
-        "what clients connect to: frontends: [{ name: \"http\", port: 80, backend: \"api\" }]"
+        "the ports that clients connect to: frontends: [{ name: \"http\", port: 80, backend: \"api\" }]"
 
     mutating func frontends(_ setting: Setting?, backends: [FileBackend]) -> [FileFrontend] {
         guard let setting, let elements = setting.elements("a list of frontends", &report) else { return [] }
@@ -175,7 +178,7 @@ extension ConfigurationReader {
             if let setting = fields.optional("name"), !frontend.name.isEmpty,
                 frontends.contains(where: { $0.frontend.name == frontend.name })
             {
-                report.add(setting, "another frontend is called \"\(frontend.name)\"; names must differ")
+                report.add(setting, "another frontend is named \"\(frontend.name)\"; names must be unique")
             }
             if let setting = fields.optional("backend"), let index = backend(setting, backends) {
                 (frontend.settings.backend, frontend.backendName) = (index, backends[index].backend.name)
@@ -184,14 +187,16 @@ extension ConfigurationReader {
             frontend.requestRules = requestRules(fields.optional("rules"), backends)
             let isDecided = frontend.redirects || frontend.requestRules.contains { $0.isCommon && $0.isDecision }
             if fields.optional("backend") == nil, !isDecided {
-                fields.reportMissing("backend", "the name of the backend that answers: backend: \"api\"", &report)
+                fields.reportMissing("backend", "the name of the default backend: backend: \"api\"", &report)
             }
             if let setting = fields.optional("tls"), let options = frontend.tlsOptions {
                 let spoken = (frontend.http2 == false ? [] : ["h2"]) + ["http/1.1", "http/1.0"]
                 frontend.settings.tls = serverSettings(
                     options, speaks: frontend.mode == .tcp ? nil : spoken, at: setting)
                 frontend.settings.hstsSeconds = options.hsts.wholeSeconds
-                if frontend.redirects { report.add(setting, "is HTTPS already; leave tls or redirect out") }
+                if frontend.redirects {
+                    report.add(setting, "can't be combined with a redirect to HTTPS; remove tls or redirect")
+                }
             }
             frontend.settings.speaksClearHTTP2 = frontend.http2 == true && frontend.settings.tls == nil
             frontend.routes = routes(fields.optional("routes"), backends, isTCP: frontend.mode == .tcp)
@@ -210,16 +215,16 @@ extension ConfigurationReader {
         return frontends
     }
 
-    /// What a frontend that sees no requests can't keep to.
+    /// Rejects the nested keys that a TCP frontend can't honor.
     private mutating func checkTCP(_ frontend: Configuration.Frontend, _ fields: Fields) {
         if let rate = fields.optional("perSource")?.member("requestRate") {
-            report.add(rate, "needs requests to count; a frontend of mode \"tcp\" has connections only")
+            report.add(rate, "requires mode \"http\"; in mode \"tcp\", use connections or connectionRate")
         }
         let own = frontend.timeouts
         if let setting = fields.optional("timeouts"), own[.client] != nil || own[.keepAlive] != nil {
             report.add(
                 setting,
-                "client and keepAlive belong to a frontend of mode \"http\"; a TCP connection on which nothing moves ends "
+                "client and keepAlive require mode \"http\"; an idle TCP connection is closed "
                     + "after its backend's timeouts.tunnel")
         }
     }
@@ -230,17 +235,17 @@ extension ConfigurationReader {
         if let index = names.firstIndex(of: name) { return index }
         let known = names.filter { !$0.isEmpty }
         let advice = known.isEmpty ? "there are none" : Nearest.suggestion(name, in: known)
-        report.add(setting, "no backend is called \"\(name)\"; \(advice)")
+        report.add(setting, "no backend is named \"\(name)\"; \(advice)")
         return nil
     }
 }
 
 extension Configuration.Frontend {
-    /// What the data plane is told.
-    /// - Parameter standard: the file's.
-    /// - Parameter agreed: certificates that no file has.
+    /// The settings for the data plane.
+    /// - Parameter standard: the top-level timeouts.
+    /// - Parameter agreed: the certificates in the replicated state.
     func proxySettings(_ standard: Configuration.Timeouts, agreed: [TLSCertificate]) -> FrontendSettings? {
-        // `::` takes IPv4 as well. nil never happens for a checked configuration.
+        // `::` accepts IPv4 as well. The address of a validated configuration always parses.
         guard let address = SocketAddress(address: address ?? "::", port: port) else { return nil }
         var settings = self.settings
         settings.address = address

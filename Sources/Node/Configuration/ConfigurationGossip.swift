@@ -1,4 +1,4 @@
-// ConfigurationGossip: how the nodes talk to each other (`gossip`), and when a leader hands over by itself (`leadership`).
+// ConfigurationGossip: heartbeats and elections (`gossip`), and voluntary handover of leadership (`leadership`).
 
 import Proxy
 import NodeBase
@@ -18,49 +18,52 @@ extension Configuration {
 
         static let spanMax = Duration.seconds(60)
 
-        static let keyTable = KeyTable("gossip", "The nodes' messages to each other.", GossipSection()) {
-            Key("port", \.port, .port, "The UDP port.")
+        static let keyTable = KeyTable("gossip", "Heartbeats and leader election between nodes.", GossipSection()) {
+            Key("port", \.port, .port, "The UDP port for gossip.")
             Key(
                 "keyFile", \.keys, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
                 """
-                A file with one key per line, made by `triad keygen`. The first key signs; all of them are accepted. `TRIAD_GOSSIP_KEY`
-                overrides it.
+                A file with the cluster's shared keys, one per line, from `triad keygen`. The first key signs messages,
+                and all keys are accepted, which allows key rotation. `TRIAD_GOSSIP_KEY` overrides it.
                 """
             ).ownToNode.afterRestart
             Key(
                 "heartbeat", \.heartbeat, .duration(.milliseconds(5)...spanMax),
-                "The time between two heartbeats of the leader."
+                "The interval between the leader's heartbeats. At most half of `lease`."
             ).afterRestart
             Key(
                 "lease", \.lease, .duration(.milliseconds(20)...spanMax),
-                "How long the leader may own the VIP after a heartbeat that a majority answered."
+                "How long the leader may keep the VIP after a quorum acknowledged a heartbeat. At most three quarters of the shortest `electionTimeout`."
             ).afterRestart
             Key(
                 "electionTimeout", \.electionTimeout, .electionTimeout,
-                "A node that hears no leader asks for votes after a random time between these two."
+                "A node that gets no heartbeat starts an election after a random time in this range."
             ).afterRestart
         }
     }
 
-    /// When a leader gives up the lead although nothing forces it to (Gossip/DESIGN.md, "Who should lead").
+    /// When a leader hands over voluntarily (see Gossip/DESIGN.md).
     package struct LeadershipSection: Sendable, Equatable {
         /// How long a follower must have been strictly fitter.
         package var fitnessHold: Duration = .milliseconds(1500)
-        /// How long an equally fit node of higher priority must have been there.
+        /// How long an equally fit node with a higher priority must have been reachable.
         package var preemptHold: Duration = .seconds(10)
-        /// An address that a fit node reaches; nil: none is asked.
+        /// An address that a fit node can ping; nil disables the check.
         package var gateway: String?
 
-        static let keyTable = KeyTable("leadership", "When the leader hands over by itself.", LeadershipSection()) {
+        static let keyTable = KeyTable(
+            "leadership", "When the leader hands over to another node voluntarily.", LeadershipSection()
+        ) {
             Key(
                 "fitnessHold", \.fitnessHold, .duration(.milliseconds(200)...(.seconds(600))),
-                "How long another node must have been fitter than the leader.")
+                "How long another node must be healthier (fitter) than the leader before it takes over.")
             Key(
                 "preemptHold", \.preemptHold, .duration(.seconds(1)...(.seconds(3600))),
-                "How long a node with a higher priority must have been in touch.")
+                "How long a node with a higher `priority` must be reachable before it takes over (preemption).")
             Key(
                 "gateway", optional: \.gateway, .address,
-                "An address that every fit node can ping, such as the router's.")
+                "An IP address that each node pings to test its network, such as the router's. Nodes that reach it are preferred as leader."
+            )
         }
     }
 }
@@ -76,7 +79,7 @@ extension Form where Value == ClosedRange<Duration> {
 }
 
 extension ConfigurationReader {
-    /// All but the keys, which need to know the nodes.
+    /// Parses everything except the gossip keys, which depend on the number of nodes.
     mutating func gossip(_ setting: Setting) -> Configuration.GossipSection? {
         let before = report.count
         guard let (section, fields) = object(setting, Configuration.GossipSection.keyTable) else { return nil }
@@ -85,10 +88,10 @@ extension ConfigurationReader {
     }
 
     fileprivate mutating func electionTimeout(_ setting: Setting) -> ClosedRange<Duration>? {
-        let expected = "a list of the shortest and the longest: [\"200ms\", \"300ms\"]"
+        let expected = "a list of the minimum and the maximum: [\"200ms\", \"300ms\"]"
         guard let parts = setting.elements(expected, &report) else { return nil }
         guard parts.count == 2 else {
-            report.add(setting, "has \(parts.count) elements; expected \(expected)")
+            report.add(setting, "has \(parts.count) \(parts.count == 1 ? "element" : "elements"); expected \(expected)")
             return nil
         }
         let range = Duration.milliseconds(50)...Configuration.GossipSection.spanMax
@@ -98,24 +101,24 @@ extension ConfigurationReader {
         if shortest < longest { return shortest...longest }
         report.add(
             setting,
-            "the first (\(Quantity.text(shortest))) must be below the second (\(Quantity.text(longest))): "
+            "the minimum (\(Quantity.text(shortest))) must be below the maximum (\(Quantity.text(longest))): "
                 + "each candidate picks a random time between them, so that two rarely collide")
         return nil
     }
 
-    /// An address that answers wherever the network ends says nothing about it.
+    /// Rejects a gateway that would respond even when the network is broken.
     mutating func checkGateway(_ setting: Setting?, of configuration: Configuration, nodes: [FileNode]) {
         guard let setting, let host = configuration.leadership.gateway,
             let address = SocketAddress(address: host, port: 0)
         else { return }
-        let example = "; name one that only a working network reaches, such as the router: \"10.0.0.1\""
+        let example = "; use an address that tests the network, such as the router: \"10.0.0.1\""
         if address.isLoopback {
-            report.add(setting, "\(host) is a loopback address and always answers\(example)")
+            report.add(setting, "\(host) is a loopback address and always responds\(example)")
         } else if address.isIPv6, address.high >> 54 == 0xfe80 >> 6 {
             report.add(
-                setting, "\(host) is a link-local address, which means another machine on each interface\(example)")
+                setting, "\(host) is a link-local address, which is ambiguous between interfaces\(example)")
         } else if configuration.vips.contains(where: { $0.host == host }) {
-            report.add(setting, "\(host) is the VIP, which the leader itself answers for\(example)")
+            report.add(setting, "\(host) is the VIP, which the leader itself owns\(example)")
         } else if let node = nodes.first(where: { $0.entry.address == host }) {
             report.add(setting, "\(host) is node \(node.entry.id), which always reaches itself\(example)")
         }

@@ -1,24 +1,33 @@
-// ConfigurationLimits: the largest requests and the most connections that a node accepts (`limits`). The values are the data
-// plane's own.
+// ConfigurationLimits: limits on request sizes and connections (`limits`), parsed into the data plane's own type.
 
 import Proxy
 import NodeBase
 
 extension ProxyLimits {
     static let keyTable = KeyTable(
-        "limits", "The largest requests and the most connections that a node accepts.", ProxyLimits()
+        "limits", "Limits on request sizes, connections and retries.", ProxyLimits()
     ) {
         Key(
-            "requestHead", \.headBytesMax, .size(1024...(1 << 20)), "The largest request head; at most `buffer`.")
-        Key("headers", \.fieldsMax, .number(8...10_000, "a limit"), "Header lines in a request or response.")
+            "requestHead", \.headBytesMax, .size(1024...(1 << 20)),
+            "The maximum size of the request line and headers together. At most `buffer`.")
         Key(
-            "requestBody", \.requestBodyBytesMax, .requestBody, "The largest request body. By default no limit.")
-        Key("connections", \.connectionsMax, .number(1...1_000_000, "a limit"), "Client connections per worker.")
-        Key("retries", \.retriesMax, .number(0...7, "a limit"), "Other servers to try when a request fails.")
+            "headers", \.fieldsMax, .number(8...10_000, "a limit"),
+            "The maximum number of headers in a request or response.")
+        Key(
+            "requestBody", \.requestBodyBytesMax, .requestBody,
+            "The maximum size of a request body. Larger requests get 413. By default unlimited.")
+        Key(
+            "connections", \.connectionsMax, .number(1...1_000_000, "a limit"),
+            "The maximum number of client connections per worker thread.")
+        Key(
+            "retries", \.retriesMax, .number(0...7, "a limit"),
+            "The maximum number of retries on other servers for a failed request. `backends[].retries.max` overrides it."
+        )
         Key("buffer", \.bufferBytes, .size(4096...(1 << 20)), "The size of one I/O buffer.").afterRestart
         Key(
             "minimumRate", \.minimumRate, .size(0...(1 << 20)),
-            "Clients that send or read fewer bytes per second are cut off.")
+            "The minimum transfer rate of a client, in bytes per second. Slower clients are disconnected. `\"0B\"` disables the limit."
+        )
     }
 }
 
@@ -27,9 +36,11 @@ extension Form where Value == UInt64 {
         Form("SIZE", digested: { .optional($0 == .max ? nil : "\($0)") }) { setting, reader in
             guard let size = setting.bytes(0...(1 << 50), &reader.report) else { return nil }
             if size > 0 { return UInt64(size) }
-            // As with minimumRate.
+            // Zero disables the limit, as for minimumRate.
             reader.report.warn(
-                setting, "\(setting.shown) is no limit: bodies of any size pass; write the largest, or leave it out")
+                setting,
+                "\(setting.shown) disables the limit, so bodies of any size are accepted; set a maximum, or remove the key"
+            )
             return .max
         }
     }
@@ -41,7 +52,7 @@ extension ConfigurationReader {
         if limits.headBytesMax > limits.bufferBytes {
             report.add(
                 fields.optional("requestHead") ?? setting,
-                "a request's head (\(Quantity.text(bytes: limits.headBytesMax))) must fit one buffer "
+                "the request head (\(Quantity.text(bytes: limits.headBytesMax))) must fit one buffer "
                     + "(\(Quantity.text(bytes: limits.bufferBytes))); lower limits.requestHead or raise limits.buffer")
         }
         return limits

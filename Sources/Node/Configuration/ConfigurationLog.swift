@@ -7,13 +7,13 @@ extension Configuration {
     package struct LogSection: Sendable, Equatable {
         package var level: Level = .info
         package var format = Format.text
-        /// Who gets events besides stderr.
+        /// A syslog receiver that gets events in addition to stderr.
         package var receiver: SyslogReceiver?
         package var syslog = SyslogOptions()
         /// nil: requests aren't logged.
         package var access: AccessLogSettings?
 
-        /// Of the node's own log.
+        /// The format of the event log.
         package enum Format: String, Sendable, Equatable, CaseIterable { case text, json }
 
         package enum Level: String, Sendable, Equatable, CaseIterable, Comparable {
@@ -31,24 +31,27 @@ extension Configuration {
             }
         }
 
-        static let keyTable = KeyTable("log", "The node's log, on standard error.", LogSection()) {
-            Key("level", \.level, .choice("level"), "The least important events that are logged.")
-            Key("format", \.format, .choice("format"), "One line of text, or one JSON object, per event.")
+        static let keyTable = KeyTable("log", "The node's event log, which goes to standard error.", LogSection()) {
+            Key("level", \.level, .choice("level"), "The minimum severity of logged events.")
+            Key("format", \.format, .choice("format"), "Logs each event as a line of text or as a JSON object.")
             Key(
                 "to", optional: \.receiver, .syslogReceiver,
-                "Events go to standard error and to this syslog receiver: `\"syslog\"` is this machine's.")
-            Key("syslog", object: \.syslog, SyslogOptions.keyTable, "How syslog messages look, also those of `access`.")
+                "A syslog receiver that gets events in addition to standard error. `\"syslog\"` is the local syslog daemon."
+            )
+            Key(
+                "syslog", object: \.syslog, SyslogOptions.keyTable,
+                "The format of syslog messages, for events and for the access log.")
             Key("access", optionalObject: \.access, AccessLogSettings.keyTable, "The access log. Off by default.")
         }
     }
 }
 
 extension SyslogOptions {
-    static let keyTable = KeyTable("log.syslog", "How syslog messages look.", SyslogOptions()) {
+    static let keyTable = KeyTable("log.syslog", "The format of syslog messages.", SyslogOptions()) {
         Key(
             "format", \.format, .choice("format"),
-            "`rfc3164` for old receivers. This machine's gets that in any case.")
-        Key("facility", \.facility, .choice("facility"), "Their facility.")
+            "The syslog protocol. Use `rfc3164` for old receivers. The local syslog daemon always gets `rfc3164`.")
+        Key("facility", \.facility, .choice("facility"), "The syslog facility.")
     }
 }
 
@@ -93,8 +96,8 @@ extension ConfigurationReader {
         if let receiver = SyslogReceiver(text) { return receiver }
         report.add(
             setting,
-            "\(setting.shown) is no syslog receiver; write \"syslog\" for this machine's, \"syslog://10.0.0.5:514\" for one "
-                + "that takes UDP, or \"syslog+tcp://10.0.0.5:601\" for TCP, with its IP address")
+            "\(setting.shown) isn't a syslog receiver; write \"syslog\" for the local daemon, \"syslog://10.0.0.5:514\" "
+                + "for UDP or \"syslog+tcp://10.0.0.5:601\" for TCP, with an IP address")
         return nil
     }
 }
@@ -104,7 +107,8 @@ extension AccessLogSettings {
         "\"stderr\", \"stdout\", a syslog receiver or a file: to: \"/var/log/triad/access.log\""
 
     static let keyTable = KeyTable(
-        "log.access", "One line for each request (TCP: connection).", AccessLogSettings(target: .stderr)
+        "log.access", "The access log has one line per request, or per connection in mode `tcp`.",
+        AccessLogSettings(target: .stderr)
     ) {
         Key(
             "to", \.target,
@@ -118,9 +122,11 @@ extension AccessLogSettings {
                 case nil: nil
                 }
             },
-            "Where the lines go; to syslog as in `log.to`. After a log rotation, SIGUSR1 opens the file again.",
-            required: "where lines go, \(targetExample)")
-        Key("format", \.style, .choice("format"), "`haproxy`: the format of haproxy's `httplog` and `tcplog`.")
-        Key("query", \.keepsQuery, .flag, "Log the query part of URLs.")
+            "The destination: a standard stream, a file, or a syslog receiver as in `log.to`. SIGUSR1 reopens the file after log rotation.",
+            required: "the destination: \(targetExample)")
+        Key(
+            "format", \.style, .choice("format"), "The line format. `haproxy` matches haproxy's `httplog` and `tcplog`."
+        )
+        Key("query", \.keepsQuery, .flag, "Includes the query string in logged URLs.")
     }
 }

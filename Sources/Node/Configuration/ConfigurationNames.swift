@@ -1,20 +1,22 @@
-// ConfigurationNames: servers that the file names instead of giving their addresses: `servers[].address` and `backends[].discover`; and who
-// is asked for their names: `resolvers`.
+// ConfigurationNames: host names of servers (`servers[].address`, `backends[].discover`), and the DNS servers that
+// resolve them (`resolvers`).
 
 package import Proxy
 import NodeBase
 
 extension Configuration {
     package struct ResolversSection: Sendable, Equatable {
-        /// None: this machine's resolver.
+        /// Empty selects the system resolver.
         package var servers: [SocketAddress] = []
 
-        static let keyTable = KeyTable("resolvers", "Who is asked for the names of servers.", ResolversSection()) {
+        static let keyTable = KeyTable(
+            "resolvers", "DNS servers for resolving the host names of servers.", ResolversSection()
+        ) {
             Key(
                 "servers", \.servers, .nameServers,
                 """
-                Name servers, such as `["127.0.0.1:8600"]` for Consul; the port is 53 unless it is said. Each is asked if those before it give no
-                answer. By default names are looked up as the machine does it.
+                The DNS servers, such as `["127.0.0.1:8600"]` for Consul. The default port is 53. They are tried in
+                order until one responds. By default Triad uses the system resolver.
                 """)
         }
     }
@@ -42,14 +44,17 @@ extension Form where Value == [SocketAddress] {
 
 extension HostName {
     static let keyTable = KeyTable(
-        "backends[].discover", "Every address of a name becomes a server, called by its address.",
+        "backends[].discover",
+        "DNS service discovery. Each address of the name becomes a server, with an id made from the address.",
         HostName(name: "")
     ) {
         Key(
             "name", \.name, Form("NAME", digested: { .text($0) }, read: { $1.hostName($0) }),
-            "The name, such as `tasks.web`. Names are looked up again and again.",
+            "The DNS name, such as `tasks.web`. It is resolved periodically.",
             required: "the name to look up: name: \"tasks.web\"")
-        Key("port", optional: \.port, .port, "The servers' port. By default the name's SRV records say it.")
+        Key(
+            "port", optional: \.port, .port,
+            "The port of the servers. By default Triad looks up SRV records, which include ports.")
     }
 
     /// `api.internal:8080`; nil for something else.
@@ -62,7 +67,7 @@ extension HostName {
 
     fileprivate static func isName(_ text: Substring) -> Bool {
         let lower = text.lowercased().withoutFinalDot
-        // What has no letter is an address that is written wrongly.
+        // A name without a letter is a mistyped IP address.
         return !lower.hasPrefix("*") && Configuration.Route.isHost(lower) && lower.contains(where: \.isLetter)
     }
 }
@@ -100,7 +105,7 @@ extension ConfigurationReader {
     fileprivate mutating func hostName(_ setting: Setting) -> String? {
         guard let text = setting.string("a name to look up, such as \"tasks.web\"", &report) else { return nil }
         if HostName.isName(text[...]) { return text.lowercased() }
-        report.add(setting, "\(setting.shown) isn't a host's name; the port has a key of its own")
+        report.add(setting, "\(setting.shown) isn't a host name; a port belongs in the key port")
         return nil
     }
 }

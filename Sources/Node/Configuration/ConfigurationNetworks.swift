@@ -1,9 +1,9 @@
-// ConfigurationNetworks: lists of networks: who sends PROXY headers, whose word on clients counts, who is under no limit.
+// ConfigurationNetworks: parses lists of CIDR networks, as in `acceptProxy`, `trustedProxies` and `exemptSources`.
 
 import Proxy
 
 extension ConfigurationReader {
-    /// - Parameter what: which they are, with an example.
+    /// - Parameter what: the expected value with an example, for messages.
     mutating func networks(_ setting: Setting, _ what: String) -> [Network]? {
         guard let elements = setting.elements(what, &report) else { return nil }
         if elements.count > Bound.networks {
@@ -17,18 +17,18 @@ extension ConfigurationReader {
         guard let text = setting.string("a network, such as \"10.0.0.0/8\", or an address", &report) else { return nil }
         let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         guard let address = SocketAddress(address: String(parts[0]), port: 0) else {
-            report.add(setting, "\(setting.shown) is no network; write it as \"10.0.0.0/8\" or \"2001:db8::/32\"")
+            report.add(setting, "\(setting.shown) isn't a network; write it as \"10.0.0.0/8\" or \"2001:db8::/32\"")
             return nil
         }
         let longest = address.isIPv6 ? 128 : 32
         guard parts.count == 2 else {
             if address.high == 0, address.low == 0 {
                 report.warn(
-                    setting, "is nobody's address; \"\(address.host)/0\" is every address, if that is meant")
+                    setting, "matches no client; to match all addresses, write \"\(address.host)/0\"")
             } else if let network = address.likelyNetwork {
                 report.warn(
                     setting,
-                    "without a length it is this one address; write \"\(network)\" for a network, or "
+                    "has no prefix length, so it matches only one address; write \"\(network)\" for a network, or "
                         + "\"\(address.host)/\(longest)\" for the address")
             }
             return Network(address, prefix: longest)

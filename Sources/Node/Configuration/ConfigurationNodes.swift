@@ -12,29 +12,29 @@ extension Configuration {
         package var priority = 0
         package var gossipPort = GossipSection().port
         package var statusPort = StatusSection().port
-        /// What this machine calls the VIPs' interfaces, by what `vip.interface` calls them; those that are missing have the
-        /// same name.
+        /// Maps a `vip.interface` name to this machine's name for that interface. Unlisted interfaces have the same
+        /// name.
         package var interfaces: [String: String] = [:]
-        /// It counts for the majority, and never leads.
+        /// The node counts toward the quorum but never becomes leader.
         package var votesOnly = false
 
-        /// Where its peers send gossip; nil never happens for a checked configuration.
+        /// The address that peers send gossip to. Never nil in a validated configuration.
         package var gossipAddress: SocketAddress? { SocketAddress(address: address, port: gossipPort) }
 
-        /// What others have to know to reach it, as the cluster keeps it.
+        /// The node's address and ports, as stored in the replicated state.
         package var place: [UInt8] { Array("\(address) \(gossipPort) \(statusPort)".utf8) }
 
         init() {}
 
-        /// The same node where that one is.
+        /// This node with the address and ports of `other`.
         package func placed(like other: NodeEntry) -> NodeEntry {
             var node = self
             (node.address, node.gossipPort, node.statusPort) = (other.address, other.gossipPort, other.statusPort)
             return node
         }
 
-        /// A member that this file doesn't name.
-        /// - Parameter place: as above; what can't be read leads nowhere.
+        /// A member that the configuration file doesn't list.
+        /// - Parameter place: the format of the `place` property. If it is malformed, the address stays empty.
         package init(id: String, place: [UInt8]) {
             self.id = id
             let parts = String(decoding: place, as: UTF8.self).split(separator: " ")
@@ -42,30 +42,31 @@ extension Configuration {
             (address, gossipPort, statusPort) = (String(parts[0]), gossip, status)
         }
 
-        static let keyTable = KeyTable("nodes[]", "One machine of the cluster.", NodeEntry()) {
+        static let keyTable = KeyTable("nodes[]", "One node of the cluster.", NodeEntry()) {
             Key(
-                "id", \.id, .name("a node"), "The node's name, as in `triad run --node ID`.",
+                "id", \.id, .name("a node"), "The name of the node, as in `triad run --node ID`.",
                 required: "a name for this node: id: \"n1\"")
             Key(
-                "address", \.address, .address, "This machine's address, for gossip and status.",
+                "address", \.address, .address, "The node's own IP address, used for gossip and the status port.",
                 required: "this machine's address: address: \"10.0.0.11\"")
             Key(
                 "priority", \.priority, .number(0...1000, "a priority"),
-                "0 to 1000. A node with a higher priority becomes the leader when it is as fit as the present one.")
-            Key("gossipPort", \.gossipPort, .port, "This node's gossip port, if it isn't `gossip.port`.")
+                "The preference for leadership, from 0 to 1000. A node with a higher priority takes over if it is as healthy as the leader."
+            )
+            Key("gossipPort", \.gossipPort, .port, "Overrides `gossip.port` for this node.")
                 .defaultInMeaning
-            Key("statusPort", \.statusPort, .port, "This node's status port, if it isn't `status.port`.")
+            Key("statusPort", \.statusPort, .port, "Overrides `status.port` for this node.")
                 .defaultInMeaning
             Key(
                 "interface", \.interfaces,
                 Form("NAME | { NAME: NAME… }", digested: { .named($0.sorted { $0.key < $1.key }) }),
                 """
-                This machine's name for the VIP's interface, if it isn't `vip.interface`. With VIPs on several interfaces: this machine's
-                name for each.
+                Overrides `vip.interface` for this node. If the VIPs use several interfaces, give an object that maps
+                each of those names to this node's name for it.
                 """)
             Key(
                 "votesOnly", \.votesOnly, .flag,
-                "The node votes and never owns the VIP, such as a witness in another building.")
+                "Makes the node a witness: it counts toward the quorum but never becomes leader or owns the VIP.")
         }
     }
 }
@@ -74,7 +75,7 @@ extension ConfigurationReader {
     struct FileNode {
         var entry: Configuration.NodeEntry
         var setting: Setting
-        /// To be read when the VIPs are known.
+        /// Parsed later, once the VIPs are known.
         var interface: Setting?
 
         /// nil when the address was missing or wrong.

@@ -1,4 +1,4 @@
-// ConfigurationNotify: the command that is run when something happens: `notify`.
+// ConfigurationNotify: the command that runs on events (`notify`).
 
 import Gossip
 
@@ -11,7 +11,7 @@ extension Configuration {
         ]
         /// A command that takes longer is killed, with everything that it started.
         package var timeout: Duration = .seconds(10)
-        /// Until a command that failed is run again; nil: it isn't.
+        /// The delay before a failed command is retried; nil disables retries.
         package var retry: Duration?
 
         static let keyTable = KeyTable(
@@ -19,22 +19,25 @@ extension Configuration {
         ) {
             Key(
                 "command", \.command, .command,
-                "The program's absolute path and its arguments. No shell is used.", required: commandExample)
+                "The absolute path of the command, and its arguments. It runs without a shell.",
+                required: commandExample)
             Key(
                 "events", \.events, .events,
-                "Of `" + EventKind.allCases.map(\.rawValue).joined(separator: "`, `") + "`.")
+                "The events that run the command. Any of `"
+                    + EventKind.allCases.map(\.rawValue).joined(separator: "`, `") + "`.")
             Key(
                 "timeout", \.timeout, .duration(.milliseconds(100)...(.seconds(600))),
-                "A command that takes longer is killed, with everything that it started.")
+                "The time limit for the command. After it, the command and its child processes are killed.")
             Key(
                 "retry", optional: \.retry, .duration(.seconds(1)...(.seconds(600))),
                 """
-                A command that failed is run again after this time, until it succeeds or the event is over. By default it isn't.
+                Retries a failed command at this interval, until it succeeds or the event no longer applies. By default
+                there are no retries.
                 """)
         }
 
         fileprivate static let commandExample =
-            "the program and its arguments: command: [\"/usr/local/bin/on-event\"]"
+            "the command and its arguments: command: [\"/usr/local/bin/on-event\"]"
     }
 }
 
@@ -53,7 +56,8 @@ extension Form where Value == [EventKind] {
             let example = "a list of events, such as [\"vip-acquired\", \"vip-released\"]"
             guard let elements = setting.elements(example, &reader.report) else { return nil }
             if elements.isEmpty {
-                reader.report.add(setting, "is empty, so the command is never run; leave it out for the usual ones")
+                reader.report.add(
+                    setting, "is empty, so the command would never run; remove it to use the default events")
             }
             return elements.compactMap { $0.choice(EventKind.self, "event", &reader.report) }
         }
@@ -68,7 +72,7 @@ extension ConfigurationReader {
         let example = Configuration.NotifySection.commandExample
         guard let elements = setting.elements(example, &report) else { return nil }
         if elements.isEmpty || elements.count > Self.wordsMax {
-            report.add(setting, "holds \(elements.count) words; from 1 to \(Self.wordsMax): \(example)")
+            report.add(setting, "has \(elements.count) elements; expected 1 to \(Self.wordsMax): \(example)")
             return nil
         }
         var words: [String] = []
@@ -81,7 +85,10 @@ extension ConfigurationReader {
                 continue
             }
             if index == 0, !text.hasPrefix("/") {
-                report.add(element, "\(element.shown) must be an absolute path; no shell and no PATH is asked for it")
+                report.add(
+                    element,
+                    "\(element.shown) must be an absolute path, because the command runs without a shell or a PATH search"
+                )
             }
             words.append(text)
         }

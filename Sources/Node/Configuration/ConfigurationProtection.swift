@@ -1,10 +1,10 @@
-// ConfigurationProtection: what one client may do (`frontends[].perSource`).
+// ConfigurationProtection: rate limits and connection limits per client (`frontends[].perSource`).
 
 import Proxy
 import NodeBase
 
 extension Configuration {
-    /// So many events in a span, as in `"100/s"`. As many may come at once after a rest.
+    /// A rate such as `"100/s"`. After a pause, one period's events may arrive in a burst.
     struct Rate: Sendable, Equatable, CustomStringConvertible {
         var events: Int
         var unit: Unit
@@ -40,12 +40,12 @@ extension Configuration {
 
     /// Limits for each client address of a frontend.
     struct PerSource: Sendable, Equatable {
-        /// Open at one time.
+        /// Concurrent connections.
         var connections: Int?
         /// New connections.
         var connectionRate: Rate?
         var requestRate: Rate?
-        /// The bits of an IPv6 address that make a source.
+        /// The prefix length that identifies an IPv6 client.
         var prefixV6 = 64
         /// Clients under no limit.
         var exemptSources: [Network] = []
@@ -62,19 +62,23 @@ extension Configuration {
 
         static let keyTable = KeyTable(
             "frontends[].perSource",
-            "Limits for each client address, counted by each node. At least one of the first three keys is needed.",
+            "Rate limits and connection limits per client address, counted by each node. Set at least one of `connections`, `connectionRate` and `requestRate`.",
             PerSource()
         ) {
-            Key("connections", optional: \.connections, .limit, "Open connections; more are closed at once.")
-            Key("connectionRate", optional: \.connectionRate, .rate, "New connections; more are closed at once.")
-            Key("requestRate", optional: \.requestRate, .rate, "Requests; more are answered 429.")
+            Key(
+                "connections", optional: \.connections, .limit,
+                "The maximum number of open connections. Further connections are closed at once.")
+            Key(
+                "connectionRate", optional: \.connectionRate, .rate,
+                "The maximum rate of new connections. Further connections are closed at once.")
+            Key("requestRate", optional: \.requestRate, .rate, "The maximum request rate. Further requests get 429.")
             Key(
                 "prefixV6", \.prefixV6, .number(16...128, "a prefix"),
-                "IPv6 addresses with the same first N bits count as one client.")
+                "IPv6 addresses that share a prefix of this length count as one client.")
             Key(
                 "exemptSources", \.exemptSources,
-                .networks("networks that are under no limit: exemptSources: [\"10.0.0.0/8\"]"),
-                "Networks without these limits.")
+                .networks("the networks to exempt: exemptSources: [\"10.0.0.0/8\"]"),
+                "Networks that are exempt from these limits.")
         }
     }
 }
@@ -90,7 +94,7 @@ extension ConfigurationReader {
         guard let (limits, fields) = object(setting, Configuration.PerSource.keyTable) else { return nil }
         if ["connections", "connectionRate", "requestRate"].allSatisfy({ fields.optional($0) == nil }) {
             report.add(
-                setting, "limits nothing; add connections: 100, connectionRate: \"50/s\" or requestRate: \"100/s\"")
+                setting, "sets no limit; add connections: 100, connectionRate: \"50/s\" or requestRate: \"100/s\"")
         }
         return limits
     }
@@ -98,7 +102,7 @@ extension ConfigurationReader {
 
 extension Setting {
     fileprivate func rate(_ report: inout ConfigurationReport) -> Configuration.Rate? {
-        let example = "write how many in a second, minute or hour: \"100/s\", \"600/m\" or \"1000/h\""
+        let example = "write a count per second, minute or hour: \"100/s\", \"600/m\" or \"1000/h\""
         guard case .string(let text) = value.content, let rate = Configuration.Rate(text) else {
             let advice = Quantity.meantRate(value.content).map { "write \($0)" }
             report.add(

@@ -1,9 +1,9 @@
-// ConfigurationReader: from a file to a Configuration, or to everything that is wrong with it.
+// ConfigurationReader: parses a file into a Configuration, or into a list of its errors.
 //
-// Problems don't stop it: a value that is wrong is replaced by a default and the reading goes on, so that one run
-// shows all of them. Only a syntax error ends early. What a single value may be is said with its key (Key.swift), rules
-// between sections are in ConfigurationRules.swift.
-// It reads files and the environment, so it runs before the control thread starts or (SIGHUP) beside it.
+// An invalid value is replaced by its default and parsing continues, so that one run shows all errors. Only a syntax
+// error stops it early. Each key defines its valid values (Key.swift); ConfigurationRules.swift has the constraints
+// between sections. The reader does blocking I/O, so it runs before the control thread starts or, on SIGHUP, on another
+// thread.
 
 import Glibc
 import Gossip
@@ -14,17 +14,17 @@ package struct ConfigurationReader {
     let file: String
     let disk: Disk
     let environment: (String) -> String?
-    /// Where a file is that has another place for now.
+    /// Maps a file's path to the temporary location to read it from.
     package var place: (String) -> String = { $0 }
     var report: ConfigurationReport
     /// `limits.buffer`, known before the frontends are read.
     var bufferBytes = ProxyLimits().bufferBytes
-    /// Known before the frontends are read, too; whether some could not be used.
+    /// The top-level certificates, and whether any failed to load. Known before the frontends are read.
     var certificates: [TLSCertificate] = []
     var hasBadCertificates = false
-    /// Those that the cluster orders by itself.
+    /// The certificates that the cluster orders through ACME.
     var orderedSites: [OrderedSite] = []
-    /// Files with certificates and keys, and folders of them: a running node looks whether they change.
+    /// The certificate and key files and directories that a running node polls for changes.
     var watchedFiles: [FileState] = []
     var namedFiles: [NamedFile] = []
     var guardsFiles = true
@@ -73,7 +73,7 @@ package struct ConfigurationReader {
         guard let value = parsed.value else {
             let braced = JSON5.parse(Array("{\(text)\n}".utf8)).value?.content
             if case .object(let members) = braced, !members.isEmpty {
-                report.add(JSON5.Position(line: 1, column: 1), "", "the braces around all of it are missing: { … }")
+                report.add(JSON5.Position(line: 1, column: 1), "", "the outer braces are missing: { … }")
             } else if let format = ForeignFormat(text) {
                 report.add(JSON5.Position(line: 1, column: 1), "", format.advice)
             } else {
@@ -96,7 +96,7 @@ package struct ConfigurationReader {
             all: report.problems, more: report.count - report.problems.count, warnings: report.warnings)
     }
 
-    /// The table reads what stands for itself; the rest comes in the order in which one needs the other.
+    /// The key table parses the independent keys. The others are parsed here, in dependency order.
     private mutating func root(_ setting: Setting) -> Configuration? {
         guard let (found, fields) = object(setting, Configuration.keyTable) else { return nil }
         var configuration = found
@@ -174,7 +174,7 @@ extension Configuration {
     }
 
     /// The index of the node with this id.
-    /// - Throws: a sentence that says which there are.
+    /// - Throws: an error that lists the valid ids.
     package func requireIndex(of id: String) throws(ConfigurationProblem) -> Int {
         if let index = index(of: id) { return index }
         let ids = nodes.map(\.id)

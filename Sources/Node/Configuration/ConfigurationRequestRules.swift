@@ -1,5 +1,5 @@
-// ConfigurationRequestRules: what a frontend does with requests (`frontends[].rules`): redirections, answers, backends, and changes
-// of paths and headers. Which requests a rule is for stands in ConfigurationConditions.
+// ConfigurationRequestRules: the actions of `frontends[].rules`: redirects, fixed responses, backend selection, and
+// rewriting of paths and headers. The conditions are in ConfigurationConditions.swift.
 
 package import Proxy
 import NodeBase
@@ -43,72 +43,80 @@ extension Configuration {
         static let keyTable = KeyTable(
             "frontends[].rules[]",
             """
-            What is done with which requests. All conditions of a rule must hold; without any it is for every request. The first rule
-            that matches and has `answer`, `redirect` or `backend` decides who answers; headers are changed by every rule that matches.
+            A rule applies to requests that match all of its conditions, or to every request if it has none. A list
+            matches if any element does. The first matching rule with `answer`, `redirect` or `backend` handles the
+            request. Every matching rule applies its header changes.
             """,
             RequestRule()
         ) {
             Conditions.keys()
             Key(
                 "unless", \.unless, .conditions,
-                "Requests that the rule isn't for: an object with the keys above, or a list of such objects.")
+                "Exceptions: an object with the condition keys above, or a list of such objects. The rule skips requests that match one."
+            )
             Key(
                 "redirect", optional: \.redirection, .redirection,
                 """
-                Where clients are sent: a path, or an address without a path, to which path and query are added. `{host}`, `{path}`,
-                `{query}`, `{client}` and `{requestId}` stand for what the request has.
+                Redirects to a path or URL. If the URL has no path, the request's path and query are appended. The
+                placeholders `{host}`, `{path}`, `{query}`, `{client}` and `{requestId}` expand to the request's values.
                 """)
-            Key("status", optional: \.status, .redirectionStatus, "Of `redirect`; by default 302.")
-            Key("answer", optional: \.answer, .answerStatus, "Answers with this status. `errorPages` has the text.")
+            Key("status", optional: \.status, .redirectionStatus, "The status code of `redirect`. By default 302.")
+            Key(
+                "answer", optional: \.answer, .answerStatus,
+                "Responds with this status code, such as 403 to deny a request. `errorPages` can supply the body.")
             Key(
                 "users", \.users, .userFile,
                 """
-                A file of users and password hashes (`htpasswd -B`). Others get 401; who has a password goes on to the next rules.
+                Requires HTTP basic authentication against this htpasswd file (`htpasswd -B`). Requests without valid
+                credentials get 401. The others continue to the next rules.
                 """)
             Key(
-                "realm", optional: \.realm, .realm, "What browsers show beside the question for a password.")
+                "realm", optional: \.realm, .realm,
+                "The basic authentication realm for `users`, which browsers show in the password prompt. By default `restricted`."
+            )
             Key(
                 "backend", optional: \.backendName, Form("NAME", digested: { .text($0) }),
-                "The backend that answers, in place of what `routes` say.")
+                "Sends the request to this backend, overriding `routes`.")
             Key(
                 "stripPath", optional: \.strippedPath, .pathStart,
-                "Takes this beginning off the path: with `/api` the server gets `/users` for `/api/users`.")
+                "Removes this prefix from the path. With `/api`, the server gets `/api/users` as `/users`.")
             Key(
                 "replacePath", optional: \.newPath, .pathStart,
-                "Puts this in place of what the rule's `path` or `pathIs` names.")
+                "Replaces the part of the path that the rule's `path` or `pathIs` matched.")
             Key(
                 "setRequestHeaders", \.fields.setInRequests, .changes(.set, inResponse: false),
-                "Headers that servers get: `{ \"X-Env\": \"live\" }`, with the same `{…}` as `redirect`.")
+                "Sets request headers, replacing existing ones: `{ \"X-Env\": \"live\" }`. Values may use the placeholders of `redirect`."
+            )
             Key(
                 "addRequestHeaders", \.fields.addedToRequests, .changes(.add, inResponse: false),
-                "The same, beside headers of that name.")
+                "Adds request headers, keeping existing ones with the same name.")
             Key(
                 "removeRequestHeaders", \.fields.removedFromRequests, .removals(inResponse: false),
-                "Headers that servers don't get.")
+                "Removes these headers from the request.")
             Key(
                 "setResponseHeaders", \.fields.setInResponses, .changes(.set, inResponse: true),
-                "Headers that clients get; `{client}` and `{requestId}` can stand in them.")
+                "Sets response headers, replacing existing ones. Values may use `{client}` and `{requestId}`.")
             Key(
                 "addResponseHeaders", \.fields.addedToResponses, .changes(.add, inResponse: true),
-                "The same, beside headers of that name.")
+                "Adds response headers, keeping existing ones with the same name.")
             Key(
                 "removeResponseHeaders", \.fields.removedFromResponses, .removals(inResponse: true),
-                "Headers that clients don't get.")
+                "Removes these headers from the response.")
         }
 
-        /// Fields that say where a message ends, or what becomes of its connection.
+        /// Framing and connection headers, which rules can't change.
         package static let ownFields: Set = [
             "connection", "content-length", "transfer-encoding", "te", "trailer", "upgrade", "keep-alive",
             "proxy-connection", "expect",
         ]
 
-        /// It decides who answers.
+        /// The rule determines who responds: Triad itself or a backend.
         var isDecision: Bool { redirection != nil || answer != nil || backendName != nil }
-        /// It is for every request.
+        /// The rule matches every request.
         var isCommon: Bool { conditions.isEmpty && unless.isEmpty }
         var changesPath: Bool { strippedPath != nil || newPath != nil }
 
-        /// What the data plane is told.
+        /// The rule for the data plane.
         var settings: Proxy.RequestRule {
             var rule = Proxy.RequestRule()
             rule.conditions = conditions.settings
@@ -131,14 +139,14 @@ extension Configuration {
 }
 
 extension Redirection {
-    /// What the target doesn't name stays as the client has it.
+    /// Keeps the request's path and query unless the target specifies them.
     fileprivate init(_ target: RuleText, status: Int) {
         let text = target.description
         let rest = text.firstRange(of: "://").map { text[$0.upperBound...] }
         let isWhole = rest.map { $0.contains { "/?#".contains($0) } || $0.contains("{path}") } ?? true
         let namesQuery = text.contains { "?#".contains($0) } || text.contains("{query}")
         var target = target
-        // A question mark with nothing behind it: no query.
+        // A trailing question mark drops the query.
         if case .text(let end)? = target.pieces.last, end.hasSuffix("?") {
             target.pieces[target.pieces.count - 1] = .text(String(end.dropLast()))
         }
@@ -147,7 +155,7 @@ extension Redirection {
 }
 
 extension RuleText {
-    /// As the file has it.
+    /// The text in configuration syntax.
     package var description: String {
         pieces.map {
             switch $0 {
@@ -172,10 +180,10 @@ extension Form where Value == [Configuration.Conditions] {
                 let before = reader.report.count
                 guard let found = reader.object(element, Conditions.keyTable)?.value else { return nil }
                 if found.isEmpty, reader.report.count == before {
-                    reader.report.add(element, "names no condition, so the rule would be for no request")
+                    reader.report.add(element, "has no condition, so the rule would never apply")
                 }
                 if !found.notFrom.isEmpty {
-                    reader.report.add(element, "notFrom can't stand in unless; write from")
+                    reader.report.add(element, "notFrom isn't allowed in unless; use from")
                 }
                 return found
             }
@@ -190,7 +198,7 @@ extension Form where Value == RuleText {
 }
 
 extension Form where Value == Int {
-    fileprivate static var redirectionStatus: Form { status("a redirection's status", Redirection.statuses) }
+    fileprivate static var redirectionStatus: Form { status("a redirect status", Redirection.statuses) }
     fileprivate static var answerStatus: Form { status("a status", RuleAnswer.statuses) }
 
     private static func status(_ what: String, _ known: [Int]) -> Form {
@@ -199,7 +207,7 @@ extension Form where Value == Int {
                 return status
             }
             let list = known.map(String.init).joined(separator: ", ")
-            reader.report.add(setting, "\(setting.shown) can't be \(what) here; there are \(list)")
+            reader.report.add(setting, "\(setting.shown) isn't supported as \(what); use one of \(list)")
             return nil
         }
     }
@@ -221,11 +229,11 @@ extension Form where Value == UserList {
 extension Form where Value == String {
     fileprivate static var realm: Form {
         Form("TEXT", digested: { .text($0) }) { setting, reader in
-            guard let text = setting.string("a short text, such as \"staff\"", &reader.report) else { return nil }
+            guard let text = setting.string("a short string, such as \"staff\"", &reader.report) else { return nil }
             if text.utf8.allSatisfy({ (32...126).contains($0) && $0 != 34 && $0 != 92 }), text.utf8.count < 100 {
                 return text
             }
-            reader.report.add(setting, "may hold up to 99 ASCII characters, without quotes and backslashes")
+            reader.report.add(setting, "must be at most 99 ASCII characters, without quotes or backslashes")
             return nil
         }
     }
@@ -261,7 +269,8 @@ extension ConfigurationReader {
         for element in elements {
             guard let rule = requestRule(element, backends) else { continue }
             if isDecided, rule.isDecision {
-                report.add(element, "never decides anything: a rule before it is for every request; put it first")
+                report.add(
+                    element, "is unreachable, because an earlier rule handles every request; move it before that rule")
             }
             isDecided = isDecided || rule.isCommon && rule.isDecision
             rules.append(rule)
@@ -279,7 +288,7 @@ extension ConfigurationReader {
         limit(rules.reduce(0) { $0 + $1.textBytes }, RequestRule.textsBytesMax, "bytes of text in all rules")
         limit(
             rules.reduce(0) { $0 + $1.responseBytes }, RequestRule.responseBytesMax,
-            "bytes of headers that responses may get")
+            "bytes of response headers in all rules")
     }
 
     private mutating func requestRule(
@@ -294,29 +303,32 @@ extension ConfigurationReader {
         guard report.count == before else { return nil }
         let decisions = ["redirect", "answer", "backend"].filter { fields.optional($0) != nil }
         if decisions.count > 1 {
-            report.add(element, "has \(decisions.joined(separator: " and ")), and can have only one of them")
+            report.add(element, "has \(decisions.joined(separator: " and ")), but a rule can have only one of them")
         }
         let settings = rule.settings
         if settings.answer != nil, rule.changesPath || !settings.requestFields.isEmpty {
-            report.add(element, "answers itself, so no server sees a changed path or request header; make it two rules")
+            report.add(
+                element,
+                "responds without a server, so changing the path or request headers has no effect; split it into two rules"
+            )
         }
         if !settings.changesFields, !rule.isDecision, !rule.changesPath, rule.users.isEmpty {
-            report.add(element, "does nothing; say what, such as answer: 403, redirect: \"/new\" or backend: \"api\"")
+            report.add(element, "has no action; add one, such as answer: 403, redirect: \"/new\" or backend: \"api\"")
         }
         if rule.status != nil, rule.redirection == nil, let setting = fields.optional("status") {
-            report.add(setting, "belongs to redirect; for an answer write answer: \(setting.shown)")
+            report.add(setting, "applies only to redirect; for a fixed response, write answer: \(setting.shown)")
         }
         if let setting = fields.optional("replacePath"),
             rule.conditions.paths.count + rule.conditions.wholePaths.count != 1
                 || rule.conditions.paths.contains(where: { $0.hasPrefix("*") })
         {
-            report.add(setting, "needs one path or pathIs in the same rule, which it takes the place of")
+            report.add(setting, "needs exactly one path or pathIs to replace in the same rule")
         }
         checkCircle(rule, element)
         return rule
     }
 
-    /// A redirection to a path that it is for itself.
+    /// Rejects a redirect whose target matches the same rule.
     private mutating func checkCircle(_ rule: Configuration.RequestRule, _ setting: Setting) {
         guard let target = rule.redirection?.description, target.hasPrefix("/"), !target.contains("{"),
             rule.unless.isEmpty, rule.conditions.wholePaths.isEmpty, rule.conditions.pathEnds.isEmpty,
@@ -328,11 +340,12 @@ extension ConfigurationReader {
         }
         if isCovered || rule.conditions.paths.isEmpty {
             report.add(
-                setting, "sends clients in circles: it is for \"\(path)\", too; add unless: { pathIs: \"\(path)\" }")
+                setting,
+                "causes a redirect loop, because it also matches \"\(path)\"; add unless: { pathIs: \"\(path)\" }")
         }
     }
 
-    /// A text with `{host}` and the like.
+    /// Parses a string with placeholders such as `{host}`.
     private mutating func ruleText(_ setting: Setting, _ what: String, _ known: [RuleText.Value]) -> RuleText? {
         guard let text = setting.string(what, &report), isShort(setting, text) else { return nil }
         var (pieces, rest, plain) = ([RuleText.Piece](), text[...], "")
@@ -345,7 +358,7 @@ extension ConfigurationReader {
             }
             guard let value = known.first(where: { $0.rawValue == name }) else {
                 let list = known.map { "{\($0.rawValue)}" }.joined(separator: ", ")
-                report.add(setting, "{\(name)} stands for nothing here; there are \(list)")
+                report.add(setting, "{\(name)} isn't a valid placeholder here; use \(list)")
                 return nil
             }
             if !plain.isEmpty { pieces.append(.text(plain)) }
@@ -358,7 +371,7 @@ extension ConfigurationReader {
     }
 
     fileprivate mutating func users(_ setting: Setting) -> UserList? {
-        let remedy = "make it with `htpasswd -B -c FILE USER`, on every node"
+        let remedy = "create it with `htpasswd -B -c FILE USER`, on every node"
         guard let name = setting.string("the path of an htpasswd file", &report) else { return nil }
         let path = resolve(name)
         if let known = userFiles[path] { return known }
@@ -369,7 +382,7 @@ extension ConfigurationReader {
                 + "NAME:HASH with a hash that this machine can check within a second or two (bcrypt up to cost 15, SHA-512, yescrypt)"
         }
         if file.users.isEmpty {
-            report.add(setting, "\(unusable ?? "\(path) names no user"); \(remedy)")
+            report.add(setting, "\(unusable ?? "\(path) lists no users"); \(remedy)")
         } else if let unusable {
             report.warn(setting, "\(unusable), so its user can't log in; set a password with `htpasswd -B`")
         }
@@ -378,11 +391,11 @@ extension ConfigurationReader {
     }
 
     fileprivate mutating func redirectionTarget(_ setting: Setting) -> RuleText? {
-        let what = "where clients are sent: \"/new\" or \"https://www.example.com\""
+        let what = "a redirect target: \"/new\" or \"https://www.example.com\""
         guard let text = ruleText(setting, what, RuleText.Value.allCases) else { return nil }
         let shown = text.description
         guard shown.utf8.allSatisfy({ (33...126).contains($0) }) else {
-            report.add(setting, "may hold only visible ASCII characters without spaces (escape others as %XX)")
+            report.add(setting, "must contain only visible ASCII characters without spaces (escape others as %XX)")
             return nil
         }
         if let scheme = shown.firstRange(of: "://"), !shown[..<scheme.lowerBound].isEmpty,
@@ -391,12 +404,12 @@ extension ConfigurationReader {
             return text
         }
         guard shown.hasPrefix("/"), !["//", "/{path}", "/\\"].contains(where: { shown.hasPrefix($0) }) else {
-            // `//host` is another host to browsers, and a client chooses what its path begins with.
+            // Browsers read `//host` as another host, and the client controls how `{path}` begins.
             let remedy =
                 shown == "https"
                 ? "write \"https://{host}\""
-                : "write a path that begins with one \"/\", or a whole address, such as \"https://{host}{path}\""
-            report.add(setting, "\(setting.shown) isn't a place to send clients to; \(remedy)")
+                : "write a path that begins with one \"/\", or a full URL, such as \"https://{host}{path}\""
+            report.add(setting, "\(setting.shown) isn't a valid redirect target; \(remedy)")
             return nil
         }
         return text
@@ -414,11 +427,11 @@ extension ConfigurationReader {
         return members.compactMap { member in
             let field = Setting(value: member.value, path: "\(setting.path).\(member.key.printable)")
             guard mayChange(member.key, member.keyPosition, field.path, kind, inResponse: inResponse),
-                let value = ruleText(field, "the header's text", known)
+                let value = ruleText(field, "a header value", known)
             else { return nil }
             let text = value.description
             guard text.utf8.allSatisfy({ (32...126).contains($0) }), text == text.trimmed else {
-                report.add(field, "may hold ASCII characters only, without space around them")
+                report.add(field, "must contain only ASCII characters, without leading or trailing spaces")
                 return nil
             }
             return FieldChange(kind, member.key, value)
@@ -429,15 +442,17 @@ extension ConfigurationReader {
         _ name: String, _ position: JSON5.Position?, _ path: String, _ kind: FieldChange.Kind, inResponse: Bool
     ) -> Bool {
         guard token(name[...]) != nil else {
-            report.add(position, path, "\"\(name.printable)\" can't name a header")
+            report.add(position, path, "\"\(name.printable)\" isn't a valid header name")
             return false
         }
         if Configuration.RequestRule.ownFields.contains(name.lowercased()) {
-            report.add(position, path, "is written by triad itself, and can't be changed")
+            report.add(position, path, "is managed by Triad and can't be changed")
             return false
         }
         if !inResponse, kind != .set, name.lowercased() == "host" {
-            report.add(position, path, "every request has exactly one; setRequestHeaders can change it")
+            report.add(
+                position, path,
+                "can't be added or removed, because every request has exactly one; use setRequestHeaders to change it")
             return false
         }
         return true

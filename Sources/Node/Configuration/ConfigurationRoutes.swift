@@ -1,16 +1,15 @@
-// ConfigurationRoutes: which requests of a frontend go to another backend (`frontends[].routes`), by host and path; and which TCP
-// connections, by the host that their TLS asks for.
+// ConfigurationRoutes: selects a backend (`frontends[].routes`) by host and path or, for TCP connections, by SNI.
 
 import Proxy
 
 extension Configuration {
     /// Requests for this host and path go to this backend.
     package struct Route: Sendable, Equatable {
-        /// In lower case; `*.example.com` stands for every name below. nil: any.
+        /// In lower case; `*.example.com` matches all subdomains. nil matches any host.
         package var host: String?
         /// A prefix of whole segments. nil: any.
         package var path: String?
-        /// Like `host`, for connections.
+        /// The TLS server name, for TCP frontends. Has the same format as `host`.
         package var sni: String?
         /// Index into `backends`. It changes with the file's order.
         package var backend: Int
@@ -22,12 +21,12 @@ extension Configuration {
 
         var rule: RouteRule { RouteRule(host: sni ?? host, path: path, backend: backend) }
 
-        /// Whether every request that fits `other` fits this one.
+        /// Whether every request that matches `other` also matches this route.
         func covers(_ other: Route) -> Bool {
             coversHost(other.sni ?? other.host) && coversPath(other.path)
         }
 
-        /// Whether it is a name in lower case, or `*.` before one.
+        /// Whether the text is a lower-case host name, optionally prefixed with `*.`.
         package static func isHost(_ text: String) -> Bool {
             let name = text.hasPrefix("*.") ? text.dropFirst(2) : text[...]
             let isName = name.utf8.allSatisfy { byte in
@@ -40,7 +39,7 @@ extension Configuration {
             return isName && !name.isEmpty && name.utf8.count <= 253 && !name.hasPrefix(".") && !name.hasSuffix(".")
         }
 
-        /// Whether it may stand at the beginning of a request's path (RFC 3986, 3.3).
+        /// Whether the text is a valid path prefix (RFC 3986, 3.3).
         package static func isPath(_ text: String) -> Bool {
             let isPath = text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !"?#\"<>\\^`{|}".utf8.contains($0) }
             return text.hasPrefix("/") && isPath && text.utf8.count <= 1_024
@@ -66,21 +65,21 @@ extension Configuration {
 extension Configuration.Route {
     static let keyTable = KeyTable(
         "frontends[].routes[]",
-        "Which requests go to which backend. A route needs a host, a path or both; for `tcp` a name (`sni`).",
+        "A route sends matching traffic to a backend. It needs `host`, `path` or both. In mode `tcp`, it needs `sni`.",
         Configuration.Route(backend: 0)
     ) {
         Key(
             "host", optional: \.host, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
-            "The host that clients ask for. `*.example.com` matches every name below example.com.")
+            "Matches the requested host. `*.example.com` matches all subdomains.")
         Key(
             "path", optional: \.path, Form("PATH", digested: { .text($0) }, read: { $1.routePath($0) }),
-            "The beginning of the path: `/v1` matches `/v1` and `/v1/users`, not `/v10`.")
+            "Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`.")
         Key(
             "sni", optional: \.sni, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
-            "For `tcp`: the host that a client's TLS asks for, whether TLS ends here or passes through.")
+            "In mode `tcp`: matches the TLS server name (SNI), with TLS termination or passthrough.")
         Key(
-            "backend", \.backendName, Form("NAME", digested: { .text($0) }), "The backend that answers.",
-            required: "the name of the backend that answers: backend: \"api\"")
+            "backend", \.backendName, Form("NAME", digested: { .text($0) }), "The backend for matching traffic.",
+            required: "the name of the route's backend: backend: \"api\"")
     }
 
     static func digested(_ routes: [Self]) -> DigestValue {
@@ -108,8 +107,8 @@ extension ConfigurationReader {
             if let earlier = routes.first(where: { $0.route.covers(route) }) {
                 report.add(
                     element,
-                    "never gets a request: \(earlier.setting.path) comes first and fits all that this one does; "
-                        + "put the narrower one first")
+                    "is unreachable: \(earlier.setting.path) comes first and matches the same requests; "
+                        + "put the more specific route first")
             }
             routes.append((route, element))
         }
@@ -126,17 +125,17 @@ extension ConfigurationReader {
             for place in ["host", "path"].compactMap(fields.optional) {
                 report.add(
                     place,
-                    "belongs to a frontend of mode \"http\"; mode \"tcp\" knows connections by their TLS: "
+                    "requires mode \"http\"; mode \"tcp\" routes by the TLS server name: "
                         + "sni: \"vpn.example.com\"")
             }
             if fields.optional("sni") == nil, report.count == before {
-                report.add(element, "names no host; add the one that clients ask for: sni: \"vpn.example.com\"")
+                report.add(element, "has no sni; add the TLS server name to match: sni: \"vpn.example.com\"")
             }
         } else if let place = fields.optional("sni") {
-            report.add(place, "belongs to a frontend of mode \"tcp\"; requests go by host: host: \(place.shown)")
+            report.add(place, "requires mode \"tcp\"; mode \"http\" routes by host: host: \(place.shown)")
         } else if fields.optional("host") == nil, fields.optional("path") == nil {
             report.add(
-                element, "names neither a host nor a path; add one, or make its backend the frontend's own `backend`")
+                element, "has neither host nor path; add one, or set the frontend's default `backend` instead")
         }
         guard let setting = fields.optional("backend"), let index = backend(setting, backends), report.count == before
         else {
@@ -147,7 +146,7 @@ extension ConfigurationReader {
     }
 
     mutating func routeHost(_ setting: Setting) -> String? {
-        let expected = "a host's name, such as \"api.example.com\" or \"*.example.com\""
+        let expected = "a host name, such as \"api.example.com\" or \"*.example.com\""
         guard let text = setting.string(expected, &report) else { return nil }
         let lower = text.lowercased().withoutFinalDot
         let bare = lower.filter { $0 != "[" && $0 != "]" }
@@ -160,24 +159,24 @@ extension ConfigurationReader {
     }
 
     mutating func routePath(_ setting: Setting) -> String? {
-        guard let text = setting.string("the beginning of a path, such as \"/v1\"", &report) else { return nil }
+        guard let text = setting.string("a path prefix, such as \"/v1\"", &report) else { return nil }
         guard Configuration.Route.isPath(text) else {
             report.add(
                 setting,
-                "\(setting.shown) isn't the beginning of a path: write it as it stands in requests, from its \"/\" "
-                    + "on, encoded, without a query, in at most 1024 bytes")
+                "\(setting.shown) isn't a path prefix: it must start with \"/\", be URL-encoded, "
+                    + "have no query and be at most 1024 bytes long")
             return nil
         }
-        // Nothing else stands for anything but itself, and no request's path has a star there.
+        // Route paths have no wildcards, and real paths don't end a segment with `*`.
         if text.split(separator: "/").contains(where: { $0.last == "*" }) {
             let fixed = text.prefix { $0 != "*" }
             let advice =
                 fixed == "/"
-                ? "leave path out, or write the beginning of one"
+                ? "remove path, or write a prefix"
                 : "write \"\(fixed.count > 1 && fixed.hasSuffix("/") ? fixed.dropLast() : fixed)\""
             report.add(
                 setting,
-                "\(setting.shown) fits no request: a route fits all paths that begin with its own, without \"*\"; \(advice)"
+                "\(setting.shown) matches no request: the path is a prefix, and \"*\" isn't a wildcard here; \(advice)"
             )
             return nil
         }

@@ -1,4 +1,4 @@
-// ConfigurationRules: what must hold between values of a configuration.
+// ConfigurationRules: constraints between values of a configuration.
 
 import Gossip
 import Proxy
@@ -9,7 +9,7 @@ extension ConfigurationReader {
     mutating func checkNodes(_ nodes: [FileNode], _ setting: Setting) {
         if nodes.isEmpty {
             report.add(
-                setting, "is empty; one node alone is the smallest cluster, three the smallest that survives one")
+                setting, "is empty; list one node, or at least three to survive the failure of one")
         } else if nodes.count > Limits.membersMax {
             report.add(setting, "\(nodes.count) nodes; at most \(Limits.membersMax) (use 3, 5 or 7)")
             return
@@ -22,20 +22,21 @@ extension ConfigurationReader {
                     + "use \(fewer) or \(nodes.count + 1)")
         }
         if !nodes.isEmpty, nodes.allSatisfy(\.entry.votesOnly) {
-            let others = nodes.count == 1 ? "a node alone leads" : "one node at least must be able to lead"
-            report.add(nodes[0].setting, "votesOnly: nobody would own the VIP; \(others): leave votesOnly out")
+            let others =
+                nodes.count == 1 ? "a single node must be the leader" : "at least one node must be able to lead"
+            report.add(nodes[0].setting, "votesOnly: no node could own the VIP; \(others): remove votesOnly")
         }
         for (index, node) in nodes.enumerated() {
             for other in nodes[..<index] {
                 if !node.entry.id.isEmpty, node.entry.id == other.entry.id {
-                    report.add(node.setting, "another node has the id \"\(node.entry.id)\"; ids must differ")
+                    report.add(node.setting, "another node has the id \"\(node.entry.id)\"; ids must be unique")
                 }
                 guard let address = node.address, address == other.address else { continue }
                 if node.entry.gossipPort == other.entry.gossipPort || node.entry.statusPort == other.entry.statusPort {
                     report.add(
                         node.setting,
                         "node \(other.entry.id) has the address \(address.host) too; "
-                            + "nodes on one address need a gossipPort and a statusPort each")
+                            + "nodes that share an address each need their own gossipPort and statusPort")
                 }
             }
         }
@@ -45,7 +46,7 @@ extension ConfigurationReader {
                 report.add(
                     node.setting,
                     "\(node.entry.address) is \(first.isIPv6 ? "IPv4" : "IPv6") and \(first.host) is not; "
-                        + "nodes talk to each other over one family")
+                        + "all nodes must use the same address family")
             }
             for node in addressed.dropFirst() where node.address?.isLoopback != first.isLoopback {
                 report.add(
@@ -66,7 +67,7 @@ extension ConfigurationReader {
                 lease ?? timeout ?? setting,
                 "lease (\(Quantity.text(section.lease))) must be at most three quarters of the shortest electionTimeout "
                     + "(\(Quantity.text(shortest))): a new leader may be elected after that timeout, and the old one must "
-                    + "have let go of the VIP by then, with room for clocks that differ and for the fence to act; "
+                    + "have released the VIP by then, allowing for clock drift and the time to remove the address; "
                     + "lower lease to \"\(Quantity.text(shortest * 3 / 4))\" or raise electionTimeout")
         }
         if section.heartbeat * 2 > section.lease {
@@ -79,8 +80,8 @@ extension ConfigurationReader {
         if section.electionTimeoutMax < section.electionTimeoutMin + section.heartbeat {
             report.add(
                 timeout ?? setting,
-                "the two times of electionTimeout must be at least one heartbeat (\(Quantity.text(section.heartbeat))) "
-                    + "apart, or candidates collide again and again")
+                "the minimum and maximum of electionTimeout must be at least one heartbeat (\(Quantity.text(section.heartbeat))) "
+                    + "apart, or candidates will collide repeatedly")
         }
     }
 
@@ -95,7 +96,7 @@ extension ConfigurationReader {
                 report.add(
                     frontend.setting,
                     "frontend \"\(other.name)\" listens on port \(own.port) too; "
-                        + "use another port, or give both an address of their own")
+                        + "use another port, or give each frontend its own address")
             }
             let clash = nodes.first { node in
                 let listens = status.address.map { [$0] } ?? [node.entry.address, "127.0.0.1"]
@@ -108,13 +109,13 @@ extension ConfigurationReader {
         }
     }
 
-    /// Whether two listeners' addresses share one; nil and the unspecified address are all of them.
+    /// Whether two listen addresses overlap. nil and the unspecified address overlap with every address.
     private func overlap(_ left: String?, _ right: String?) -> Bool {
         let all: [String?] = [nil, "0.0.0.0", "::"]
         return left == right || all.contains(left) || all.contains(right)
     }
 
-    /// A server that is one of this cluster's own frontends would send requests round and round.
+    /// Rejects a server that is one of the cluster's own frontends, which would forward requests in a loop.
     mutating func checkLoops(
         _ backends: [FileBackend], frontends: [FileFrontend], nodes: [FileNode], vips: [Configuration.VIP]
     ) {
@@ -130,13 +131,13 @@ extension ConfigurationReader {
                     report.add(
                         setting,
                         "\(server.address) is this cluster's own frontend \"\(loop.frontend.name)\": "
-                            + "requests would go in circles; write the address of the server itself")
+                            + "requests would loop; use the server's own address")
                 }
             }
         }
     }
 
-    /// Each node sends what is for 127.0.0.1 to itself, so a service that runs on one of several nodes is down on all others.
+    /// Warns of loopback servers: each node connects to itself, so a service on one node is down for all others.
     mutating func checkLoopback(_ backends: [FileBackend], nodes: [FileNode]) {
         guard nodes.count > 1, let node = nodes.first?.address, !node.isLoopback else { return }
         for backend in backends {
@@ -144,8 +145,8 @@ extension ConfigurationReader {
                 let own = SocketAddress(high: node.high, low: node.low, port: server.address.port, isIPv6: node.isIPv6)
                 report.warn(
                     setting,
-                    "\(server.address.host) is each node's own address: this server gets requests only if most nodes run it; "
-                        + "if one does, write that node's address, such as \"\(own)\"")
+                    "\(server.address.host) refers to each node itself, so this server gets requests only if most nodes run it; "
+                        + "if only one node does, use that node's address, such as \"\(own)\"")
             }
         }
     }

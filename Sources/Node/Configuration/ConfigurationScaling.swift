@@ -1,5 +1,5 @@
-// ConfigurationScaling: how many servers a backend should have for its load (`autoscale`). The cluster decides the number;
-// `triad autoscale` on some machine carries it out.
+// ConfigurationScaling: the rules for the number of servers (`autoscale`). The cluster decides the number, and `triad
+// autoscale` starts and stops the servers.
 
 import Gossip
 
@@ -8,7 +8,7 @@ package struct ScalingRules: Sendable, Equatable {
     package enum Share: Sendable, Equatable {
         /// Per second.
         case requests(Int)
-        /// Requests (TCP: connections) under way.
+        /// Requests (TCP: connections) in flight.
         case sessions(Int)
 
         package var perServer: Int {
@@ -28,7 +28,7 @@ package struct ScalingRules: Sendable, Equatable {
 
     package var min: Int
     package var max: Int
-    /// What one server is meant to take.
+    /// The target load of one server.
     package var share: Share
     /// The load is averaged over this time.
     package var window: Duration
@@ -45,7 +45,7 @@ package struct ScalingRules: Sendable, Equatable {
         self.coolDown = coolDown
     }
 
-    /// How full servers may be after there are fewer of them.
+    /// The highest utilization that the remaining servers may have after scaling down.
     package static let fill = 0.85
 
     /// Servers that this load needs, without bounds.
@@ -60,29 +60,30 @@ package struct ScalingRules: Sendable, Equatable {
 extension ScalingRules {
     static let keyTable = KeyTable(
         "backends[].autoscale",
-        "The leader decides how many servers there should be; `triad autoscale` starts and stops them.",
+        "The leader decides how many servers the backend needs, and `triad autoscale` starts and stops them.",
         ScalingRules(min: 1, max: 1, share: .requests(1))
     ) {
         Key(
-            "min", \.min, .number(1...Limits.serversMax, "how many servers there are at least"),
-            "The smallest number of servers.", required: "how many servers there are at least: min: 2"
+            "min", \.min, .number(1...Limits.serversMax, "a number of servers"),
+            "The minimum number of servers.", required: "the minimum number of servers: min: 2"
         )
         Key(
-            "max", \.max, .number(1...Limits.serversMax, "how many servers there are at most"),
-            "The largest number of servers.", required: "how many servers there are at most: max: 9"
+            "max", \.max, .number(1...Limits.serversMax, "a number of servers"),
+            "The maximum number of servers.", required: "the maximum number of servers: max: 9"
         )
         Key(
             "requestsPerServer", \.share, Form("NUMBER", digested: { $0.digested }),
-            "Requests per second that one server can take. Give this or `sessionsPerServer`.")
+            "The target load of one server, in requests per second. Set either this or `sessionsPerServer`.")
         Key(
-            "sessionsPerServer", elsewhere: "NUMBER", "Requests (TCP: connections) that one server can take at a time.")
-        Key("window", \.window, .duration(.seconds(2)...(.seconds(60))), "The load is averaged over this time.")
+            "sessionsPerServer", elsewhere: "NUMBER",
+            "The target load of one server, in concurrent requests (TCP: connections).")
+        Key("window", \.window, .duration(.seconds(2)...(.seconds(60))), "The period over which the load is averaged.")
         Key(
             "upCoolDown", \.upCoolDown, .duration(.seconds(1)...(.seconds(600))),
-            "The shortest time between two changes.")
+            "The minimum time between two changes of the number of servers.")
         Key(
             "coolDown", \.coolDown, .duration(.seconds(5)...(.seconds(3600))),
-            "Servers are removed when fewer have been enough for this long.")
+            "How long fewer servers must have sufficed before the backend scales down.")
     }
 }
 
@@ -113,15 +114,15 @@ extension ConfigurationReader {
         let sessions = fields.optional("sessionsPerServer")
         switch (requests, sessions) {
         case (let requests?, nil):
-            return requests.integer(1...1_000_000, "requests a second for each server", &report).map { .requests($0) }
+            return requests.integer(1...1_000_000, "requests per second per server", &report).map { .requests($0) }
         case (nil, let sessions?):
-            return sessions.integer(1...1_000_000, "requests under way at each server", &report).map { .sessions($0) }
+            return sessions.integer(1...1_000_000, "concurrent requests per server", &report).map { .sessions($0) }
         case (_?, let sessions?):
             report.add(sessions, "can't be combined with requestsPerServer: keep one of them")
         case (nil, nil):
             report.add(
                 fields.setting,
-                "doesn't say how much one server can take; add requestsPerServer: 100 (a second) or sessionsPerServer: 20"
+                "has no target load; add requestsPerServer: 100 (per second) or sessionsPerServer: 20"
             )
         }
         return nil

@@ -1,5 +1,5 @@
-// ConfigurationSecrets: the gossip keys, the admin token and the reader's password, from their files or from the
-// environment, which wins and then no file is read. A secret never appears in a message.
+// ConfigurationSecrets: loads the gossip keys, the admin token and the status password. If an environment variable
+// supplies a secret, its file isn't read. Messages never contain a secret.
 
 import Gossip
 import Proxy
@@ -8,7 +8,7 @@ extension ConfigurationReader {
     static let keyBytes = 32
     static let keysMax = 8
     static let tokenBytesMin = 8
-    /// A shorter token can be guessed. Those of earlier installations go on.
+    /// A shorter token can be guessed, but is still accepted so that existing installations keep working.
     static let tokenBytesAdvised = 16
     static let secretFileBytesMax = 64 << 10
 
@@ -18,7 +18,7 @@ extension ConfigurationReader {
             return parseKeys(text, source: "TRIAD_GOSSIP_KEY", at: nil)
         }
         let section = root.optional("gossip") ?? root.setting
-        // That it is no object has been said.
+        // The wrong type has already been reported.
         guard case .object = section.value.content else { return [] }
         guard let keyFile = root.optional("gossip")?.member("keyFile") else {
             if nodes > 1 {
@@ -52,10 +52,10 @@ extension ConfigurationReader {
             keys.append(key)
         }
         if keys.isEmpty, report.count == before {
-            report.add(setting?.value.position, path, "\(source) holds no key; `triad keygen` prints one")
+            report.add(setting?.value.position, path, "\(source) contains no key; `triad keygen` prints one")
         }
         if keys.count > Self.keysMax {
-            report.add(setting?.value.position, path, "\(source) holds \(keys.count) keys; at most \(Self.keysMax)")
+            report.add(setting?.value.position, path, "\(source) contains \(keys.count) keys; at most \(Self.keysMax)")
         }
         return keys
     }
@@ -71,7 +71,7 @@ extension ConfigurationReader {
         return checked(text, resolve(name), at: tokenFile)
     }
 
-    /// What `triad check` says of a token that can be guessed.
+    /// The warning of `triad check` for a token that is short enough to guess.
     func advice(on token: String?, _ tokenFile: Setting?) -> ConfigurationProblem? {
         guard let token, token.utf8.count < Self.tokenBytesAdvised else { return nil }
         let isVariable = environment("TRIAD_TOKEN")?.isEmpty == false
@@ -94,7 +94,7 @@ extension ConfigurationReader {
         let secret = text.trimmed
         guard secret.utf8.count >= Self.tokenBytesMin, secret.utf8.allSatisfy({ (33...126).contains($0) }) else {
             let rule = "at least \(Self.tokenBytesMin) visible ASCII characters on one line, without spaces"
-            report.add(setting?.value.position, setting?.path ?? "", "\(source) must hold \(rule)")
+            report.add(setting?.value.position, setting?.path ?? "", "\(source) must contain \(rule)")
             return nil
         }
         return String(secret)
@@ -109,7 +109,7 @@ extension ConfigurationReader {
             if let text = try? SavedText.decode(bytes) { return text }
             report.add(setting, "\(path) is not text; \(remedy)")
         } catch {
-            // A file that is there isn't to be made anew.
+            // Don't advise recreating a file that exists but isn't readable.
             report.add(setting, "can't read \(path): \(error.reason); \(error.readingRemedy ?? remedy)")
         }
         return nil

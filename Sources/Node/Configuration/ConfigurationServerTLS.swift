@@ -1,9 +1,9 @@
-// ConfigurationServerTLS: servers that speak TLS: `backends[].tls`, and their checks: `backends[].check.tls`.
+// ConfigurationServerTLS: TLS to servers (`backends[].tls`) and in health checks (`backends[].check.tls`).
 
 package import Proxy
 
 extension Configuration {
-    /// What `backends[].tls` may say; `tls: true` is all of it by default.
+    /// The options of `backends[].tls`. `tls: true` selects the defaults.
     struct ServerTLS: Sendable, Equatable {
         var authorities: CABundle?
         var name: String?
@@ -12,28 +12,33 @@ extension Configuration {
         var keyFile: String?
 
         static let keyTable = KeyTable(
-            "backends[].tls", "Servers that speak TLS. `tls: true` is enough where the defaults fit.", ServerTLS()
+            "backends[].tls", "TLS to servers. `tls: true` selects the defaults.", ServerTLS()
         ) {
             Key(
                 "caFile", optional: \.authorities, .authorities,
-                "The authorities that the servers' certificates must be from. By default those of the system.")
+                "A PEM file with the CAs that verify the servers' certificates. By default the system's CAs.")
             Key(
                 "name", optional: \.name, Form("NAME", digested: { .text($0) }) { $1.serverName($0) },
                 """
-                The name in the servers' certificates, which they are also asked for (SNI). By default each server's own: the host name in its
-                `address`, or its IP address.
+                The name that Triad sends as SNI and verifies in the servers' certificates. By default the host name or
+                IP address in each server's `address`.
                 """)
-            Key("verify", \.isVerified, .flag, "`false` accepts any certificate: whoever is in between can read all.")
+            Key(
+                "verify", \.isVerified, .flag,
+                "Verifies the servers' certificates. `false` accepts any certificate, which allows man-in-the-middle attacks."
+            )
             Key(
                 "certificate", optional: \.certificate, .file,
-                "A PEM file with a certificate and its key to show to servers that ask for one.")
-            Key("keyFile", optional: \.keyFile, .file, "A PEM file with its key, if `certificate` hasn't got it.")
+                "A PEM file with a client certificate and its key, for servers that require mutual TLS (mTLS).")
+            Key(
+                "keyFile", optional: \.keyFile, .file,
+                "A PEM file with the private key, if `certificate` doesn't contain it.")
         }
     }
 
-    /// How a check goes.
+    /// Whether a health check uses TLS.
     enum CheckTLS: Sendable, Equatable {
-        /// Like the requests, unless it goes elsewhere than they.
+        /// Uses the backend's TLS settings, unless the check has its own port or address.
         case automatic
         case never
         case always
@@ -83,7 +88,7 @@ extension Form where Value == Configuration.CheckTLS {
 }
 
 extension Form where Value == String {
-    /// `{ name: "a.example.com" }` of a single server.
+    /// A single server's `tls: { name: "a.example.com" }`.
     static var ownTLSName: Form {
         Form("{ name: NAME }", digested: { .text($0) }) { setting, reader in
             guard let fields = Fields(setting, known: ["name"], &reader.report) else { return nil }
@@ -113,7 +118,7 @@ extension ConfigurationReader {
         if let authorities = options.authorities { settings.trust = .authorities(authorities) }
         if !options.isVerified {
             if options.authorities != nil, let place = fields.optional("verify") {
-                report.add(place, "false and a caFile exclude each other: leave one of them out")
+                report.add(place, "false can't be combined with caFile; remove one of them")
             }
             settings.trust = .anyone
         }
@@ -124,7 +129,7 @@ extension ConfigurationReader {
         return checked(settings, at: setting)
     }
 
-    /// Makes sure that the data plane can work with them.
+    /// Verifies that the data plane can create a TLS client from the settings.
     fileprivate mutating func checked(_ settings: TLSClientSettings, at setting: Setting) -> TLSClientSettings? {
         do throws(TLSError) {
             _ = try TLSClient(settings)
@@ -137,12 +142,12 @@ extension ConfigurationReader {
 }
 
 extension Configuration.Backend {
-    /// How its servers are checked.
+    /// The complete settings of the backend's health check.
     package var probe: ProbeSettings {
         var probe = check
         probe.greeting = self.sendProxy
         let isElsewhere = check.port != nil || check.address != nil
-        // As the backend's requests do, unless the check has a word of its own about TLS. gRPC says over which one it comes.
+        // The check uses the backend's TLS unless it has its own `tls` key. gRPC is excluded, as it sends its scheme.
         if case .service(var service) = check.kind, service.service != .grpc, case .automatic = checkTLS,
             self.tls != nil
         {

@@ -1,4 +1,4 @@
-// ConfigurationStatus: the port for status, page and admin commands (`status`), and who may ask there.
+// ConfigurationStatus: the port for the status page and admin commands (`status`), and its access control.
 
 import Proxy
 
@@ -7,47 +7,49 @@ extension Configuration {
         var port: UInt16 = 8084
         /// The one IP address to listen on; nil: the node's own and 127.0.0.1.
         package var address: String?
-        /// What admin requests must carry; nil: admin requests are refused.
+        /// The admin token. If nil, admin requests are refused.
         package internal(set) var token: String?
         /// Basic authentication for reading; both or neither.
         var user: String?
         package var password: String?
-        /// It speaks TLS, with the file's certificates.
+        /// The port uses TLS, with the top-level certificates.
         package var usesTLS = false
-        /// More host names by which it may be asked without a password.
+        /// Additional host names that browsers may use without a password.
         var names: [String] = []
 
-        static let keyTable = KeyTable("status", "The status port, which speaks HTTP.", StatusSection()) {
-            Key("port", \.port, .port, "The TCP port.")
+        static let keyTable = KeyTable(
+            "status", "The HTTP port for the status page, metrics and admin commands.", StatusSection()
+        ) {
+            Key("port", \.port, .port, "The TCP port to listen on.")
             Key(
                 "address", optional: \.address, .listenAddress,
-                "The only address to listen on. By default the node's own address and 127.0.0.1."
+                "The IP address to listen on. By default the node's own address and 127.0.0.1."
             ).afterRestart
-            // The variable that overrides it counts without the key, too.
+            // TRIAD_TOKEN applies even when this key is absent.
             Key(
                 "tokenFile", optional: \.token, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
-                "A file with the token for admin commands. Without a token they are refused. `TRIAD_TOKEN` overrides it."
+                "A file with the admin token. Without a token, admin commands are refused. `TRIAD_TOKEN` overrides it."
             ).ownToNode
             Key(
                 "user", optional: \.user, .user,
-                "The user who may read the status; needs `passwordFile`. By default everybody may."
+                "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default anyone can read the status."
             ).ownToNode
             Key(
                 "passwordFile", optional: \.password,
                 Form("PATH", files: .confidential, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
-                "A file with that user's password."
+                "A file with the password of `user`."
             ).ownToNode
             Key(
                 "tls", \.usesTLS, .flag,
-                "The port speaks HTTPS, with the file's `certificates`. Commands on the nodes know them.")
+                "Serves HTTPS with the top-level `certificates`. Commands that run on a node trust these certificates.")
             Key(
                 "names", \.names,
                 Form("[ NAME… ]", written: { _ in "[]" }, digested: { .list($0) }) { setting, reader in
                     let example = "a list of host names, such as [\"triad.example.com\"]"
                     return setting.elements(example, &reader.report)?.compactMap { reader.routeHost($0) }
                 },
-                "More host names that browsers may use without a password. IP addresses, names without a dot, this machine's "
-                    + "names and the configuration's names always work."
+                "Additional host names that browsers may use without a password (DNS rebinding protection). IP addresses, names without a dot, "
+                    + "the machine's names and names in the configuration always work."
             ).ownToNode
         }
     }
@@ -68,7 +70,7 @@ extension Configuration {
             + "`triad rollback` would fail after a restart; remove status.address"
     }
 
-    /// Who may ask the status port for what.
+    /// The access rules of the status port.
     package var statusAccess: StatusAccess {
         let inFile =
             frontends.flatMap(\.routes).compactMap(\.host) + servedCertificates.flatMap(\.names)
@@ -92,7 +94,7 @@ extension Form where Value == String {
 }
 
 extension ConfigurationReader {
-    /// What the status port needs of `certificates`, and what whoever listens on the way gets without them.
+    /// Checks that `status.tls` has a certificate, and warns of a weak token or of one that is sent in clear text.
     mutating func checkStatusTLS(_ configuration: inout Configuration, _ setting: Setting?) {
         if let advice = advice(on: configuration.status.token, setting?.member("tokenFile")) {
             configuration.advice.append(advice)
@@ -109,14 +111,15 @@ extension ConfigurationReader {
                 report.add(
                     place,
                     "needs a certificate; add certificates: [{ file: \"site.pem\" }] to the file"
-                        + (orderedSites.isEmpty ? "" : ": commands have to work before one is ordered, too"))
+                        + (orderedSites.isEmpty
+                            ? "" : ", because commands must work before the first ACME certificate is issued"))
                 configuration.status.usesTLS = false
             }
             return
         }
         let listens = configuration.status.address.map { [$0] } ?? configuration.nodes.map(\.address)
         let isOpen = listens.contains { SocketAddress(address: $0, port: 0)?.isLoopback == false }
-        // Said where it takes a word to mend it.
+        // Warns only if there are certificates, so that one setting fixes it.
         guard configuration.status.token != nil, isOpen, !certificates.isEmpty, let place = setting.member("tokenFile")
         else { return }
         // The nodes of a cluster need each other's status port.
@@ -132,8 +135,8 @@ extension ConfigurationReader {
     mutating func status(_ setting: Setting) -> Configuration.StatusSection? {
         guard let (section, fields) = object(setting, Configuration.StatusSection.keyTable) else { return nil }
         let (user, password) = (fields.optional("user"), fields.optional("passwordFile"))
-        if let user, password == nil { report.add(user, "needs a passwordFile beside it") }
-        if let password, user == nil { report.add(password, "needs a user beside it") }
+        if let user, password == nil { report.add(user, "requires passwordFile") }
+        if let password, user == nil { report.add(password, "requires user") }
         return section
     }
 }

@@ -1,4 +1,4 @@
-// ConfigurationSticking: the cookie that keeps a client with its server (`backends[].stickCookie`).
+// ConfigurationSticking: the cookie for sticky sessions (`backends[].stickCookie`).
 
 import Gossip
 import Proxy
@@ -12,38 +12,41 @@ extension Configuration {
 
         var digested: DigestValue {
             .composed {
-                // Its own name first: nothing else that a backend may write or leave out looks like it.
+                // The key's name comes first, to tell this apart from the backend's other optional values.
                 $0.string("stickCookie")
                 $0.string(name)
                 $0.flag(isSecure)
-                // As versions without the key have it.
+                // The default is omitted, to match versions without this key.
                 if sameSite != .lax { $0.string(sameSite.rawValue) }
             }
         }
 
-        /// What the data plane is told.
+        /// The cookie settings for the data plane.
         func settings(keys: [StickKey]) -> Proxy.StickCookie? {
             Proxy.StickCookie(name: name, isSecure: isSecure, sameSite: sameSite, keys: keys)
         }
 
         static let keyTable = KeyTable(
-            "backends[].stickCookie", "`stickCookie: \"NAME\"` is enough where the defaults fit.", StickCookie()
+            "backends[].stickCookie", "The cookie for sticky sessions. `stickCookie: \"NAME\"` selects the defaults.",
+            StickCookie()
         ) {
             Key(
-                "name", \.name, Form("NAME", digested: { .text($0) }), "The cookie's name.",
+                "name", \.name, Form("NAME", digested: { .text($0) }), "The name of the cookie.",
                 required: "the cookie's name: name: \"server\"")
-            Key("secure", \.isSecure, .flag, "Browsers send the cookie over TLS only.")
+            Key(
+                "secure", \.isSecure, .flag,
+                "Sets the Secure attribute, so that browsers send the cookie only over HTTPS.")
             Key(
                 "sameSite", \.sameSite, .choice("value of sameSite"),
                 """
-                `"none"` where pages stand in frames of other sites: browsers send the cookie there only so, and over TLS only.
-                `"strict"`: not even when somebody follows a link from another site.
+                The SameSite attribute. Pages that other sites embed in frames need `"none"`, which works only over
+                HTTPS. With `"strict"`, browsers omit the cookie even when following a link from another site.
                 """)
         }
     }
 
-    /// What cookies are made and read with: from the gossip keys, so that all nodes have the same, and a change of the key
-    /// goes its three rounds without a cookie that some node can't read.
+    /// The cookie keys. They are derived from the gossip keys, so that every node can read every cookie, even during
+    /// the three steps of a key rotation.
     var stickKeys: [StickKey] {
         gossip.keys.map { StickKey(secret: HMAC(key: $0).tag(Array("triad stickCookie 1".utf8))) }
     }
@@ -51,8 +54,8 @@ extension Configuration {
 
 extension ConfigurationReader {
     /// - Parameters:
-    ///   - hasKey: there is a gossip key, or it has been reported that there is none.
-    ///   - hashOn: of the same backend.
+    ///   - hasKey: a gossip key exists, or its absence has already been reported.
+    ///   - hashOn: the backend's hash key.
     mutating func stickCookie(_ setting: Setting?, hasKey: Bool, hashOn: HashOn) -> Configuration.StickCookie? {
         guard let setting else { return nil }
         var (nameSetting, options) = (setting, Configuration.StickCookie())
@@ -67,7 +70,7 @@ extension ConfigurationReader {
         guard let name = token(Substring(text)) else {
             report.add(
                 nameSetting,
-                "\(nameSetting.shown) can't name a cookie: use 1 to \(Configuration.tokenBytesMax) letters, digits or any of "
+                "\(nameSetting.shown) isn't a valid cookie name: use 1 to \(Configuration.tokenBytesMax) letters, digits or any of "
                     + "!#$%&'*+-.^_`|~")
             return nil
         }
@@ -79,12 +82,12 @@ extension ConfigurationReader {
                     + "another name")
         }
         if hashOn == .cookie(name) {
-            report.add(nameSetting, "is the cookie of hashOn, too, which the servers set; use another name")
+            report.add(nameSetting, "is also the cookie in hashOn, which the servers set; use another name")
         }
         if !hasKey {
             report.add(
                 setting,
-                "needs a gossip key, with which cookies are made: run `triad keygen > gossip.key` and add "
+                "needs a gossip key, from which the cookies are derived: run `triad keygen > gossip.key` and add "
                     + "gossip: { keyFile: \"gossip.key\" } (or set TRIAD_GOSSIP_KEY)")
         }
         options.name = name

@@ -1,14 +1,14 @@
-// ConfigurationTLS: what clients of frontends with TLS meet: `frontends[].tls`.
+// ConfigurationTLS: TLS termination on frontends (`frontends[].tls`).
 
 package import Proxy
 import NodeBase
 
 extension Configuration {
-    /// What `frontends[].tls` may say; `tls: true` is all of it by default.
+    /// The options of `frontends[].tls`. `tls: true` selects the defaults.
     package struct TLSOptions: Sendable, Equatable {
-        /// nil: the file's.
+        /// nil selects the top-level certificates.
         var certificates: [TLSCertificate]?
-        /// With `certificates` of its own: the names in it that the cluster orders certificates for. nil: all that are agreed.
+        /// The ACME names in the frontend's own `certificates`. nil selects all replicated certificates.
         var orderedNames: [String]?
         var defaultCertificate: String?
         var refusesUnnamed = false
@@ -20,73 +20,74 @@ extension Configuration {
         var hasOwnRecords = false
 
         static let keyTable = KeyTable(
-            "frontends[].tls", "A frontend that speaks TLS. `tls: true` is enough where the defaults fit.", TLSOptions()
+            "frontends[].tls", "TLS termination. `tls: true` selects the defaults.", TLSOptions()
         ) {
             Key(
                 "certificates", elsewhere: "[ CERTIFICATE… ]",
-                "In place of the file's `certificates`.")
+                "The certificates of this frontend. By default the top-level `certificates`.")
             Key(
                 "defaultCertificate", optional: \.defaultCertificate,
                 Form("PATH | NAME", digested: { .text($0) }) {
-                    $0.string("a certificate's file, or a name in it", &$1.report)
+                    $0.string("a certificate's file or one of its names", &$1.report)
                 },
                 """
-                The certificate for clients that ask for another name. Its file, or one of its names. By default such clients are refused.
+                The certificate for clients whose SNI matches no certificate, given by its file or one of its names. By
+                default such clients are refused.
                 """)
             Key(
                 "strictSNI", \.refusesUnnamed, .flag,
-                "Clients that name no host (SNI) are refused. By default they get the first certificate.")
-            Key("minVersion", \.versionMin, .tlsVersion, "The oldest version that is accepted.")
+                "Refuses clients that send no server name (SNI). By default they get the first certificate.")
+            Key("minVersion", \.versionMin, .tlsVersion, "The minimum TLS version.")
             Key(
                 "clientCA", optional: \.clientAuthorities, .authorities,
-                "Clients must show a certificate that one of the authorities in this PEM file has issued.")
+                "Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file.")
             Key(
                 "clientCertificate", \.isClientCertificateOptional,
                 .words("required", "optional", "value of clientCertificate"),
                 """
-                With `clientCA`. Servers get the subject and the SHA-256 of a client's certificate as X-Client-Cert-Subject and
-                X-Client-Cert-Fingerprint.
+                Whether `clientCA` requires a certificate or only verifies one that is presented. Servers get its
+                subject and SHA-256 fingerprint in `X-Client-Cert-Subject` and `X-Client-Cert-Fingerprint`.
                 """
             ).unless {
-                $0.clientAuthorities == nil ? "needs clientCA: the authorities of the clients' certificates" : nil
+                $0.clientAuthorities == nil ? "needs clientCA, the CAs that verify client certificates" : nil
             }
             Key(
                 "hsts", \.hsts, .duration(.zero...Duration.seconds(100 * 366 * 86_400)),
-                "How long browsers use HTTPS only (Strict-Transport-Security); `\"0s\"`: they aren't told.")
+                "The `max-age` of the Strict-Transport-Security (HSTS) header. `\"0s\"` sends no header.")
             Key(
                 "alpn", \.protocols, .protocols,
-                "For `tcp`: the protocols to choose from (ALPN), such as `[\"h2\", \"http/1.1\"]`.")
+                "In mode `tcp`: the ALPN protocols to offer, such as `[\"h2\", \"http/1.1\"]`.")
             Key(
                 "ownRecords", \.hasOwnRecords, .flag,
                 """
-                After the handshake triad encrypts and decrypts by itself where the client speaks TLS 1.3 with AES-128. An idle client
-                then takes a few hundred bytes, not eleven kilobytes. By default OpenSSL does it.
+                Uses Triad's own record encryption after the handshake, for TLS 1.3 with AES-128. An idle connection
+                then needs a few hundred bytes instead of 11 KB. By default OpenSSL encrypts all records.
                 """)
         }
     }
 
-    /// What clients resume their TLS sessions by: made when the node starts, and kept in memory only.
+    /// The session ticket keys. They are created at startup and kept only in memory.
     package static let tickets = TLSTicketRing()
 
-    /// What authorities are shown that are asked for certificates.
+    /// The pending TLS-ALPN-01 challenges, which are presented to CAs.
     package static let challenges = TLSChallenges()
 }
 
 extension Configuration.TLSOptions {
-    /// What clients meet with the certificates that the cluster has agreed on. Of several for one name the newest counts.
+    /// Adds the replicated certificates to a frontend's settings. The newest certificate for a name wins.
     package func settings(_ settings: TLSServerSettings, with agreed: [TLSCertificate]) -> TLSServerSettings {
         let own = agreed.filter { certificate in
             orderedNames.map { names in certificate.names.contains { names.contains($0) } } ?? true
         }
         guard !own.isEmpty else {
-            // Of several for one name the first counts, but none that has expired.
+            // The first certificate for a name wins, unless it has expired.
             let now = Int(System.wallMilliseconds() / 1_000)
             var settings = settings
             let expired = settings.certificates.filter { $0.validUntil <= now }
             settings.certificates = settings.certificates.filter { $0.validUntil > now } + expired
             return settings
         }
-        // The order below changes with each renewal.
+        // Determined before sorting, because the order changes with each renewal.
         let firstHost = settings.certificates.first?.names.first ?? orderedNames?.first ?? own.flatMap(\.names).min()
         func newestFirst(_ certificates: [TLSCertificate]) -> [TLSCertificate] {
             certificates.sorted { $0.validFrom > $1.validFrom }
@@ -141,7 +142,7 @@ extension Form where Value == Configuration.TLSOptions {
 }
 
 extension ConfigurationReader {
-    /// nil: the frontend speaks clear text.
+    /// Returns nil if the frontend doesn't use TLS.
     fileprivate mutating func tls(_ setting: Setting) -> Configuration.TLSOptions? {
         var options = Configuration.TLSOptions()
         if case .object = setting.value.content {
@@ -162,15 +163,15 @@ extension ConfigurationReader {
         if certificates.isEmpty, !isOrdered, !hasBadCertificates, report.count == mistakes {
             report.add(
                 setting,
-                "needs a certificate; add certificates: [{ file: \"site.pem\" }] to the file, or have the cluster order one: "
+                "needs a certificate; add a top-level certificates: [{ file: \"site.pem\" }], or order one automatically: "
                     + "[{ names: [\"shop.example.com\"], acme: true }]")
         }
         options.certificates = certificates
         return certificates.isEmpty && !isOrdered ? nil : options
     }
 
-    /// What a frontend's options come to.
-    /// - Parameter speaks: the protocols to agree on; nil: its servers choose them, not the proxy.
+    /// Converts a frontend's TLS options to the data plane's settings.
+    /// - Parameter speaks: the ALPN protocols of an HTTP frontend; nil for a TCP frontend, which uses its `alpn` key.
     mutating func serverSettings(
         _ options: Configuration.TLSOptions, speaks protocols: [String]?, at setting: Setting
     ) -> TLSServerSettings? {
@@ -189,7 +190,8 @@ extension ConfigurationReader {
         if protocols != nil {
             if !options.protocols.isEmpty {
                 report.add(
-                    setting.member("alpn") ?? setting, "belongs to mode \"tcp\"; mode \"http\" offers what it speaks")
+                    setting.member("alpn") ?? setting,
+                    "requires mode \"tcp\"; mode \"http\" selects its protocols automatically")
             }
         }
         if let name = options.defaultCertificate {
@@ -201,7 +203,7 @@ extension ConfigurationReader {
                 let files = settings.certificates.map(\.file).joined(separator: ", ")
                 report.add(
                     setting.member("defaultCertificate") ?? setting,
-                    "no certificate of this frontend has the file or name \"\(name)\"; there are \(files)")
+                    "no certificate of this frontend has the file or name \"\(name)\"; its certificates are \(files)")
             }
         }
         do throws(TLSError) {

@@ -1,34 +1,37 @@
-// ConfigurationTimeouts: how long things may take (`timeouts`), and what single frontends and backends have in their place.
+// ConfigurationTimeouts: the top-level `timeouts`, and their overrides in frontends and backends.
 
 import Gossip
 import Proxy
 
 extension Configuration {
     package struct Timeouts: Sendable, Equatable {
-        /// Those of the data plane.
+        /// The data plane's timeouts.
         var proxy = ProxyTimeouts()
-        /// What is in flight may finish at a hand-over or stop.
+        /// How long requests in flight may take to finish at a handover or stop.
         package var drain: Duration = .seconds(5)
 
-        /// What a hand-over may wait for, and whoever asked for it.
+        /// The longest drain, which also bounds how long a command waits for a handover.
         package static let drainMax = Duration.seconds(3600)
 
-        /// Those that the data plane goes by, named as in the file.
+        /// The data plane's timeouts, by their key names.
         enum Span: String, Sendable, CaseIterable {
             case connect, queue, request, client, server, keepAlive, tunnel, halfClosed, idleServer
 
             fileprivate var definition: (setting: WritableKeyPath<ProxyTimeouts, Int>, meaning: String) {
                 switch self {
-                case .connect: (\.connectMs, "For a connection to a server to open. Then another server is tried.")
-                case .queue: (\.queueMs, "For a server that can take the request, while all are full.")
-                case .request: (\.requestMs, "For a client to send a whole request head.")
+                case .connect:
+                    (\.connectMs, "The time limit for connecting to a server. Triad then tries another server.")
+                case .queue:
+                    (\.queueMs, "How long a request may wait in the queue while all servers are at `maxConnections`.")
+                case .request: (\.requestMs, "The time limit for a client to send the request line and all headers.")
                 case .client:
-                    (\.clientMs, "For a client that stops in the middle of a body, or stops reading its response.")
-                case .server: (\.serverMs, "For a server's response to begin, or to go on.")
-                case .keepAlive: (\.keepAliveMs, "How long a client's idle connection is kept.")
+                    (\.clientMs, "How long a client may stall while it sends a body or reads a response.")
+                case .server: (\.serverMs, "How long a server may stall before or during its response.")
+                case .keepAlive: (\.keepAliveMs, "How long an idle client connection stays open between requests.")
                 case .tunnel: (\.tunnelMs, "How long a TCP or WebSocket connection may be idle.")
-                case .halfClosed: (\.halfClosedMs, "The same after one side has ended its stream.")
-                case .idleServer: (\.idleServerMs, "How long an idle connection to a server is kept.")
+                case .halfClosed:
+                    (\.halfClosedMs, "How long a TCP or WebSocket connection may be idle after one side has closed it.")
+                case .idleServer: (\.idleServerMs, "How long an idle server connection is kept for reuse.")
                 }
             }
 
@@ -40,31 +43,31 @@ extension Configuration {
             set { proxy[keyPath: span.definition.setting] = newValue.wholeMilliseconds }
         }
 
-        /// For a frontend or backend that has some of its own; nil when it has none.
+        /// The timeouts with a frontend's or backend's overrides applied; nil if there are no overrides.
         func settings(with own: OwnTimeouts) -> ProxyTimeouts? {
             own.isEmpty ? nil : own.reduce(into: self) { $0[$1.key] = $1.value }.proxy
         }
 
-        static let keyTable = KeyTable("timeouts", "How long to wait for clients and servers.", Timeouts()) {
+        static let keyTable = KeyTable("timeouts", "Timeouts for clients and servers.", Timeouts()) {
             for span in Span.allCases {
                 Key(span.rawValue, \.[span], .duration(Span.range), span.definition.meaning)
             }
             Key(
                 "drain", \.drain, .duration(.zero...drainMax),
-                "How long requests under way may take when a node stops or hands over.")
+                "How long requests in flight may take to finish when a node stops or hands over leadership.")
         }
     }
 
-    /// What a frontend or backend has in place of the file's `timeouts`.
+    /// A frontend's or backend's overrides of the top-level `timeouts`.
     typealias OwnTimeouts = [Timeouts.Span: Duration]
 }
 
 extension Configuration.Timeouts {
     static let frontendKeyTable = keyTable(
-        "frontends[].timeouts", "Client timeouts of this frontend that differ from the file's `timeouts`.",
+        "frontends[].timeouts", "Overrides the top-level client `timeouts` for this frontend.",
         of: [.request, .client, .keepAlive])
     static let backendKeyTable = keyTable(
-        "backends[].timeouts", "Server timeouts of this backend that differ from the file's `timeouts`.",
+        "backends[].timeouts", "Overrides the top-level server `timeouts` for this backend.",
         of: [.queue, .connect, .server, .tunnel, .halfClosed, .idleServer])
 
     private static func keyTable(
@@ -73,7 +76,8 @@ extension Configuration.Timeouts {
         KeyTable(path, about, [:]) {
             for span in spans {
                 Key(
-                    span.rawValue, optional: \.[span], .duration(Span.range), "In place of `timeouts.\(span.rawValue)`."
+                    span.rawValue, optional: \.[span], .duration(Span.range),
+                    "\(span.definition.meaning) By default `timeouts.\(span.rawValue)`."
                 )
             }
         }
@@ -81,7 +85,7 @@ extension Configuration.Timeouts {
 }
 
 extension Form where Value == Configuration.OwnTimeouts {
-    /// - Parameter table: which of them there may be.
+    /// - Parameter table: the timeouts that may be overridden.
     static func ownTimeouts(_ table: KeyTable<Value>) -> Form {
         Form(
             "{ … }",

@@ -1,11 +1,11 @@
-// ConfigurationVIP: the addresses that the leader owns (`vip`), the routes that come back with them, and the interface
-// that gets them on a node where it has another name (`nodes[].interface`).
+// ConfigurationVIP: the addresses that the leader owns (`vip`), their routes, and per-node interface names
+// (`nodes[].interface`).
 
 import Gossip
 package import Proxy
 
 extension Configuration {
-    /// How much a new leader trusts that the old owner has let go.
+    /// How a new leader makes sure that the previous owner has released the VIP.
     package enum Fencing: String, Sendable, Equatable, CaseIterable {
         case auto, gate, wait, trust
     }
@@ -13,7 +13,7 @@ extension Configuration {
     struct VIPSection: Sendable, Equatable {
         /// Empty when this cluster owns no address.
         var all: [VIP] = []
-        /// Of all, since they move together.
+        /// Applies to all VIPs, since they move together.
         var fencing = Fencing.auto
 
         var digested: DigestValue {
@@ -26,7 +26,7 @@ extension Configuration {
         var digest: UInt32 { Configuration.digest(ofSection: digested) }
     }
 
-    /// Those of the file; in a running node, those that the cluster has agreed on.
+    /// The VIPs from the file or, in a running node, from the replicated state.
     package var vips: [VIP] {
         get { vip.all }
         set { vip.all = newValue }
@@ -39,11 +39,11 @@ extension Configuration {
         package var host = ""
         package var prefix = 0
         package var isIPv6 = false
-        /// On every node that has no other for it: see `interface(of:on:)`.
+        /// The default interface. Nodes can override it: see `interface(of:on:)`.
         package var interface = ""
-        /// What the kernel forgets when the address leaves the interface.
+        /// Routes to add with the address, since the kernel drops them when the address is removed.
         package var routes: [VIPRoute] = []
-        /// The program that has a platform lead the address to its owner; nil: ARP does.
+        /// The script that makes a cloud platform route the address to its owner; nil if ARP is enough.
         package var platform: String?
 
         package static let platformExample = "/usr/share/triad/platforms/hetzner"
@@ -52,47 +52,49 @@ extension Configuration {
         package var address: String { "\(host)/\(prefix)" }
 
         static let keyTable = KeyTable(
-            "vip", "An address that only the leader owns. Several VIPs move together.", VIP()
+            "vip", "A virtual IP address that only the leader owns. All VIPs fail over together.", VIP()
         ) {
-            // It makes the VIP that the keys after it complete.
+            // Must be the first key: it creates the VIP value that the other keys fill in.
             Key(
                 "address", \.self, Form("IP/PREFIX", digested: { .text($0.address) }, read: { $1.vip($0) }),
-                "An unused address in the nodes' network.", required: "the virtual IP: address: \"10.0.0.100/32\"")
+                "An unused IP address in the nodes' network, with its prefix length.",
+                required: "the virtual IP: address: \"10.0.0.100/32\"")
             Key(
                 "interface", \.interface, Form("NAME", digested: { .text($0) }, read: { $1.interface($0) }),
-                "The interface that gets the address, on every node.",
-                required: "the interface that gets it: interface: \"eth0\"")
+                "The network interface that gets the address. `nodes[].interface` overrides it for one node.",
+                required: "the VIP's network interface: interface: \"eth0\"")
             Key(
                 "fencing", elsewhere: Form<Fencing>.choice("fencing").text, standard: "\"auto\"",
                 """
-                How a new leader makes sure that the old one no longer answers for the VIP. `gate`: the old leader's kernel blocks the
-                VIP when its lease ends (nftables). `wait`: it waits until the kernel has removed the address. `trust`: it doesn't wait.
-                `auto`: `gate` where nftables works on every node, else `wait`.
+                How a new leader makes sure that the old one has released the VIP, to prevent split brain. `gate`:
+                nftables rules on the old leader block the VIP when its lease expires. `wait`: the new leader waits
+                until the old leader's kernel has removed the address. `trust`: the new leader doesn't wait. `auto`:
+                `gate` if nftables works on every node, otherwise `wait`.
                 """)
             Key(
                 "routes", \.routes,
                 Form(
                     "[ ROUTE… ]", written: { $0.isEmpty ? "[]" : nil },
                     digested: { .named($0.map { ("route", "\($0)") }) }),
-                "Routes for packets sent from the VIP. They are set and removed with it.")
+                "Routes for packets sent from the VIP. They are added and removed with it.")
             Key(
                 "platform", optional: \.platform,
                 Form("PROGRAM", files: .command, digested: { .text($0) }, read: { $1.platform($0) }),
                 """
-                For clouds, whose networks ignore ARP: a program that has the platform lead the address to its owner. Each node may have
-                its own.
+                For clouds, whose networks ignore ARP: the absolute path of a script that calls the cloud API to route
+                the VIP to the leader. It may differ between nodes.
                 """
             ).ownToNode
         }
     }
 
-    /// A route that comes back with a VIP. Its description is what `ip route replace` takes, but for the interface.
+    /// A route that is added with a VIP. Its description is the arguments of `ip route replace`, without the interface.
     package struct VIPRoute: Sendable, Equatable, CustomStringConvertible {
         /// nil: everywhere (`default`).
         package var to: Network?
         /// The router, in the family of the VIP; nil: the network is on the link.
         package var via: SocketAddress?
-        /// The kernel's own choice without one.
+        /// nil uses the kernel's default.
         package var metric: Int?
 
         package var description: String {
@@ -100,16 +102,20 @@ extension Configuration {
                 + (metric.map { " metric \($0)" } ?? "")
         }
 
-        static let keyTable = KeyTable("vip.routes[]", "A route, as `ip route` takes it.", VIPRoute()) {
-            Key("to", \.to, .routeTarget, "The destination.", required: "where it leads: to: \"default\", or a network")
-            Key("via", optional: \.via, .host, "The router; leave it out for a network on the same link.")
+        static let keyTable = KeyTable(
+            "vip.routes[]", "A route, with the meaning that it has in `ip route`.", VIPRoute()
+        ) {
+            Key(
+                "to", \.to, .routeTarget, "The destination network.",
+                required: "the destination: to: \"default\", or a network")
+            Key("via", optional: \.via, .host, "The gateway. Omit it for a network on the same link.")
             Key(
                 "metric", optional: \.metric, .number(0...Int(UInt32.max), "a metric"),
                 "Among routes to the same destination the lowest metric wins. By default the kernel chooses.")
         }
     }
 
-    /// What a reload says of them: `vip 10.0.0.101 added`.
+    /// The changes for the reload summary, such as `vip 10.0.0.101 added`.
     package static func changes(from before: [VIP], to after: [VIP]) -> [String] {
         parts("vip", before, after, name: \.host) { old, new in
             (old.prefix == new.prefix ? [] : ["/\(new.prefix)"])
@@ -118,7 +124,7 @@ extension Configuration {
         }
     }
 
-    /// The interface that gets this VIP on the node at this place in `nodes`.
+    /// The interface that gets this VIP on the node with this index in `nodes`.
     package func interface(of vip: VIP, on node: Int) -> String {
         nodes[node].interfaces[vip.interface] ?? vip.interface
     }
@@ -206,15 +212,15 @@ extension ConfigurationReader {
             name.utf8.count <= 15 && name != "." && name != ".."
             && name.utf8.allSatisfy { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: "/") && $0 != UInt8(ascii: ":") }
         if valid { return name }
-        report.add(setting, "\"\(name)\" can't name a network interface; `ip link` lists the ones of a machine")
+        report.add(setting, "\"\(name)\" isn't a valid interface name; `ip link` lists a machine's interfaces")
         return nil
     }
 
     fileprivate mutating func platform(_ setting: Setting) -> String? {
         let example = "such as \"\(Configuration.VIP.platformExample)\""
-        guard let path = setting.string("the path of a program, \(example)", &report) else { return nil }
+        guard let path = setting.string("the path of a script, \(example)", &report) else { return nil }
         if path.hasPrefix("/"), !path.utf8.contains(0) { return path }
-        report.add(setting, "\(setting.shown) must be the absolute path of a program, \(example)")
+        report.add(setting, "\(setting.shown) must be the absolute path of a script, \(example)")
         return nil
     }
 
@@ -252,14 +258,14 @@ extension ConfigurationReader {
 
     // MARK: Interfaces by node
 
-    /// Gives each node the interfaces that it names, by those of the VIPs that they stand in for.
+    /// Parses each node's overrides of the VIPs' interface names.
     mutating func readInterfaces(of nodes: inout [FileNode], vips: [Configuration.VIP]) {
         let names = Set(vips.map(\.interface)).sorted()
         for index in nodes.indices {
             guard let setting = nodes[index].interface else { continue }
             guard !names.isEmpty else {
                 report.add(
-                    setting, "means nothing without a vip; leave it out, or add vip: { address: …, interface: … }")
+                    setting, "has no effect without a vip; remove it, or add vip: { address: …, interface: … }")
                 continue
             }
             if case .object = setting.value.content {
@@ -272,7 +278,7 @@ extension ConfigurationReader {
                     let example = names.map { "\"\($0)\": \"\(own)\"" }.joined(separator: ", ")
                     report.add(
                         setting,
-                        "the VIPs are on \(names.joined(separator: " and ")); say which this node has in place of each: "
+                        "the VIPs are on \(names.joined(separator: " and ")); give this node's name for each: "
                             + "interface: { \(example) }")
                 }
                 nodes[index].entry.interfaces[names[0]] = own

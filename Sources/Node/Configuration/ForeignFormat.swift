@@ -1,16 +1,16 @@
-// ForeignFormat: which other format a text is in that isn't JSON5, as far as its lines tell, so that whoever gives the wrong
-// file hears that instead of where JSON5 ends. Asked only about texts that can't be read. Pure.
+// ForeignFormat: guesses the format of a file that isn't JSON5, so that a user who passes the wrong file gets that hint
+// instead of a syntax error.
 
 enum ForeignFormat: String {
-    case haproxy = "a configuration of haproxy"
-    case keepalived = "a configuration of keepalived"
-    case nginx = "a configuration of nginx"
+    case haproxy = "a haproxy configuration"
+    case keepalived = "a keepalived configuration"
+    case nginx = "an nginx configuration"
     case yaml = "YAML"
     case toml = "TOML"
     case ini = "an INI file"
     case xml = "XML"
 
-    /// nil: it looks like JSON5, or like nothing that is known.
+    /// nil if the text looks like JSON5 or like no known format.
     init?(_ text: String) {
         let lines = text.split(maxSplits: Self.linesMax, whereSeparator: \.isNewline).prefix(Self.linesMax)
             .map(\.trimmed).filter { line in !line.isEmpty && !["#", ";", "!"].contains { line.hasPrefix($0) } }
@@ -23,21 +23,21 @@ enum ForeignFormat: String {
         return nil
     }
 
-    /// For a message.
+    /// The error message.
     var advice: String {
         let example = "{ cluster: \"web\", nodes: [ … ], … }"
         let source =
             switch self {
-            case .haproxy: "`triad import FILE` writes one from this"
-            case .keepalived: "`triad import` writes one from this and haproxy.cfg"
-            default: "`triad import` writes one from haproxy.cfg and keepalived.conf"
+            case .haproxy: "`triad import FILE` converts it"
+            case .keepalived: "`triad import` converts it, together with haproxy.cfg"
+            default: "`triad import` converts haproxy.cfg and keepalived.conf"
             }
-        return "this is \(rawValue), and triad reads JSON5: \(example); \(source)"
+        return "this is \(rawValue), but Triad reads JSON5: \(example); \(source)"
     }
 
     private static let linesMax = 100
 
-    /// What a line alone tells; nil: nothing.
+    /// The format that one line indicates; nil if it is inconclusive.
     private static func format(of line: Substring) -> ForeignFormat? {
         let words = line.split(whereSeparator: \.isWhitespace)
         guard let word = words.first else { return nil }

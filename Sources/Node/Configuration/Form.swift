@@ -1,6 +1,6 @@
-// Form: what may stand behind a key: how it looks in the manual, how it is read, and what of it goes into a digest.
+// Form: the value type of a key: its syntax in the manual, its parser, and its encoding in a digest.
 //
-// A form that several keys have is a static member here; one that a single key has stands beside that key's table.
+// Forms that several keys share are static members here. A form that one key uses is beside that key's table.
 
 import Gossip
 import Proxy
@@ -11,9 +11,9 @@ struct Form<Value: Equatable & Sendable>: Sendable {
     let text: String
     /// The kind of file that the value names; nil if it names none.
     let files: NamedFile.Kind?
-    /// Says what is wrong with a value and returns nil, or returns it. nil: the code beside the table reads it.
+    /// Returns the parsed value, or reports the error and returns nil. If nil, the code beside the table parses it.
     var read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)?
-    /// A default as the file would have it; nil: there is none to be shown.
+    /// Formats a default in configuration syntax; returns nil if there is none to show.
     let written: @Sendable (Value) -> String?
     let digested: @Sendable (Value) -> DigestValue
 
@@ -71,7 +71,7 @@ extension Form where Value == UInt16 {
 }
 
 extension Form where Value == String {
-    /// - Parameter what: as in `a cluster`.
+    /// - Parameter what: the named thing, for messages: `a cluster`.
     static func name(_ what: String) -> Form {
         Form("NAME", digested: { .text($0) }, read: { $0.name(what, &$1.report) })
     }
@@ -81,19 +81,19 @@ extension Form where Value == String {
         Form("IP", digested: { .text($0) }, read: { $0.address(&$1.report)?.host })
     }
 
-    /// The same, or every address of this machine.
+    /// One machine's address, or the wildcard address.
     static var listenAddress: Form {
         Form("IP", digested: { .text($0) }, read: { $0.listenAddress(&$1.report) })
     }
 }
 
 extension Form where Value == SocketAddress {
-    /// Without a port.
+    /// An IP address without a port.
     static var host: Form { Form("IP", digested: { .text($0.host) }, read: { $0.address(&$1.report) }) }
 }
 
 extension Form where Value == [Network] {
-    /// - Parameter what: which they are, with an example.
+    /// - Parameter what: the expected value with an example, for messages.
     static func networks(_ what: String) -> Form {
         Form("[ NETWORK… ]", written: { $0.isEmpty ? "[]" : nil }, digested: { .list($0.map(\.description)) }) {
             $1.networks($0, what)
@@ -102,7 +102,7 @@ extension Form where Value == [Network] {
 }
 
 extension Form where Value: RawRepresentable<String> & CaseIterable {
-    /// - Parameter instead: what does that which other words stand for, where the nearest word does something else.
+    /// - Parameter instead: advice for particular wrong words, where the closest valid word would mislead.
     static func choice(_ what: String, instead: [String: String] = [:]) -> Form {
         let words = Value.allCases.map { "\"\($0.rawValue)\"" }.joined(separator: " | ")
         return Form(words, written: { "\"\($0.rawValue)\"" }, digested: { .text($0.rawValue) }) {

@@ -1,21 +1,21 @@
-// KeptCertificates: a file that changes for the worse takes no good certificate from clients. What is in use goes on, and status and log say
-// what is wrong with the new one. Pure but for the time of day.
+// KeptCertificates: keeps a good certificate in use when its file is replaced by a worse one or removed. The status and
+// the log report why the new one was rejected. Does no I/O except for reading the clock.
 
 package import Proxy
 
 package struct KeptCertificates {
-    private static let orGiveUp = "or give the names up with `systemctl reload triad`"
+    private static let orGiveUp = "or run `systemctl reload triad` to stop serving these names"
 
-    /// Why certificates of files aren't used, each with its file and the remedy.
+    /// Why certificates were rejected, each with its file and a remedy.
     private(set) var reasons: [String] = []
 
-    /// In use, by file.
+    /// The certificates in use, by file.
     private let used: [String: TLSCertificate]
-    /// That the files have now.
+    /// The names in the new certificates.
     private let names: Set<String>
-    /// Hosts that clients asked for lately; none where an operator decides which names there are.
+    /// The hosts that clients requested recently. Empty for an operator's reload, which may remove names.
     private let asked: [String]
-    /// Clients meet them, and not servers.
+    /// False for client certificates that are presented to servers.
     private let isServer: Bool
     /// Seconds since 1970.
     private let now: Int
@@ -26,14 +26,14 @@ package struct KeptCertificates {
         (self.asked, self.isServer, self.now) = (asked, isServer, now)
     }
 
-    /// What clients meet instead of what the files have.
-    /// - Parameter former: in use in this place. Files that are gone count, too.
+    /// The certificates to serve instead of `fresh`.
+    /// - Parameter former: the certificates that `fresh` replaces, including those whose files are gone.
     mutating func choose(_ fresh: [TLSCertificate], _ former: [TLSCertificate]) -> [TLSCertificate] {
         let files = Set(fresh.map(\.file))
         let gone = former.filter { !files.contains($0.file) && !lost($0).isEmpty }
         for certificate in gone {
             add(
-                "\(certificate.file): it is gone, and clients ask for \(list(lost(certificate))); put it back, "
+                "\(certificate.file): the file is missing, but clients still request \(list(lost(certificate))); restore it, "
                     + Self.orGiveUp)
         }
         return fresh.map { choose($0) } + gone
@@ -48,12 +48,12 @@ package struct KeptCertificates {
         let lost = lost(former)
         if lost.isEmpty || former.objection(now: now) != nil { return fresh }
         add(
-            "\(fresh.file): the certificate lacks \(list(lost)), for which clients ask; put the right one there, "
+            "\(fresh.file): the certificate lacks \(list(lost)), which clients still request; install the right certificate, "
                 + Self.orGiveUp)
         return former
     }
 
-    /// Hosts that clients ask for, and that only this certificate has.
+    /// The requested hosts that `former` covers and no new certificate does.
     private func lost(_ former: TLSCertificate) -> [String] {
         let own = Set(former.names)
         return asked.filter { Self.has($0, own) && !Self.has($0, names) }
@@ -72,10 +72,10 @@ package struct KeptCertificates {
 }
 
 extension Configuration {
-    /// For which hosts clients asked.
+    /// The hosts that clients requested through SNI.
     package static let askedNames = TLSAskedNames()
 
-    /// Those of them that no certificate is for any more.
+    /// The recently requested hosts that no certificate covers.
     package var lostNames: [String] {
         let asked = Self.askedNames.lately
         if asked.isEmpty { return [] }
@@ -83,13 +83,13 @@ extension Configuration {
         return asked.filter { !KeptCertificates.has($0, names) }.sorted()
     }
 
-    /// Those of files that clients may meet.
+    /// The certificates from files that clients may get.
     private var fileCertificates: [TLSCertificate] {
         certificates + frontends.flatMap { $0.tlsOptions?.certificates ?? [] }
     }
 
-    /// Goes on with certificates that are in use where the files have worse ones now.
-    /// - Parameter asked: as in `KeptCertificates`.
+    /// Keeps the certificates in use wherever the new files have worse ones.
+    /// - Parameter asked: the hosts that clients requested recently.
     package mutating func keepCertificates(of used: Configuration, asked: [String] = []) {
         var kept = KeptCertificates(
             used: used.fileCertificates, fresh: fileCertificates, asked: asked,
@@ -113,7 +113,7 @@ extension Configuration {
         source.certificateProblem = reasons.isEmpty ? nil : reasons.joined(separator: "; ")
     }
 
-    /// The same for those that servers ask for.
+    /// Keeps the client certificates for servers likewise, and returns the reasons.
     private mutating func keepOwnCertificates(of used: Configuration) -> [String] {
         var kept = KeptCertificates(
             used: used.backends.flatMap(\.ownCertificates), fresh: [], asked: [], isServer: false,
@@ -136,7 +136,7 @@ extension Configuration {
 }
 
 extension Configuration.Backend {
-    /// What its servers are shown when they ask for a certificate.
+    /// The client certificates that are presented to the backend's servers.
     fileprivate var ownCertificates: [TLSCertificate] {
         var all = [settings.tls?.certificate]
         if case .own(let settings) = checkTLS { all.append(settings.certificate) }
@@ -145,7 +145,7 @@ extension Configuration.Backend {
 }
 
 extension Configuration {
-    /// Replaces what was read from files with certificates, and keeps all else.
+    /// Replaces the certificates and TLS settings, and keeps everything else.
     package mutating func takeCertificates(of fresh: Configuration) {
         certificates = fresh.certificates
         for index in frontends.indices where fresh.frontends.indices.contains(index) {

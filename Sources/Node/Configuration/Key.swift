@@ -1,40 +1,40 @@
-// Key: the one definition of a configuration key. What the reader takes and refuses, the manual page triad.json5(5), the
-// digests by which nodes compare their files, what a reload tells, and what waits for a restart all follow from it.
+// Key: the single definition of a configuration key. Parsing, the manual, the digests that nodes compare, the reload
+// summary and the list of settings that need a restart are all derived from it.
 //
-// The keys of one object of the file stand in a `KeyTable`, beside the type that the object becomes. Its initial value has
-// the defaults. What must hold between several keys is code beside the table.
+// A `KeyTable` holds the keys of one JSON5 object and sits beside the type that the object is parsed into. The table's
+// initial value holds the defaults. Constraints between keys are code beside the table.
 
-/// A key of the objects that become an `Owner`.
+/// A key of the JSON5 object that is parsed into an `Owner`.
 struct Key<Owner: Sendable>: Sendable {
     let name: String
-    /// What its value looks like: `DURATION`, `"http" | "tcp"`.
+    /// The value's syntax in the manual: `DURATION`, `"http" | "tcp"`.
     let form: String
     let meaning: String
     /// The kind of file that its value names; nil if it names none.
     let files: NamedFile.Kind?
-    /// What to add where the key is missing; nil: it may be.
+    /// The example to suggest when the key is missing; nil for an optional key.
     let example: String?
-    /// Its value as the file would have it; nil: nothing is done without the key, or `meaning` says what.
+    /// The value in configuration syntax; nil if there is no default to show, or `meaning` describes it.
     private(set) var written: @Sendable (Owner) -> String?
     /// nil: the code beside the table reads it.
     let read: (@Sendable (Setting, inout Owner, inout ConfigurationReader) -> Void)?
     let isSame: @Sendable (Owner, Owner) -> Bool
     let digested: @Sendable (Owner) -> DigestValue
-    /// Nodes should have the same.
+    /// All nodes should have the same value, so it is part of the digest.
     private(set) var isAgreed = true
     /// The admin token alone doesn't allow a change of this top-level key (`PrivilegedChange`).
     private(set) var isPrivileged = false
-    /// Why an object that says this much else can't have the key; nil: it can.
+    /// Why the key isn't allowed, given the object's other values; nil if it is allowed.
     private(set) var refusal: @Sendable (Owner) -> String? = { _ in nil }
-    /// Gives the second object what a process has for life, from the first, by which it runs.
+    /// Copies the values that need a restart from the running object (first) to the reloaded one (second).
     private(set) var keep: @Sendable (Owner, inout Owner) -> Void = { _, _ in }
-    /// What of a fresh file waits for a restart, as paths.
+    /// The paths of the changed values that need a restart.
     private(set) var waiting: @Sendable (_ running: Owner, _ fresh: Owner) -> [String] = { _, _ in [] }
     private let copy: @Sendable (Owner, inout Owner) -> Void
 }
 
 extension Key {
-    /// - Parameter example: for a required key: what to add where it is missing.
+    /// - Parameter example: makes the key required, and is suggested when it is missing.
     init<Value>(
         _ name: String, _ path: any WritableKeyPath<Owner, Value> & Sendable, _ form: Form<Value>, _ meaning: String,
         required example: String? = nil
@@ -55,7 +55,7 @@ extension Key {
     }
 
     /// A key without a default.
-    /// - Parameter digested: as versions before this one have it, if they don't tell nil by a flag.
+    /// - Parameter digested: the encoding of older versions, where they don't mark nil with a flag.
     init<Value>(
         _ name: String, optional path: any WritableKeyPath<Owner, Value?> & Sendable, _ form: Form<Value>,
         _ meaning: String, digested: (@Sendable (Value?) -> DigestValue)? = nil
@@ -67,7 +67,7 @@ extension Key {
     }
 
     /// An object with keys of its own.
-    /// - Parameter read: nil: what the table says is all.
+    /// - Parameter read: a parser with additional checks; nil uses the table alone.
     init<Value: Equatable & Sendable>(
         _ name: String, object path: any WritableKeyPath<Owner, Value> & Sendable, _ table: KeyTable<Value>,
         _ meaning: String, read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil
@@ -79,7 +79,7 @@ extension Key {
         waiting = { table.waiting($0[keyPath: path], $1[keyPath: path]).map { "\(name).\($0)" } }
     }
 
-    /// The same, and without the key there is nothing of it.
+    /// An object with keys of its own, whose value is nil when the key is absent.
     init<Value: Equatable & Sendable>(
         _ name: String, optionalObject path: any WritableKeyPath<Owner, Value?> & Sendable, _ table: KeyTable<Value>,
         _ meaning: String, read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil,
@@ -92,8 +92,8 @@ extension Key {
             digested: digested ?? { $0.map { table.digested($0) } ?? .bytes([]) })
     }
 
-    /// A key that the code beside the table reads into something else than an `Owner`.
-    /// - Parameter standard: its default, as the file would have it.
+    /// A key that the code beside the table parses into something other than the `Owner`.
+    /// - Parameter standard: the default, in configuration syntax.
     init(
         _ name: String, elsewhere form: String, files: NamedFile.Kind? = nil, standard: String? = nil, _ meaning: String
     ) {
@@ -107,20 +107,20 @@ extension Key {
         isAgreed = false
     }
 
-    /// A secret, or what belongs to one machine: other nodes may have something else.
+    /// Marks a secret or a per-machine value, which may differ between nodes.
     var ownToNode: Key { changed { $0.isAgreed = false } }
 
     var privileged: Key { changed { $0.isPrivileged = true } }
 
-    /// `meaning` says what holds without the key.
+    /// Hides the default in the manual, because `meaning` describes it.
     var defaultInMeaning: Key { changed { $0.written = { _ in nil } } }
 
-    /// A running process can't change it.
+    /// Marks a key whose change takes effect only after a restart.
     var afterRestart: Key {
         afterRestart(telling: { [name, isSame] in isSame($0, $1) ? [] : [name] })
     }
 
-    /// - Parameter waiting: says what of a fresh file waits for a restart, as paths.
+    /// - Parameter waiting: returns the paths of the changed values that need a restart.
     func afterRestart(telling waiting: @escaping @Sendable (_ running: Owner, _ fresh: Owner) -> [String]) -> Key {
         changed {
             $0.keep = $0.copy
@@ -128,7 +128,7 @@ extension Key {
         }
     }
 
-    /// - Parameter refusal: why the key can't stand in an object whose keys before it say this; nil: it can.
+    /// - Parameter refusal: returns why the key isn't allowed, given the keys parsed before it; nil if it is allowed.
     func unless(_ refusal: @escaping @Sendable (Owner) -> String?) -> Key { changed { $0.refusal = refusal } }
 
     private func changed(_ change: (inout Key) -> Void) -> Key {
@@ -140,12 +140,12 @@ extension Key {
 
 /// The keys of one object of the file.
 struct KeyTable<Owner: Sendable>: Sendable {
-    /// Where it stands: `backends[].check`; empty for the file itself.
+    /// The object's path, such as `backends[].check`; empty for the top level.
     let path: String
     let about: String
-    /// What an empty object becomes.
+    /// The defaults: the value of an empty object.
     let initial: Owner
-    /// In the manual's order, in which they are read, too.
+    /// In the order of the manual, which is also the order of parsing.
     let keys: [Key<Owner>]
     let names: [String]
     let digestOrder: [DigestEntry<Owner>]
@@ -156,21 +156,21 @@ struct KeyTable<Owner: Sendable>: Sendable {
         digestOrder = DigestEntry.order(of: self.keys, path: path)
     }
 
-    /// The names of those that differ.
+    /// The names of the keys whose values differ.
     func differences(_ before: Owner, _ after: Owner) -> [String] {
         keys.filter { !$0.isSame(before, after) }.map(\.name)
     }
 
-    /// Gives `fresh` what the process that runs by `running` has for life.
+    /// Copies the values that need a restart from `running` to `fresh`.
     func keep(_ running: Owner, in fresh: inout Owner) {
         for key in keys { key.keep(running, &fresh) }
     }
 
-    /// What of `fresh` waits for a restart, as paths in the object.
+    /// The paths, within the object, of the changes in `fresh` that need a restart.
     func waiting(_ running: Owner, _ fresh: Owner) -> [String] { keys.flatMap { $0.waiting(running, fresh) } }
 }
 
-/// Each key of a table is an expression of its own, which the compiler checks in no time; as a list they take it seconds.
+/// Lets the compiler type-check each key separately, which is fast. An array literal of keys takes seconds.
 @resultBuilder enum KeyList<Owner: Sendable> {
     static func buildExpression(_ key: Key<Owner>) -> [Key<Owner>] { [key] }
     static func buildExpression(_ keys: [Key<Owner>]) -> [Key<Owner>] { keys }
@@ -179,8 +179,8 @@ struct KeyTable<Owner: Sendable>: Sendable {
 }
 
 extension ConfigurationReader {
-    /// What an object of the file says. What it doesn't say, or says wrong, is as in `initial`.
-    /// - Parameter initial: nil: the table's.
+    /// Parses an object. Missing and invalid values keep their defaults.
+    /// - Parameter initial: the defaults; nil uses those of the table.
     mutating func object<Owner>(
         _ setting: Setting, _ table: KeyTable<Owner>, from initial: Owner? = nil
     ) -> (value: Owner, fields: Fields)? {

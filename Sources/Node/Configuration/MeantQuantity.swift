@@ -1,16 +1,16 @@
-// MeantQuantity: what somebody probably meant by a duration, size, rate or share that isn't written as the file wants it
-// ("5 s", "5sec", 5, "16K", "100r/s"). For messages only: nothing is ever taken as something that it doesn't say. Pure.
+// MeantQuantity: suggests the correct form of a malformed duration, size, rate or percentage ("5 s", "5sec", 5, "16K",
+// "100r/s"). Only error messages use the guesses; the value itself is still rejected.
 
 import NodeBase
 
 extension Quantity {
-    /// `"5s"`, or `"30s" or "30ms"` where the unit is anybody's guess; nil: no idea, or nothing of it is in the range.
+    /// `"5s"`, or `"30s" or "30ms"` if the unit is ambiguous; nil if there is no guess within the range.
     static func meantDuration(_ value: JSON5.Content, in range: ClosedRange<Duration>) -> String? {
         let parts = parts(value)
         guard !parts.isEmpty else { return nil }
         let spans: [Duration?]
         if parts.count == 1, parts[0].unit.isEmpty {
-            // Nobody counts seconds in thousands.
+            // A bare number in the thousands means milliseconds.
             let units = parts[0].number.count > 3 ? ["ms"] : ["s", "ms"]
             spans = units.map { duration("\(parts[0].number)\($0)") }
         } else {
@@ -21,7 +21,7 @@ extension Quantity {
         return list(spans.compactMap { $0 }.filter(range.contains).map { text($0) })
     }
 
-    /// `"16KiB"`; nil: no idea, or it isn't in the range.
+    /// Such as `"16KiB"`; nil if there is no guess within the range.
     static func meantBytes(_ value: JSON5.Content, in range: ClosedRange<Int>) -> String? {
         let parts = parts(value)
         guard parts.count == 1 else { return nil }
@@ -75,7 +75,8 @@ extension Quantity {
         }
     }
 
-    /// In lower case, without space, with a point in numbers; nil when it is neither text nor a number.
+    /// The value in lower case, without spaces, and with decimal points for commas; nil unless it is a string or
+    /// number.
     private static func words(_ value: JSON5.Content) -> String? {
         switch value {
         case .integer(let number): String(number)

@@ -1,11 +1,11 @@
-// SavedPage: a page as a file has it: by itself, with an ending that says what it is, or as haproxy's `errorfile` wants it, behind the
-// head of a response. Pure.
+// SavedPage: parses an error page file: a plain page whose extension gives the content type, or a full HTTP response as
+// in haproxy's `errorfile`.
 
 enum SavedPage: Equatable {
     case page(type: String, body: [UInt8])
-    /// Neither the ending nor a head says what it is.
+    /// Neither the extension nor a response head gives the content type.
     case unknown
-    /// A response whose head has no end.
+    /// A response without an empty line after its headers.
     case headAlone
 
     private static let types = [
@@ -27,7 +27,7 @@ enum SavedPage: Equatable {
                 self = .page(type: type, body: Array(rest))
                 return
             }
-            // Of its fields this one is for clients; the others are written anew.
+            // Only Content-Type is kept. Triad generates the other headers.
             let name = "content-type:"
             if line.lowercased().hasPrefix(name) { type = String(line.dropFirst(name.count).drop { $0 == " " }) }
         }

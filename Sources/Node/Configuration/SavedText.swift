@@ -1,11 +1,10 @@
-// SavedText: text as people and their editors save it: in UTF-8, with or without a byte-order mark, or in UTF-16. What
-// is neither gets a message with the place, what it looks like and what to do. Every file that people write is read
-// through this. Pure.
+// SavedText: decodes hand-edited files: UTF-8 with or without a byte-order mark (BOM), or UTF-16. Other encodings get
+// an error with the position and a remedy.
 
 import Proxy
 
 package enum SavedText {
-    /// The text, without its mark.
+    /// The text, without its BOM.
     package static func decode(_ bytes: [UInt8]) throws(SavedTextProblem) -> String {
         if bytes.starts(with: [0xff, 0xfe, 0, 0]) || bytes.starts(with: [0, 0, 0xfe, 0xff]) {
             throw SavedTextProblem(line: 1, column: 1, text: "this is UTF-32; save it as UTF-8")
@@ -13,7 +12,7 @@ package enum SavedText {
         if bytes.starts(with: [0xef, 0xbb, 0xbf]) { return try utf8(bytes.dropFirst(3)) }
         if bytes.starts(with: [0xff, 0xfe]) { return try utf16(bytes.dropFirst(2), isBigEndian: false) }
         if bytes.starts(with: [0xfe, 0xff]) { return try utf16(bytes.dropFirst(2), isBigEndian: true) }
-        // Without a mark the empty half of the first character tells: no text in UTF-8 has a zero there.
+        // Without a BOM, a zero byte in the first character indicates UTF-16.
         if bytes.count >= 2, (bytes[0] == 0) != (bytes[1] == 0) {
             return try utf16(bytes[...], isBigEndian: bytes[0] == 0)
         }
@@ -49,16 +48,17 @@ package enum SavedText {
         var decoder = UTF16()
         var rest = units.makeIterator()
         while case .scalarValue(let scalar) = decoder.decode(&rest) { valid.append(scalar) }
-        throw SavedTextProblem(after: valid, "this began as UTF-16 and isn't here; save the file as UTF-8")
+        throw SavedTextProblem(
+            after: valid, "the file starts as UTF-16 but is invalid at this position; save the file as UTF-8")
     }
 }
 
-/// Why a file isn't text, and the first place that shows it.
+/// A decoding error and its position.
 package struct SavedTextProblem: Error, Sendable, Equatable, CustomStringConvertible {
     /// 1-based, as `column`, which counts Unicode scalars.
     package var line: Int
     var column: Int
-    /// What is wrong; what would be right.
+    /// The problem and its remedy, separated by a semicolon.
     package var text: String
 
     package var description: String { "line \(line), column \(column): \(text)" }

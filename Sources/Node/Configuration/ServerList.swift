@@ -1,6 +1,5 @@
-// ServerList: the servers in use on this node: the file's, changed by what the cluster agreed at run time.
-// Made anew whenever servers come or go, changed in place when one of them does; everything that asks "which servers?"
-// asks this.
+// ServerList: the servers in use on this node: those in the configuration, with the cluster's run-time changes applied.
+// The list is rebuilt when servers are added or removed, and updated in place when one server changes.
 
 package import Gossip
 package import Proxy
@@ -13,37 +12,37 @@ package struct ActiveServer: Sendable, Equatable {
     package let address: SocketAddress
     let names: ServerNames
     package let weight: Int
-    /// The weight that it has unless an operator gave it another.
+    /// The configured weight, which applies unless an operator overrides it.
     let ownWeight: Int
     package let isBackup: Bool
-    /// From this node, 0: any number.
+    /// The limit for this node; 0 is unlimited.
     package let connectionsMax: Int
     package let admin: AdminState
-    /// The agreed verdict, its reason and when it was reached (ms since 1970; 0: never).
+    /// The agreed health, its reason, and when it was set (ms since 1970; 0 for never).
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
 }
 
 extension ActiveServer {
-    /// Ready, and with a verdict on whether it works: what gets requests in a panic. A server that was never checked waits
-    /// for its verdict, and one that asks to be drained gets its will.
+    /// Whether the server gets requests in panic mode: it is ready, and its health is up or down. Servers that were
+    /// never checked or that ask to be drained get none.
     package var isJudged: Bool { admin == .ready && (health == .up || health == .down) }
 }
 
-/// Fewer of a backend's servers are up than `panicThreshold` asks for: more likely the checks are wrong than the servers,
-/// and if they aren't, what is left would be trampled. So all get requests.
+/// Panic mode: fewer servers are up than `panicThreshold`, so all get requests. Either the checks are wrong, or the
+/// remaining servers would be overloaded.
 package struct Panic: Sendable, Equatable {
     let up: Int
     let ready: Int
     let threshold: Int
 
-    /// nil when there is no reason for one.
+    /// nil if enough servers are up.
     /// - Parameter threshold: percent; nil: never.
     init?(_ servers: [ActiveServer], threshold: Int?) {
         guard let threshold else { return nil }
         let ready = servers.filter { $0.admin == .ready && $0.health != .drain && $0.weight > 0 }
-        // A server that wasn't checked yet has the benefit of the doubt: a start is no panic.
+        // Unchecked servers count as up, so that startup doesn't trigger panic mode.
         let doubtful = ready.count { $0.health != .down }
         guard !ready.isEmpty, doubtful * 100 < threshold * ready.count else { return nil }
         (up, self.ready, self.threshold) = (ready.count { $0.health == .up }, ready.count, threshold)
@@ -64,9 +63,9 @@ package struct ServerList: Sendable, Equatable {
     package private(set) var backends: [[ActiveServer]] = []
     /// The backends' names.
     package let names: [String]
-    /// By backend: so few servers are up that the verdicts aren't believed. What it came from, for people.
+    /// The panic state of each backend; nil if it isn't in panic mode.
     package private(set) var panics: [Panic?] = []
-    /// By backend: the percentage that makes a panic.
+    /// The `panicThreshold` of each backend.
     private let thresholds: [Int?]
     private var positions: [ServerID: Position] = [:]
 
@@ -81,7 +80,7 @@ package struct ServerList: Sendable, Equatable {
                 let record = table[id]
                 if record?.isRemoved ?? false { continue }
                 let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
-                // Its name leads nowhere yet.
+                // The host name isn't resolved yet.
                 if address.unusableKind != nil { continue }
                 servers.append(
                     Self.server(
@@ -123,8 +122,8 @@ package struct ServerList: Sendable, Equatable {
 
     package func position(of id: ServerID) -> Position? { positions[id] }
 
-    /// What was agreed about a server that stays is new: what comes of it for that one alone.
-    /// - Returns: where it is, and whether its backend's panic is another one now; nil when it isn't in use.
+    /// Applies a changed record to one existing server.
+    /// - Returns: the server's position, and whether its backend's panic state changed; nil if the server isn't in use.
     package mutating func update(_ id: ServerID, _ record: ServerRecord?) -> (position: Position, isPanicNew: Bool)? {
         guard let position = position(of: id) else { return nil }
         let old = backends[position.backend][position.number]
@@ -136,8 +135,9 @@ package struct ServerList: Sendable, Equatable {
         return (position, panic != panics[position.backend])
     }
 
-    /// What the data plane may use: in a panic all that are ready and were checked; otherwise verdict up, admin state ready, and this node's own view neither down nor to be drained.
-    /// - Parameter isOutHere: what this node sees, by server name.
+    /// The server table for the data plane. A server is usable if it is ready, its agreed health is up, and this node's
+    /// own check agrees. In panic mode, all servers that are `isJudged` are usable.
+    /// - Parameter isOutHere: whether this node's own check finds the named server down or draining.
     package func table(version: UInt64, isOutHere: (String) -> Bool) -> ServerTable {
         ServerTable(
             version: version,
@@ -148,7 +148,7 @@ package struct ServerList: Sendable, Equatable {
             })
     }
 
-    /// The same for one server.
+    /// The entry of one server in `table(version:isOutHere:)`.
     package func entry(at position: Position, isOutHere: (String) -> Bool) -> ServerEntry {
         entry(backends[position.backend][position.number], isPanicking: panics[position.backend] != nil, isOutHere)
     }
@@ -163,7 +163,7 @@ package struct ServerList: Sendable, Equatable {
             names: server.names)
     }
 
-    /// What this node probes.
+    /// The targets of this node's health checks.
     package func probeTargets(configuration: Configuration) -> [ProbeTarget] {
         zip(configuration.backends, backends).flatMap { backend, servers in
             let settings = backend.probe
@@ -178,10 +178,10 @@ extension Configuration {
         backends.flatMap { backend in backend.servers.map { ServerID(backend: backend.name, server: $0.id) } }
     }
 
-    /// Why this process can't send the echoes that checks of type "icmp" want; nil when it can, or there are none.
+    /// Why this process can't send pings for "icmp" checks; nil if it can, or if there are no such checks.
     package func echoProblem() -> String? {
         for isIPv6 in [false, true] {
-            // One of them finds out for all.
+            // One test per address family covers all backends.
             let backend = backends.first {
                 $0.check.kind == .icmp && $0.servers.contains { $0.address.isIPv6 == isIPv6 && $0.hostName == nil }
             }
@@ -198,7 +198,7 @@ extension Configuration {
         return nil
     }
 
-    /// What the data plane needs to know of the file.
+    /// The settings for the data plane.
     package func proxySettings(workers: Int) -> ProxySettings {
         let keys = stickKeys
         var access = log.access

@@ -12,15 +12,15 @@ package struct StatusAccess: Sendable, Equatable {
     /// Both or neither.
     var user: String?
     var password: String?
-    /// By which it may be asked without either.
+    /// The host names that browsers may use without credentials.
     var names = StatusNames(isAnyKnown: true)
     /// The addresses of the cluster's nodes, for which the port reserves connection slots.
     package var peers: [SocketAddress] = []
 
     package enum Caller: Sendable {
-        /// Says nothing that could be right or wrong.
+        /// Sent no applicable credentials.
         case anybody
-        /// With another token or password than the configured one.
+        /// Sent a wrong token or password.
         case wrong
         /// With a correct proof of the token whose challenge is used up, has expired or is another node's.
         case replayed
@@ -31,7 +31,7 @@ package struct StatusAccess: Sendable, Equatable {
 
     package enum Decision: Equatable, Sendable {
         case allowed
-        /// 401, with what to ask for.
+        /// 401, with the WWW-Authenticate challenge.
         case unauthorized(challenge: String, text: String)
         /// 403.
         case forbidden(String)
@@ -77,13 +77,13 @@ package struct StatusAccess: Sendable, Equatable {
             case .wrong: "this isn't the admin token"
             case .replayed:
                 "the request was replayed, or its challenge has expired or came from another node: run the command again, "
-                    + "with a URL that leads to one node"
+                    + "with a URL that reaches only one node"
             default: "an admin token is needed: send \"Authorization: Bearer TOKEN\""
             }
         return .unauthorized(challenge: "Bearer realm=\"triad\"", text: text)
     }
 
-    /// What follows the scheme, whose case doesn't matter (RFC 9110, 11.1).
+    /// The credentials after the scheme, which is case-insensitive (RFC 9110, 11.1).
     private static func credentials(_ authorization: String?, scheme: String) -> String? {
         guard let authorization, let space = authorization.firstIndex(of: " "),
             authorization.prefix(upTo: space).lowercased() == scheme
@@ -91,7 +91,7 @@ package struct StatusAccess: Sendable, Equatable {
         return String(authorization.suffix(from: space).drop { $0 == " " })
     }
 
-    /// Takes the same time wherever the first difference is; only the length of `given` shows.
+    /// Compares in constant time. The timing reveals only the length of `given`.
     static func equal(_ given: String, _ secret: String) -> Bool {
         let given = Array(given.utf8)
         let secret = Array(secret.utf8)

@@ -1,21 +1,21 @@
-// StatusNames: the host names by which the status port may be asked without a password.
+// StatusNames: the host names under which browsers may read the status port without a password.
 //
-// A site elsewhere can have its own name lead to a node (DNS rebinding), and then a browser inside the network reads the status for
-// it. The browser says that name in Host. So it must be an address, a name that no site on the Internet can have, or one that belongs
-// here.
+// With DNS rebinding, an outside site points its own name at a node and reads the status through a browser inside the
+// network. The browser sends that name in Host. So Host must be an IP address, a name that can't exist on the Internet,
+// or a known name.
 
 import Proxy
 import NodeBase
 
 struct StatusNames: Sendable, Equatable {
-    /// Of a machine itself, its link (RFC 6762) and private networks, such as services of Kubernetes and hosts of containers.
+    /// Suffixes for localhost, the local link (RFC 6762) and private networks such as Kubernetes services.
     private static let privateNames = [
         "*.localhost", "*.local", "*.internal", "*.svc", "*.consul", "*.lan", "*.home.arpa",
     ]
 
-    /// In lower case; `*.example.com` stands for every name below.
+    /// In lower case; `*.example.com` matches all subdomains.
     var known: [String] = []
-    /// Over TLS a browser has compared the name with the certificate's.
+    /// True with TLS, where the browser has already verified the name against the certificate.
     var isAnyKnown = false
 
     /// - Parameter host: a request's Host field; nil: it had none, and so it came from no browser.
@@ -24,7 +24,7 @@ struct StatusNames: Sendable, Equatable {
         var name = host.lowercased().prefix { $0 != ":" }
         if name.last == "." { name.removeLast() }
         if !name.contains(".") || SocketAddress(address: String(name), port: 0) != nil { return true }
-        // No domain of the Internet ends with such a label; networks of Docker do.
+        // No top-level domain contains an underscore, but Docker network names do.
         if name.split(separator: ".").last?.contains("_") == true { return true }
         return (known + Self.privateNames).contains {
             $0.hasPrefix("*.") ? name.hasSuffix($0.dropFirst()) : name == $0
@@ -32,13 +32,13 @@ struct StatusNames: Sendable, Equatable {
     }
 }
 
-/// What this machine calls itself and is called, as its own files say. Nobody is asked.
+/// This machine's host names according to its local files. No DNS query is made.
 struct MachineNames: Sendable, Equatable {
     /// Without a domain, or with one.
     var host = ""
-    /// What stands beside it in /etc/hosts.
+    /// The other names on the host's lines in /etc/hosts.
     var aliases: [String] = []
-    /// In which names without a dot are looked up.
+    /// The DNS search domains.
     var domains: [String] = []
 
     static let own = MachineNames(
@@ -61,7 +61,7 @@ struct MachineNames: Sendable, Equatable {
         (try? Disk().read(path, limit: 1 << 20)).map { String(decoding: $0, as: UTF8.self) } ?? ""
     }
 
-    /// All names of a machine that has these, too.
+    /// The machine's names and `others`, each also qualified with the search domains.
     func all(with others: [String]) -> [String] {
         let short = [host.prefix { $0 != "." }] + others.map { $0.lowercased()[...] }
         return [host] + aliases + short.flatMap { name in domains.map { "\(name).\($0)" } + [String(name)] }

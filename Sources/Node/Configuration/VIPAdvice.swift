@@ -1,10 +1,10 @@
-// VIPAdvice: VIPs that aren't spare addresses, as far as the file tells: a server's, that of a whole network. They are
-// accepted, since they always were; when a new cluster starts, the network is asked, too (AddressProbe).
+// VIPAdvice: warns of a VIP that is a server's address, or a network or broadcast address. These aren't errors, so that
+// existing configurations keep working. A new cluster also probes the network for the address (AddressProbe).
 
 package import Proxy
 
 package enum VIPAdvice {
-    /// What an address is in its network, if no machine can have it.
+    /// Describes a network or broadcast address; nil for a host address.
     package static func edge(of address: SocketAddress, prefix: Int) -> String? {
         guard !address.isIPv6, 1...30 ~= prefix else { return nil }
         let mask = UInt32.max >> UInt32(truncatingIfNeeded: prefix)

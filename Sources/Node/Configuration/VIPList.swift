@@ -1,11 +1,11 @@
-// VIPList: VIPs as nodes agree on them: addresses, interfaces and routes, without what belongs to one machine. In the log they stand as
-// they would in a file, and the file's reader reads them.
+// VIPList: the VIPs in the replicated state: addresses, interfaces and routes, without per-machine values. The log
+// stores them in configuration syntax, and ConfigurationReader parses them.
 
 import NodeBase
 
 package struct VIPList: Sendable, Equatable {
     package let all: [Configuration.VIP]
-    /// What a node says of a file that has them, with any fencing: that is each process's own.
+    /// The digests of a `vip` section with these VIPs, one per fencing mode, since each process has its own mode.
     private let digests: [UInt32]
 
     package init(_ vips: [Configuration.VIP]) {
@@ -47,7 +47,7 @@ package struct VIPList: Sendable, Equatable {
         }
     }
 
-    /// Whether a file names these and no others, by the digests of its sections.
+    /// Whether a configuration with these section digests has exactly these VIPs.
     package func isNamed(by sections: [UInt32]) -> Bool {
         zip(Configuration.Section.allCases, sections).contains { $0 == .vip && digests.contains($1) }
     }

@@ -1,5 +1,5 @@
-// WritableFiles: files that a node trusts, and that others than their owner can write. Whoever writes one decides what the node does,
-// which often runs as root. For `triad check`.
+// WritableFiles: finds files that a node trusts but that group or others can write, for `triad check`. Write access to
+// such a file gives control over the node, which often runs as root.
 
 import Glibc
 import NodeBase
@@ -12,16 +12,16 @@ package enum WritableFiles {
         var path = ""
     }
 
-    /// The configuration's own file, and each that it names: keys, tokens, passwords, certificates, programs.
+    /// Checks the configuration file and every file that it names: keys, tokens, passwords, certificates and scripts.
     package static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
         var named = [Named(file: configuration.file)]
         named += configuration.source.namedFiles.filter { !$0.kind.isWritten }.sorted { $0.position < $1.position }.map
         {
             Named(file: $0.path, position: $0.position, path: $0.key)
         }
-        // Programs of platforms read them as a shell does.
+        // Platform scripts source their credentials files as shell code.
         named += configuration.vips.compactMap(\.platform).map { Named(file: configuration.credentials(of: $0)) }
-        // Those in folders of certificates, too.
+        // Includes the files in certificate directories.
         named += configuration.source.files.map { Named(file: $0.path) }
         var seen: Set<String> = []
         return named.compactMap { entry in
@@ -35,17 +35,17 @@ package enum WritableFiles {
     private static func problem(of file: String) -> String? {
         guard let own = Disk.mode(of: file) else { return nil }
         if own & 0o022 != 0 {
-            return "others than its owner can write \(file), and so decide what this node does: chmod go-w \(file)"
+            return "\(file) is writable by group or others, who could then control this node: chmod go-w \(file)"
         }
         let folder = Disk.parent(of: file)
-        // With the sticky bit, as /tmp has it, nobody can replace the files of others.
+        // With the sticky bit, as on /tmp, users can't replace each other's files.
         guard let around = Disk.mode(of: folder), around & 0o022 != 0, around & mode_t(S_ISVTX) == 0 else { return nil }
-        return "others than its owner can write the folder \(folder), and so replace \(file): chmod go-w \(folder)"
+        return "the directory \(folder) is writable by group or others, who could replace \(file): chmod go-w \(folder)"
     }
 }
 
 extension Configuration {
-    /// What a platform's program finds its rights in: `/etc/triad/hetzner.env` for the program `hetzner`.
+    /// The credentials file of a platform script: `/etc/triad/hetzner.env` for the script `hetzner`.
     package func credentials(of program: String) -> String {
         let file = Disk.absolute(file)
         let folder = file.lastIndex(of: "/").map { file[...$0] } ?? "/"
