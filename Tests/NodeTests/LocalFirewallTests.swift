@@ -8,7 +8,7 @@ import Testing
 @testable import NodeConfiguration
 
 @Suite struct LocalFirewallTests {
-    private static func door(
+    private static func endpoint(
         _ transport: String, _ port: UInt16, isIPv6: Bool = false, on interface: String = "eth0"
     ) -> FirewallRules.Port {
         .init(transport: transport, port: port, isIPv6: isIPv6, interface: interface)
@@ -19,14 +19,14 @@ import Testing
         try Project.text("Tests/NodeTests/Fixtures/\(program).nft")
     }
 
-    private func warnings(_ rules: String, _ doors: FirewallRules.Port...) -> [String] {
-        LocalFirewall.warnings(about: doors.map { .init(purpose: "test", door: $0) }, FirewallRules(rules))
+    private func warnings(_ rules: String, _ endpoints: FirewallRules.Port...) -> [String] {
+        LocalFirewall.warnings(about: endpoints.map { .init(purpose: "test", endpoint: $0) }, FirewallRules(rules))
     }
 
     @Test func firewalld() throws {
         let text = try recorded("firewalld")
-        let (web, gossip) = (Self.door("tcp", 80), Self.door("udp", 7946, isIPv6: true))
-        #expect(warnings(text, Self.door("tcp", 22)).isEmpty)
+        let (web, gossip) = (Self.endpoint("tcp", 80), Self.endpoint("udp", 7946, isIPv6: true))
+        #expect(warnings(text, Self.endpoint("tcp", 22)).isEmpty)
         let found = warnings(text, web, gossip)
         #expect(found.count == 1 && found[0].contains("TCP 80 (test), UDP 7946 (test)"), "\(found)")
         let command =
@@ -39,16 +39,17 @@ import Testing
         let trusted = text.replacing(
             "chain filter_INPUT_ZONES {", with: "chain filter_INPUT_ZONES {\n\t\tiifname \"docker0\" accept")
         #expect(trusted != text && !warnings(trusted, web).isEmpty)
-        #expect(warnings(trusted, Self.door("tcp", 80, on: "docker0")).isEmpty)
+        #expect(warnings(trusted, Self.endpoint("tcp", 80, on: "docker0")).isEmpty)
     }
 
     @Test func ufw() throws {
         let text = try recorded("ufw")
         // 22 and 8000 to 8090 are open to all, 443 to one address.
         for port: UInt16 in [22, 8000, 8084, 8090, 443] {
-            #expect(warnings(text, Self.door("tcp", port)).isEmpty, "\(port)")
+            #expect(warnings(text, Self.endpoint("tcp", port)).isEmpty, "\(port)")
         }
-        let found = warnings(text, Self.door("tcp", 80), Self.door("tcp", 80, isIPv6: true), Self.door("udp", 8084))
+        let found = warnings(
+            text, Self.endpoint("tcp", 80), Self.endpoint("tcp", 80, isIPv6: true), Self.endpoint("udp", 8084))
         #expect(found.count == 1 && found[0].hasSuffix("ufw allow 80/tcp && ufw allow 8084/udp"), "\(found)")
     }
 
@@ -100,22 +101,22 @@ import Testing
         let sets =
             " set open {\n  type inet_service\n  flags interval\n  elements = { 22,\n   80-81 }\n }\n set empty {\n  type inet_service\n }\n"
         let text = Self.frame.replacing(" chain", with: sets + " chain") + rules + "\n }\n}\n"
-        #expect((FirewallRules(text).lock(of: Self.door("tcp", 80)) != nil) == isClosed, "\(text)")
+        #expect((FirewallRules(text).blockingRule(for: Self.endpoint("tcp", 80)) != nil) == isClosed, "\(text)")
     }
 
     @Test func tablesThatDontCount() {
         let closed = Self.frame + " }\n}\n"
-        let door = Self.door("tcp", 80)
-        #expect(warnings(closed, door)[0].contains(": nft insert rule inet filter input tcp dport 80 accept"))
+        let endpoint = Self.endpoint("tcp", 80)
+        #expect(warnings(closed, endpoint)[0].contains(": nft insert rule inet filter input tcp dport 80 accept"))
         for other in [
             closed.replacing("inet filter", with: "ip6 filter"), closed.replacing("hook input", with: "hook forward"),
             closed.replacing("policy drop", with: "policy accept"),
             closed.replacing("filter {\n", with: "filter {\n flags dormant\n\n"),
         ] {
-            #expect(other != closed && warnings(other, door).isEmpty, "\(other)")
+            #expect(other != closed && warnings(other, endpoint).isEmpty, "\(other)")
         }
         let old = closed.replacing("inet", with: "ip").replacing("input {", with: "INPUT {")
-        #expect(warnings(old, door)[0].contains(": iptables -I INPUT -p tcp --dport 80 -j ACCEPT"))
+        #expect(warnings(old, endpoint)[0].contains(": iptables -I INPUT -p tcp --dport 80 -j ACCEPT"))
     }
 
     @Test func portsThatOthersReach() throws {
@@ -129,7 +130,7 @@ import Testing
         func shown(_ text: String, _ node: Int) throws -> [String] {
             let configuration = try Example(text: text, environment: Examples.secrets).load()
             return LocalFirewall.ports(of: node, on: "eth0", configuration).map {
-                "\($0.purpose) \($0.door.transport) \($0.door.port) \($0.door.interface)"
+                "\($0.purpose) \($0.endpoint.transport) \($0.endpoint.port) \($0.endpoint.interface)"
             }
         }
         #expect(try shown(text, 0) == ["gossip udp 7000 eth0", "status tcp 8084 eth0", "frontend web tcp 80 eth7"])

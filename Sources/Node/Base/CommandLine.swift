@@ -104,7 +104,7 @@ package struct Subcommand: Sendable {
             } else if word == "--" {
                 optionsEnded = true
             } else {
-                try take(option: word, &rest, &values, &flags)
+                try parse(option: word, &rest, &values, &flags)
             }
         }
         if let last = positionals.last, last.isList, places.count > positionals.count {
@@ -131,7 +131,7 @@ package struct Subcommand: Sendable {
         return Arguments(values: values, flags: flags)
     }
 
-    private func take(
+    private func parse(
         option word: String, _ rest: inout ArraySlice<String>, _ values: inout [String: String],
         _ flags: inout Set<String>
     ) throws(UsageProblem) {

@@ -40,12 +40,12 @@ struct DNSAnswer: Equatable {
             else { return nil }
             let data = start +| 10
             at = data +| length
-            guard at <= bytes.count, take(Kind(rawValue: type), bytes, data, count: length) else { return nil }
+            guard at <= bytes.count, addRecord(Kind(rawValue: type), bytes, data, count: length) else { return nil }
         }
     }
 
     /// Adds one record; false if it is malformed.
-    private mutating func take(_ kind: Kind?, _ bytes: [UInt8], _ data: Int, count: Int) -> Bool {
+    private mutating func addRecord(_ kind: Kind?, _ bytes: [UInt8], _ data: Int, count: Int) -> Bool {
         switch kind {
         case nil: break
         case .address:

@@ -58,7 +58,7 @@ extension EventJob {
             if isQuestion { System.close(child.output) }
         }
         let deadline = HTTPCall.deadline(afterMs: timeoutMs)
-        var (words, answer) = (LastWords(), LastWords())
+        var (words, answer) = (OutputTail(), OutputTail())
         while System.bootNanoseconds() < deadline, isWanted() {
             let end = Subprocess.end(of: child.process)
             words.listen(child.descriptor)
@@ -85,7 +85,7 @@ extension EventJob {
 }
 
 /// The tail of a command's output.
-private struct LastWords {
+private struct OutputTail {
     static let bytesMax = 512
     /// The most that one poll reads. A command that writes faster blocks.
     static let bytesPerLook = 64 << 10

@@ -30,15 +30,15 @@ enum Completion {
             return commands.filter { $0.text.hasPrefix(begun) }
         }
         guard let command = Commands.listed.first(where: { $0.name == words[0] }) else { return [] }
-        let place = Place(command, Array(words.dropFirst()))
+        let cursor = Cursor(command, Array(words.dropFirst()))
         var found: [Candidate]
-        switch place.next {
+        switch cursor.next {
         case .value(let values, let prefix):
-            let url = place.values["url"]
+            let url = cursor.values["url"]
             found = candidates(values) { report(url) }
             if found == [Candidate(text: files)] { return found }
             if !prefix.isEmpty { found = found.map { Candidate(text: prefix + $0.text, summary: $0.summary) } }
-        case .option: found = options(command, without: place.given)
+        case .option: found = options(command, without: cursor.given)
         }
         return found.filter { $0.text.hasPrefix(begun == "=" ? "" : begun) }
     }
@@ -88,7 +88,7 @@ enum Completion {
 
 extension Completion {
     /// Determines what kind of argument the last word is, by scanning the words as `Subcommand.parse` does.
-    private struct Place {
+    private struct Cursor {
         enum Next {
             /// A value, and the part of the word before it, such as `--fencing=`.
             case value(Subcommand.Values, prefix: String)

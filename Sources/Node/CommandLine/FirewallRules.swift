@@ -134,9 +134,9 @@ struct FirewallRules {
     func contains(chain: String, in table: String) -> Bool { chains[table]?[chain] != nil }
 
     /// The rules that block the port; nil if some rule may accept it.
-    func lock(of door: Port) -> BlockingRule? {
-        let packet = Packet(to: door)
-        let families = ["inet ", door.isIPv6 ? "ip6 " : "ip "]
+    func blockingRule(for endpoint: Port) -> BlockingRule? {
+        let packet = Packet(to: endpoint)
+        let families = ["inet ", endpoint.isIPv6 ? "ip6 " : "ip "]
         for (table, chains) in chains.sorted(by: { $0.key < $1.key }) where families.contains(where: table.hasPrefix) {
             for (name, chain) in chains.sorted(by: { $0.key < $1.key }) where chain.isEntrance {
                 let fate = self.fate(of: packet, in: name, table)
@@ -254,30 +254,31 @@ extension FirewallRules {
         /// The leading words of conditions that never match this packet.
         var isNever: Set<String>
 
-        init(to door: Port) {
+        init(to endpoint: Port) {
             let interface = { (name: String) -> Bool? in
-                name == door.interface || name.hasSuffix("*") && door.interface.hasPrefix(name.dropLast())
+                name == endpoint.interface || name.hasSuffix("*") && endpoint.interface.hasPrefix(name.dropLast())
             }
-            let transport = { (name: String) -> Bool? in name == door.transport }
+            let transport = { (name: String) -> Bool? in name == endpoint.transport }
             let port = { (text: String) -> Bool? in
                 let ends = text.split(separator: "-").compactMap { UInt16($0) }
                 guard let low = ends.first, let high = ends.last else { return nil }
-                return low <= door.port && door.port <= high
+                return low <= endpoint.port && endpoint.port <= high
             }
             facts = [
                 Fact(words: ["iifname"], test: interface), Fact(words: ["iif"], test: interface),
                 Fact(words: ["meta", "l4proto"], test: transport), Fact(words: ["ip", "protocol"], test: transport),
                 Fact(words: ["ip6", "nexthdr"], test: transport),
-                Fact(words: ["meta", "nfproto"], test: { $0 == (door.isIPv6 ? "ipv6" : "ipv4") }),
-                Fact(words: ["meta", "protocol"], test: { $0 == (door.isIPv6 ? "ip6" : "ip") }),
+                Fact(words: ["meta", "nfproto"], test: { $0 == (endpoint.isIPv6 ? "ipv6" : "ipv4") }),
+                Fact(words: ["meta", "protocol"], test: { $0 == (endpoint.isIPv6 ? "ip6" : "ip") }),
                 Fact(words: ["meta", "pkttype"], test: { $0 == "host" }),
-                Fact(words: [door.transport, "dport"], test: port), Fact(words: ["th", "dport"], test: port),
+                Fact(words: [endpoint.transport, "dport"], test: port), Fact(words: ["th", "dport"], test: port),
                 Fact(words: ["ct", "state"], test: { $0 == "new" }),
                 Fact(words: ["ct", "status"], test: { _ in false }),
                 Fact(words: ["fib", "daddr", "type"], test: { $0 == "local" }),
             ]
             isNever = [
-                door.transport == "tcp" ? "udp" : "tcp", door.isIPv6 ? "ip" : "ip6", "icmp", "icmpv6", "sctp", "dccp",
+                endpoint.transport == "tcp" ? "udp" : "tcp", endpoint.isIPv6 ? "ip" : "ip6", "icmp", "icmpv6", "sctp",
+                "dccp",
             ]
         }
     }

@@ -14,7 +14,7 @@ enum LocalFirewall {
     /// A port that other machines must reach, and its purpose.
     struct NeededPort: Equatable {
         var purpose: String
-        var door: FirewallRules.Port
+        var endpoint: FirewallRules.Port
     }
 
     /// - Parameter place: this machine's node index and the interface with its address; nil if it isn't a node.
@@ -56,7 +56,8 @@ enum LocalFirewall {
         let isIPv6 = own.address.contains(":")
         func port(_ purpose: String, _ transport: String, _ number: UInt16) -> NeededPort {
             NeededPort(
-                purpose: purpose, door: .init(transport: transport, port: number, isIPv6: isIPv6, interface: interface))
+                purpose: purpose,
+                endpoint: .init(transport: transport, port: number, isIPv6: isIPv6, interface: interface))
         }
         func isOpenToOthers(_ address: String?) -> Bool {
             address.flatMap { SocketAddress(address: $0, port: 0) }?.isLoopback != true
@@ -74,8 +75,8 @@ enum LocalFirewall {
                 : vips.map { vip in
                     let name = configuration.interface(of: vip, on: node)
                     var port = usual
-                    port.door.isIPv6 = vip.isIPv6
-                    port.door.interface = FencePreflight.kernelName(of: name) ?? name
+                    port.endpoint.isIPv6 = vip.isIPv6
+                    port.endpoint.interface = FencePreflight.kernelName(of: name) ?? name
                     return port
                 }
         }
@@ -86,59 +87,59 @@ enum LocalFirewall {
 
     /// One warning for each firewall tool whose rules block ports.
     static func warnings(about ports: [NeededPort], _ rules: FirewallRules) -> [String] {
-        var closed: [(keeper: Keeper, ports: [NeededPort])] = []
+        var closed: [(tool: FirewallTool, ports: [NeededPort])] = []
         for port in ports {
-            guard let keeper = rules.lock(of: port.door).map({ Keeper($0, rules) }) else { continue }
-            let place = closed.firstIndex { $0.keeper == keeper } ?? closed.count
-            if place == closed.count { closed.append((keeper, [])) }
+            guard let tool = rules.blockingRule(for: port.endpoint).map({ FirewallTool($0, rules) }) else { continue }
+            let place = closed.firstIndex { $0.tool == tool } ?? closed.count
+            if place == closed.count { closed.append((tool, [])) }
             let isKnown = closed[place].ports.contains {
-                ($0.door.transport, $0.door.port) == (port.door.transport, port.door.port)
+                ($0.endpoint.transport, $0.endpoint.port) == (port.endpoint.transport, port.endpoint.port)
             }
             if !isKnown { closed[place].ports.append(port) }
         }
-        return closed.map { keeper, ports in
-            let names = ports.map { "\($0.door.transport.uppercased()) \($0.door.port) (\($0.purpose))" }
+        return closed.map { tool, ports in
+            let names = ports.map { "\($0.endpoint.transport.uppercased()) \($0.endpoint.port) (\($0.purpose))" }
             return
                 "this machine's firewall blocks \(names.joined(separator: ", ")); open the ports that other machines need: "
-                + keeper.command(for: ports.map(\.door))
+                + tool.command(for: ports.map(\.endpoint))
         }
     }
 
     /// The tool that manages the rules.
-    private enum Keeper: Equatable {
+    private enum FirewallTool: Equatable {
         /// nil selects the default zone.
         case firewalld(zone: String?)
         case ufw
         /// `iptables` or `ip6tables`.
         case iptables(String)
         /// Plain nftables rules, with the table and chain of the input hook.
-        case nobody(String)
+        case nftables(String)
 
-        init(_ lock: FirewallRules.BlockingRule, _ rules: FirewallRules) {
-            if lock.table.hasSuffix(" firewalld") {
-                let zone = lock.end.hasPrefix("filter_IN_") ? String(lock.end.dropFirst("filter_IN_".count)) : nil
+        init(_ rule: FirewallRules.BlockingRule, _ rules: FirewallRules) {
+            if rule.table.hasSuffix(" firewalld") {
+                let zone = rule.end.hasPrefix("filter_IN_") ? String(rule.end.dropFirst("filter_IN_".count)) : nil
                 self = .firewalld(zone: zone)
-            } else if lock.chain == "INPUT", lock.table.hasSuffix(" filter") {
-                let isUFW = ["ufw-user-input", "ufw6-user-input"].contains { rules.contains(chain: $0, in: lock.table) }
-                self = isUFW ? .ufw : .iptables(lock.table.hasPrefix("ip6 ") ? "ip6tables" : "iptables")
+            } else if rule.chain == "INPUT", rule.table.hasSuffix(" filter") {
+                let isUFW = ["ufw-user-input", "ufw6-user-input"].contains { rules.contains(chain: $0, in: rule.table) }
+                self = isUFW ? .ufw : .iptables(rule.table.hasPrefix("ip6 ") ? "ip6tables" : "iptables")
             } else {
-                self = .nobody("\(lock.table) \(lock.chain)")
+                self = .nftables("\(rule.table) \(rule.chain)")
             }
         }
 
-        func command(for doors: [FirewallRules.Port]) -> String {
+        func command(for endpoints: [FirewallRules.Port]) -> String {
             func each(_ command: (FirewallRules.Port) -> String) -> String {
-                doors.map(command).joined(separator: " && ")
+                endpoints.map(command).joined(separator: " && ")
             }
             let untilReload = "   (add it to the saved rules too, or it is lost when they are reloaded)"
             switch self {
             case .firewalld(let zone):
-                let ports = doors.map { " --add-port=\($0.port)/\($0.transport)" }.joined()
+                let ports = endpoints.map { " --add-port=\($0.port)/\($0.transport)" }.joined()
                 return "firewall-cmd --permanent\(zone.map { " --zone=\($0)" } ?? "")\(ports) && firewall-cmd --reload"
             case .ufw: return each { "ufw allow \($0.port)/\($0.transport)" }
             case .iptables(let tool):
                 return each { "\(tool) -I INPUT -p \($0.transport) --dport \($0.port) -j ACCEPT" } + untilReload
-            case .nobody(let chain):
+            case .nftables(let chain):
                 return each { "nft insert rule \(chain) \($0.transport) dport \($0.port) accept" } + untilReload
             }
         }

@@ -154,7 +154,7 @@ extension Configuration {
                 "id", \.id, .name("a server"), "The name of the server. Commands refer to it as `BACKEND/SERVER`.",
                 required: "a name for this server: id: \"api_1\"")
             Key(
-                "address", \.place, .serverPlace,
+                "address", \.target, .serverTarget,
                 "The server's IP address or host name, and its port. Host names are resolved periodically.",
                 required: "the server's address and port: address: \"10.0.0.21:8080\"")
             Key(
@@ -174,7 +174,7 @@ extension Configuration {
         var names: ServerNames { ServerNames(host: hostName?.host, certificate: tlsName) }
 
         /// The `address` key as configured: an IP address or a host name.
-        var place: Place {
+        var target: Target {
             get { hostName.map { .name($0) } ?? .address(address) }
             set {
                 switch newValue {
@@ -184,7 +184,7 @@ extension Configuration {
             }
         }
 
-        enum Place: Sendable, Equatable, CustomStringConvertible {
+        enum Target: Sendable, Equatable, CustomStringConvertible {
             case address(SocketAddress)
             case name(HostName)
 
@@ -304,17 +304,17 @@ extension ConfigurationReader {
         guard let elements = setting?.elements("a list of servers", &report) else { return [] }
         var servers: [(server: Configuration.Server, setting: Setting)] = []
         var ids: Set<String> = []
-        var places: Set<String> = []
+        var targets: Set<String> = []
         for element in elements {
             guard let (server, fields) = object(element, Configuration.Server.keyTable) else { continue }
             if let setting = fields.optional("id"), !server.id.isEmpty, !ids.insert(server.id).inserted {
                 report.add(setting, "another server of this backend has the id \"\(server.id)\"; ids must be unique")
             }
-            guard let setting = fields.optional("address"), server.place != .address(.unspecified) else { continue }
-            if !places.insert(server.place.description).inserted {
+            guard let setting = fields.optional("address"), server.target != .address(.unspecified) else { continue }
+            if !targets.insert(server.target.description).inserted {
                 report.add(
                     setting,
-                    "another server of this backend has the address \(server.place); "
+                    "another server of this backend has the address \(server.target); "
                         + "for a larger share use one server with a larger weight")
             }
             servers.append((server, setting))

@@ -72,8 +72,8 @@ extension HostName {
     }
 }
 
-extension Form where Value == Configuration.Server.Place {
-    static var serverPlace: Form {
+extension Form where Value == Configuration.Server.Target {
+    static var serverTarget: Form {
         Form("IP:PORT | NAME:PORT", digested: { .text($0.description) }) { setting, reader in
             if case .string(let text) = setting.value.content {
                 if let name = HostName(text) { return .name(name) }
