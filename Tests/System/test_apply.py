@@ -203,14 +203,13 @@ def test_the_refusal_of_one_node_stops_a_change(cluster, nodes):
     n1.apply(vip=taken).expect(f"VIP {SERVERS} is the address of another machine", code=1)
     assert not n1.reports("nosuch.invalid")
 
-    # The admin token alone must not give root access to a node.
+    # The admin token alone must not give a shell on a node.
     url = f"http://{n1.address}:8084"
-    for sections in [{"notify": {"command": ["/bin/true"]}}, {"acme": {"dns": {"command": ["/bin/true"]}}}]:
-        result = cluster.client.run(cluster.binary, "apply", cluster.save(**sections), TRIAD_URL=url, TRIAD_TOKEN=TOKEN)
-        result.expect("only from a node", code=1)
+    hook = cluster.save(acme={"dns": {"command": ["/bin/true"]}})
+    cluster.client.run(cluster.binary, "apply", hook, TRIAD_URL=url, TRIAD_TOKEN=TOKEN).expect("privileged", code=1)
     order = json.dumps({"text": cluster.text(), "files": [{"path": "hetzner.env", "base64": "YQ=="}]})
-    assert "only on a node" in cluster.client.get(f"{url}/admin/apply", order, Authorization=f"Bearer {TOKEN}")
-    cluster.client.run(cluster.binary, "invite", TRIAD_URL=url, TRIAD_TOKEN=TOKEN).expect("run this on a node", code=1)
+    assert "privileged" in cluster.client.get(f"{url}/admin/apply", order, Authorization=f"Bearer {TOKEN}")
+    cluster.client.run(cluster.binary, "invite", TRIAD_URL=url, TRIAD_TOKEN=TOKEN).expect("run the command on a node", code=1)
     assert cluster.uses()
 
     # Neither servers that are down nor a node whose status port is closed block the fix.

@@ -79,7 +79,7 @@ def test_all_main_processes_crash_at_once(cluster, containers, scale):
             for process in before:
                 os.kill(process, signal.SIGILL)
             load.popen.wait()
-        ((outage, late),) = re.findall(r"longest without an answer: ([\d.]+) ms(?:; .* late by up to ([\d.]+))?", load.output)
+        ((outage, late),) = re.findall(r"longest without an answer: ([\d.]+) ms(?:; .* by up to ([\d.]+))?", load.output)
         print(f"round {number}: {outage} ms without a response")
         # The time says nothing if the client itself had to wait for a CPU.
         assert float(outage) <= 1000 or float(late or 0) > 100

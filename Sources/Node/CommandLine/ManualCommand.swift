@@ -56,7 +56,7 @@ enum ManualCommand {
     static var page: String {
         var lines = [
             ".TH TRIAD 1 \(date) \"triad \(Version.text)\" \"User Commands\"",
-            ".SH NAME", "triad \\- load balancer that survives its own machines",
+            ".SH NAME", "triad \\- replicated load balancer with automatic failover",
             ".SH SYNOPSIS", ".B triad", ".I COMMAND", ".RI [ ARGUMENTS ]",
         ]
         lines += [".SH DESCRIPTION", description.map { roff($0) }.joined(separator: "\n.PP\n")]

@@ -22,7 +22,7 @@ struct ServiceCheck {
 
     /// Prints one line for each file in TRIAD_FILES: the problem, or `ok`.
     static let command = Subcommand(
-        name: "access", summary: "tests access to files for `triad check`, which starts it", hidden: true,
+        name: "access", summary: "test access to files for `triad check`, which starts it", hidden: true,
         run: { _ in
             var lines: [String] = []
             for entry in JSONValue(JSON5.parse(Array((Environment.variable("TRIAD_FILES") ?? "").utf8)).value).elements

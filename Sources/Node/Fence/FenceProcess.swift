@@ -57,7 +57,7 @@ package struct FenceProcess: ~Copyable {
     private var exiting = false
 
     package static let command = Subcommand(
-        name: "fence", summary: "adds and removes the VIP (internal, started by `triad run`)", hidden: true,
+        name: "fence", summary: "add and remove the VIP (internal, started by `triad run`)", hidden: true,
         run: { _ in run() })
 
     init(_ settings: FenceSettings) throws(SystemError) {

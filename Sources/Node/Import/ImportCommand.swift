@@ -8,11 +8,11 @@ import NodeConfiguration
 
 package enum ImportCommand {
     package static let command = Subcommand(
-        name: "import", summary: "converts haproxy and keepalived configurations to triad.json5",
+        name: "import", summary: "convert haproxy and keepalived configurations to triad.json5",
         positionals: [
             .init(name: "HAPROXY.CFG", values: .file), .init(name: "KEEPALIVED.CONF", required: false, values: .file),
         ],
-        options: [.flag("resolve", "resolves server names once and writes their IP addresses")],
+        options: [.flag("resolve", "resolve server names once and write their IP addresses")],
         details: [
             "  triad import /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf > triad.json5",
             "",

@@ -6,11 +6,11 @@ package import NodeBase
 
 package enum API {
     package static let command = Subcommand(
-        name: "api", summary: "runs the demo API, a small HTTP server for testing",
+        name: "api", summary: "run the demo API, a small HTTP server for testing",
         options: [
-            .value("id", "N", "sets the number that identifies this server in responses", required: true),
-            .value("port", "PORT", "sets the port to listen on (default 8080)"),
-            .value("address", "ADDRESS", "sets the IP address to listen on (default 0.0.0.0)"),
+            .value("id", "N", "set the number that identifies this server in responses", required: true),
+            .value("port", "PORT", "set the port to listen on (default 8080)"),
+            .value("address", "ADDRESS", "set the IP address to listen on (default 0.0.0.0)"),
         ],
         details: [
             "Serves {\"message\": \"API #N\"} on / and 200 on /health until it is stopped. To test long-lived connections, use",

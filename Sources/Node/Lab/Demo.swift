@@ -9,31 +9,31 @@ package import NodeBase
 
 package enum Demo {
     package static let command = Subcommand(
-        name: "demo", summary: "runs a cluster on this machine, injects failures and measures failover",
+        name: "demo", summary: "run a cluster on this machine, inject failures and measure failover",
         options: [
-            .value("seconds", "N", "sets the minimum total duration in seconds (default 30)"),
-            .flag("stay", "keeps the cluster running afterwards, and prints commands to inspect and break it"),
+            .value("seconds", "N", "set the minimum total duration in seconds (default 30)"),
+            .flag("stay", "keep the cluster running afterwards, and print commands to inspect and break it"),
             .value(
                 "fencing", "MODE",
-                "selects the fencing mode; auto (default) uses gate if nft works, otherwise wait; trust is as fast as gate but less safe",
+                "select the fencing mode; auto (default) uses gate if nft works, otherwise wait; trust is as fast as gate but less safe",
                 .words(["auto", "gate", "wait", "trust"])),
             .value(
                 "scenario", "NAME",
-                "measures one failover scenario, or all, instead of running the default steps, and prints a table; "
+                "measure one failover scenario, or all, instead of running the default steps, and print a table; "
                     + "NAME is one of \(scenarios.joined(separator: ", "))", .words(scenarios)),
-            .value("picture", "FILE", "writes an SVG chart of the `\(scaling)` scenario to FILE", .file),
-            .value("repeat", "N", "repeats each scenario N times (default 3)"),
-            .value("minutes", "N", "sets the duration of the `busy` scenario (default 10)"),
+            .value("picture", "FILE", "write an SVG chart of the `\(scaling)` scenario to FILE", .file),
+            .value("repeat", "N", "repeat each scenario N times (default 3)"),
+            .value("minutes", "N", "set the duration of the `busy` scenario (default 10)"),
             .value(
-                "timings", "WHICH", "selects the gossip timings: default, or lan for one fast network",
+                "timings", "WHICH", "select the gossip timings: default, or lan for one fast network",
                 .words(["default", "lan"])),
             .flag("ipv6", "uses IPv6 addresses throughout (scenarios only)"),
-            .flag("https", "makes the clients use HTTPS (scenarios only)"),
+            .flag("https", "make the clients use HTTPS (scenarios only)"),
             .value(
-                "binary", "FILE", "runs the nodes with this binary instead of the current one (scenarios only)", .file),
+                "binary", "FILE", "run the nodes with this binary instead of the current one (scenarios only)", .file),
             .value(
                 "upgrade-to", "FILE",
-                "upgrades to this binary in the `rolling` scenario; every second repetition downgrades again", .file),
+                "upgrade to this binary in the `rolling` scenario; every second repetition downgrades again", .file),
         ],
         details: [
             "Starts three nodes, five of nine configured demo APIs and two clients in separate network namespaces. It then",

@@ -6,22 +6,22 @@ package import NodeBase
 
 package enum Load {
     package static let command = Subcommand(
-        name: "load", summary: "generates HTTP load and reports responses per server, failures and latency",
+        name: "load", summary: "generate HTTP load and report responses per server, failures and latency",
         positionals: [.init(name: "URL")],
         options: [
-            .value("host", "NAME", "sets the Host header and the TLS server name (default: the URL's address)"),
-            .value("rate", "N", "sets the requests per second, 0.1 to 100000 (default 100)"),
-            .value("seconds", "N", "stops after N seconds (default: run until Ctrl-C)"),
-            .flag("new-connections", "opens a new connection for each request instead of using keep-alive"),
-            .value("connections", "N", "sets the number of keep-alive connections (default 16)"),
-            .value("timeout", "MS", "counts a request as failed after MS milliseconds (default 250)"),
-            .value("log", "FILE", "writes one line per request: start and end in ns, outcome, server", .file),
+            .value("host", "NAME", "set the Host header and the TLS server name (default: the URL's address)"),
+            .value("rate", "N", "set the requests per second, 0.1 to 100000 (default 100)"),
+            .value("seconds", "N", "stop after N seconds (default: run until Ctrl-C)"),
+            .flag("new-connections", "open a new connection for each request instead of using keep-alive"),
+            .value("connections", "N", "set the number of keep-alive connections (default 16)"),
+            .value("timeout", "MS", "count a request as failed after MS milliseconds (default 250)"),
+            .value("log", "FILE", "write one line per request: start and end in ns, outcome, server", .file),
             .flag(
                 "closed-loop",
-                "sends each connection's next request as soon as the response arrives; ignores --rate"),
+                "send each connection's next request as soon as the response arrives; ignores --rate"),
             .value(
                 "forget-neighbour", "INTERFACE",
-                "clears the target's ARP or NDP cache entry on INTERFACE before each connection "
+                "clear the target's ARP or NDP cache entry on INTERFACE before each connection "
                     + "(requires root)"),
         ],
         details: [

@@ -12,14 +12,14 @@ package import NodeBase
 package enum Observer {
     package static let command = Subcommand(
         name: "observe",
-        summary: "logs which hosts answer ARP or NDP probes for an address (used by the demo and tests)",
+        summary: "log which hosts answer ARP or NDP probes for an address (used by the demo and tests)",
         positionals: [.init(name: "ADDRESS")],
         options: [
             .value("sets the interface to probe on", "NAME", "the link", required: true),
             .value(
-                "log", "FILE", "writes the replies to FILE, in the format described in AnswerTracker.swift",
+                "log", "FILE", "write the replies to FILE, in the format described in AnswerTracker.swift",
                 required: true),
-            .value("every", "MICROSECONDS", "sets the interval between probes (default 1000)"),
+            .value("every", "MICROSECONDS", "set the interval between probes (default 1000)"),
         ],
         hidden: true,
         run: { given throws(UsageProblem) in

@@ -29,16 +29,16 @@ struct StreamOptions: Equatable {
 
 package enum Streams {
     package static let command = Subcommand(
-        name: "streams", summary: "runs slow downloads and WebSockets (used by the demo and tests)",
+        name: "streams", summary: "run slow downloads and WebSockets (used by the demo and tests)",
         positionals: [.init(name: "URL")],
         options: [
             .value(
-                "log", "FILE", "writes one line per download and echo, in the format of `triad load --log`",
+                "log", "FILE", "write one line per download and echo, in the format of `triad load --log`",
                 required: true),
-            .value("downloads", "N", "sets the number of concurrent downloads from the demo API's /slow (default 5)"),
-            .value("bytes", "N", "sets the size of each download (default 2 MiB)"),
-            .value("seconds", "N", "sets the duration of each download (default 10)"),
-            .value("websockets", "N", "sets the number of WebSockets to the demo API's /echo (default 1)"),
+            .value("downloads", "N", "set the number of concurrent downloads from the demo API's /slow (default 5)"),
+            .value("bytes", "N", "set the size of each download (default 2 MiB)"),
+            .value("seconds", "N", "set the duration of each download (default 10)"),
+            .value("websockets", "N", "set the number of WebSockets to the demo API's /echo (default 1)"),
             .value("patience", "MS", "fails a stream after MS milliseconds without data (default 3000)"),
         ],
         hidden: true,

@@ -10,7 +10,7 @@ import NodeReport
 
 package enum AutoscaleCommand {
     package static let command = Subcommand(
-        name: "autoscale", summary: "starts and stops servers to match a backend's load",
+        name: "autoscale", summary: "start and stop servers to match a backend's load",
         positionals: [.init(name: "URL", required: false, isList: true)],
         options: [
             .value("exec", "CMD", "run this script as CMD start I and CMD stop I", .file, required: true),

@@ -11,22 +11,22 @@ package enum AdminCommands {
     /// In the order in which help lists them.
     package static let all = [drain, ready, maint, weight, add, remove, handover, reload, retry, forceLeader]
 
-    static let drain = command("drain", "stops sending new requests to a server; requests in flight finish") {
+    static let drain = command("drain", "stop sending new requests to a server; requests in flight finish") {
         .setAdmin($0, .drain)
     }
-    static let ready = command("ready", "puts a server back into service after drain or maint") {
+    static let ready = command("ready", "put a server back into service after drain or maint") {
         .setAdmin($0, .ready)
     }
-    static let maint = command("maint", "puts a server in maintenance: no requests, health checks ignored") {
+    static let maint = command("maint", "put a server in maintenance: no requests, health checks ignored") {
         .setAdmin($0, .maint)
     }
-    static let remove = command("remove", "removes a server from every node") { .remove($0) }
+    static let remove = command("remove", "remove a server from every node") { .remove($0) }
 
     private static let server = [Subcommand.Positional(name: "BACKEND/SERVER", values: .server)]
     package static let options = [
         StatusCommand.urlOption,
         Subcommand.Option.value(
-            "token-file", "FILE", "reads the admin token from this file instead of TRIAD_TOKEN", .file),
+            "token-file", "FILE", "read the admin token from this file instead of TRIAD_TOKEN", .file),
     ]
     private static let details = [
         "Works through any node. On success, the cluster has committed the change, which survives a restart of all nodes."
@@ -34,7 +34,7 @@ package enum AdminCommands {
     private static let singleNode = "Affects one node only: run it on that node, or pass that node's URL."
 
     static let weight = Subcommand(
-        name: "weight", summary: "sets a server's weight, from 0 (no new requests) to \(Limits.weightMax)",
+        name: "weight", summary: "set a server's weight, from 0 (no new requests) to \(Limits.weightMax)",
         positionals: server + [.init(name: "N")], options: options, details: details,
         run: { (arguments) throws(UsageProblem) in
             let id = try server(arguments)
@@ -45,7 +45,7 @@ package enum AdminCommands {
         })
 
     static let add = Subcommand(
-        name: "add", summary: "adds a server to a backend on every node",
+        name: "add", summary: "add a server to a backend on every node",
         positionals: [.init(name: "BACKEND/SERVER"), .init(name: "ADDRESS:PORT")], options: options, details: details,
         run: { (arguments) throws(UsageProblem) in
             let id = try server(arguments)
@@ -57,8 +57,8 @@ package enum AdminCommands {
         })
 
     static let handover = Subcommand(
-        name: "handover", summary: "moves leadership and the VIP to another node (planned failover)",
-        options: options + [.value("to", "NODE", "moves them to this node instead of the most suitable one", .node)],
+        name: "handover", summary: "move leadership and the VIP to another node (planned failover)",
+        options: options + [.value("to", "NODE", "move them to this node instead of the most suitable one", .node)],
         details: ["Works through any node. The command returns when the new leader owns the VIP."],
         run: { (arguments) throws(UsageProblem) in
             let node = arguments["to"]
@@ -67,12 +67,12 @@ package enum AdminCommands {
         })
 
     static let reload = Subcommand(
-        name: "reload", summary: "reloads one node's configuration file and prints what changed", options: options,
+        name: "reload", summary: "reload one node's configuration file and print what changed", options: options,
         details: [singleNode],
         run: { (arguments) throws(UsageProblem) in try send(.reload, "reload", arguments) })
 
     static let retry = Subcommand(
-        name: "retry", summary: "re-enables a health check, DNS lookup or certificate order that was quarantined",
+        name: "retry", summary: "re-enable a health check, DNS lookup or certificate order that was quarantined",
         positionals: [.init(name: "WHAT", values: .server)], options: options,
         details: [
             singleNode,
@@ -84,10 +84,10 @@ package enum AdminCommands {
         })
 
     static let forceLeader = Subcommand(
-        name: "force-leader", summary: "makes the last running node own the VIP without a quorum",
+        name: "force-leader", summary: "make the last running node own the VIP without a quorum",
         options: [
-            .value("node", "NODE", "names the node that will own the VIP", .node, required: true),
-            .flag("i-accept-two-owners", "confirms that the other nodes are off, or that you accept a split brain"),
+            .value("node", "NODE", "name the node that will own the VIP", .node, required: true),
+            .flag("i-accept-two-owners", "confirm that the other nodes are off, or that you accept a split brain"),
         ] + options,
         details: [
             singleNode,

@@ -6,13 +6,13 @@ import NodeCertificates
 
 package enum CertificatesCommand {
     package static let command = Subcommand(
-        name: "certificates", summary: "lists TLS certificates; adds, removes or renews those stored in the cluster",
+        name: "certificates", summary: "list TLS certificates; add, remove or renew those stored in the cluster",
         positionals: [
             .init(name: "ACTION", required: false, values: .words(["add", "remove", "renew"])),
             .init(name: "FILE|NAME", required: false, values: .file),
         ],
         options: AdminCommands.options + [
-            .value("key", "FILE", "reads the private key for add from this file instead of the certificate's", .file)
+            .value("key", "FILE", "read the private key for add from this file instead of the certificate's", .file)
         ],
         details: [
             "add FILE     distributes a certificate to all nodes: a PEM file with its chain and private key",

@@ -4,7 +4,7 @@ package import NodeBase
 
 package enum HistoryCommand {
     package static let command = Subcommand(
-        name: "history", summary: "lists the last revisions of the configuration", options: AdminCommands.options,
+        name: "history", summary: "list the last revisions of the configuration", options: AdminCommands.options,
         details: ["The author and note of each revision are shown only with the admin token."],
         run: { (arguments) throws(UsageProblem) in
             var client = try StatusCommand.client(arguments)

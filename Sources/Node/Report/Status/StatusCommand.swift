@@ -8,8 +8,8 @@ package enum StatusCommand {
         "url", "URL", "connects to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
 
     package static let command = Subcommand(
-        name: "status", summary: "shows one node's view of the cluster",
-        options: [urlOption, .flag("json", "prints the status as JSON")],
+        name: "status", summary: "show one node's view of the cluster",
+        options: [urlOption, .flag("json", "print the status as JSON")],
         details: [
             "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… if the status needs a password. The default port is 8084.",
             "Lines that begin with `!` are problems, the most severe first. Server metrics are totals over all nodes.",

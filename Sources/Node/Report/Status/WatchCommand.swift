@@ -9,10 +9,10 @@ package import NodeBase
 
 package enum WatchCommand {
     package static let command = Subcommand(
-        name: "watch", summary: "shows the status live, until Ctrl-C",
+        name: "watch", summary: "show the status live, until Ctrl-C",
         options: [
-            StatusCommand.urlOption, .value("interval", "MS", "sets the milliseconds between updates (1000)"),
-            .value("count", "N", "exits after N updates"),
+            StatusCommand.urlOption, .value("interval", "MS", "set the milliseconds between updates (1000)"),
+            .value("count", "N", "exit after N updates"),
         ],
         details: ["In a pipe, each update is a block that begins with a line `--- TIME`."],
         run: { (arguments) throws(UsageProblem) in
