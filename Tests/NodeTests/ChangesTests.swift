@@ -11,6 +11,7 @@ import Testing
 @testable import NodeBase
 @testable import NodeCertificates
 @testable import NodeConfiguration
+@testable import NodeFence
 @testable import NodeReport
 
 @Suite struct ChangesTests {
@@ -292,7 +293,7 @@ import Testing
 
     // MARK: The status port
 
-    @Test func aNodesOwnMachineIsKnownOverIPv6() throws {
+    @Test func theNodesOwnSocketIsRecognizedOverIPv6() throws {
         var stage = try StatusStage()
         let both = stage.server.listeners.addresses + [try #require(SocketAddress("[::1]:0"))]
         if let problem = stage.server.listeners.listen(at: both, reactor: stage.reactor).first { throw problem }
@@ -304,7 +305,11 @@ import Testing
         let head = "POST /admin/show HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer sesame\r\n"
         _ = System.write(client, Array("\(head)Content-Length: 0\r\n\r\n".utf8), from: 0)
         #expect(stage.run { !$0.asked.isEmpty })
-        #expect(stage.server.client(of: stage.asked[0].ticket) == nil)
+        // The client's socket is this process's own, as a frontend's would be.
+        let origin = stage.server.origin(of: stage.asked[0].ticket)
+        let (source, server) = (try #require(origin?.client), try #require(origin?.server))
+        #expect(ConnectionList.inode(ofSocketAt: source, to: server) != nil)
+        #expect(origin.flatMap { AdminClient($0, scout: nil).restriction }?.contains("through a frontend") == true)
     }
 
     @Test func aLongFileIsTakenOnlyFromThoseWhoMayChangeIt() throws {

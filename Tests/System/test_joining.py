@@ -97,6 +97,7 @@ def test_refusals_give_the_reason(cluster):
     n4.triad("init", "--vip", "10.99.0.1/24").expect("no network of this machine contains 10.99.0.1", code=1)
     n4.sh(f"echo // mine >>/etc/triad/triad.json5; triad init --vip {VIP}/24").expect("already has a configuration", code=1)
     n1.triad("init", "--vip", f"{VIP}/24").expect("is node n1 of a cluster already", code=1)
+    n1.triad("rollback").expect("would remove them", code=1)
     n2.triad("join", code).expect("already")
 
 

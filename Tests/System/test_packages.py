@@ -206,7 +206,7 @@ def serves_https(cluster):
 
 def test_a_new_cluster_serves_https_and_fails_over_without_root(cluster, packages):
     n1, *_ = nodes = found_cluster(cluster, [install(cluster, packages, "deb", number) for number in (1, 2, 3)])
-    n1.sh(f"cd /root; cp /etc/triad/*.{{key,token}} .; {CERTIFY} -keyout site.key -out site.crt").expect()
+    n1.sh(f"cd /root; {CERTIFY} -keyout site.key -out site.crt").expect()
     n1.triad("apply", changed(n1, HTTPS), "--with-files").expect("revision")
     assert all("site.crt" in node.sh("cat /etc/triad/triad.json5").out for node in nodes)
     wait("HTTPS", lambda: serves_https(cluster))
@@ -249,7 +249,7 @@ def test_the_sandbox_explains_itself_and_a_changed_unit_takes_effect(cluster, pa
         ("ProtectHome", 'notify: { command: ["/root/hooks/notify"] }', "frontends: ["),
     ]:
         file = changed(machine, keys, before)
-        check = machine.sh(f"cp {file} /etc/triad/new.json5; triad check /etc/triad/new.json5").expect(cause, code=1)
+        check = machine.triad("check", file).expect(cause, code=1)
         machine.triad("apply", file, "--at-once").expect(cause, "nothing changed", code=1)
         if cause.startswith("Protect"):
             machine.sh(re.findall("mkdir -p .* systemctl restart triad", check)[0]).expect()

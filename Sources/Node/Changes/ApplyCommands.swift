@@ -139,7 +139,7 @@ enum ApplyCommands {
                     writer.field("name", file.name)
                     writer.array("files") { writer in for other in file.others { other.write(to: &writer) } }
                 }
-                if let revision { writer.field("revision", revision) }
+                writer.field("revision", revision)
                 writer.field("ifRevision", ifRevision)
                 writer.field("note", arguments["note"] ?? "")
                 writer.field("from", ChangeCommands.user)

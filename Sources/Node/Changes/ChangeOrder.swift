@@ -52,10 +52,10 @@ extension ChangeOrder {
 
     init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient) throws(AdminRequest.Problem) {
         self.init(isRollback: verb == .rollback, atMs: System.wallMilliseconds(), isPlan: verb == .plan, client: client)
-        if isRollback {
-            revision = try fields.integer("revision", in: Self.revisions)
-        } else {
-            try readContent(&fields)
+        revision = try fields.integer("revision", in: Self.revisions)
+        if !isRollback { try readContent(&fields) }
+        if !isRollback, revision != nil {
+            throw .init(text: "\"revision\" belongs to a rollback; did you mean \"ifRevision\"?")
         }
         note = String((try fields.text("note") ?? "").printable.cut(toBytes: Revision.Limit.noteBytes))
         from = try Self.author(&fields, client)

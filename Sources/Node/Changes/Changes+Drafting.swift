@@ -115,7 +115,13 @@ extension Changes {
 
     private static func rollbackTarget(_ number: Int?, in log: RevisionLog) throws(ChangeProblem) -> Revision {
         if let number { return try log.revision(number) }
-        if let former = log.former { return former }
+        if let former = log.former {
+            guard log.last?.from == JoinServer.author else { return former }
+            throw ChangeProblem(
+                description:
+                    "the last revision added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
+            )
+        }
         throw ChangeProblem(status: 404, description: "there is no earlier revision to return to; see `triad history`")
     }
 

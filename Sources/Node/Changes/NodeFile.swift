@@ -145,10 +145,19 @@ extension NodeFile {
 
 extension Configuration {
     /// Loads a file like `load`, and names the sandbox or the owner if that is why a file can't be read.
-    package static func loadExplaining(_ file: String) -> Result<Configuration, ConfigurationProblems> {
-        load(file).mapError {
-            $0.explained(by: NamedFile.all(in: (try? Disk().read(file, limit: JSON5.Limit.bytes)) ?? [], file: file))
+    /// - Parameter fallback: a directory in which to look for files that are missing beside the configuration.
+    package static func loadExplaining(_ file: String, fallback: String? = nil) -> Result<
+        Configuration, ConfigurationProblems
+    > {
+        var reader = ConfigurationReader(file: file) { Environment.variable($0) }
+        reader.place = { path in
+            guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
+                Disk.mode(of: "\(fallback)/\(name)") != nil
+            else { return path }
+            return "\(fallback)/\(name)"
         }
+        let result = reader.read()
+        return result.mapError { $0.explained(by: reader.namedFiles) }
     }
 
     /// Parses `text` as if it were the content of the configuration file.

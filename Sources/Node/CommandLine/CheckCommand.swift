@@ -20,7 +20,8 @@ enum CheckCommand {
         run: { arguments in run(arguments.required("FILE"), asksPlatform: arguments.has("platform")) })
 
     private static func run(_ file: String, asksPlatform: Bool) -> Int32 {
-        switch Configuration.loadExplaining(file) {
+        // On a node, a copy of the configuration uses the node's files, as it will after `triad apply`.
+        switch Configuration.loadExplaining(file, fallback: ServiceCheck.configurationFolder) {
         case .success(let configuration):
             let place = LocalFirewall.place(in: configuration)
             let warnings =
@@ -29,7 +30,7 @@ enum CheckCommand {
                 + PlatformCheck.problems(of: configuration, on: place?.node)
             for warning in warnings { Console.error(warning.asWarning) }
             // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
-            if !ServiceUnit.isOwn, place != nil || Disk.absolute(file).hasPrefix("/etc/triad/"),
+            if !ServiceUnit.isOwn, place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder),
                 let service = ServiceCheck()
             {
                 if let advice = service.advice {

@@ -11,7 +11,7 @@ import NodeConfiguration
 struct ServiceCheck {
     /// The service's directories. systemd creates them and gives them to its user when the service starts.
     private static let ownFolders = [configurationFolder, Configuration.dataDirectory, PrivilegedChange.logFolder]
-    private static let configurationFolder = "/etc/triad"
+    static let configurationFolder = "/etc/triad"
     private static let copiedProperties = [
         "User", "Group", "SupplementaryGroups", "CapabilityBoundingSet", "AmbientCapabilities", "NoNewPrivileges",
         "ProtectSystem",

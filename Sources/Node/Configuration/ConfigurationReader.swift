@@ -26,7 +26,7 @@ package struct ConfigurationReader {
     var orderedSites: [OrderedSite] = []
     /// The certificate and key files and directories that a running node polls for changes.
     var watchedFiles: [FileState] = []
-    var namedFiles: [NamedFile] = []
+    package internal(set) var namedFiles: [NamedFile] = []
     var guardsFiles = true
     /// By path, since several rules may name one large file.
     var userFiles: [String: UserList] = [:]
@@ -49,7 +49,7 @@ package struct ConfigurationReader {
     }
 
     /// Reads the file this reader was made for.
-    mutating func read() -> Result<Configuration, ConfigurationProblems> {
+    package mutating func read() -> Result<Configuration, ConfigurationProblems> {
         do {
             let bytes = try disk.read(file, limit: JSON5.Limit.bytes)
             return read(bytes)

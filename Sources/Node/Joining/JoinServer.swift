@@ -12,6 +12,9 @@ import NodeReport
 import Proxy
 
 struct JoinServer: Sendable {
+    /// The author of the revisions that add nodes.
+    static let author = "triad join"
+
     let newcomers = Newcomers()
     private let changes: Changes
 
@@ -257,7 +260,7 @@ struct JoinServer: Sendable {
         }
         // The health of servers has nothing to do with new members.
         let order = ChangeOrder(
-            text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: "triad join",
+            text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: Self.author,
             atMs: System.wallMilliseconds(), isAtOnce: true)
         let outcome = changes.perform(.apply(order))
         if outcome.status != 200 { throw problem(outcome.text) }
