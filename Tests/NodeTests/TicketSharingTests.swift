@@ -56,6 +56,17 @@ import Testing
         #expect(rings[0].current == rings[1].current)
     }
 
+    @Test func aMachineWithoutX25519UsesP256() throws {
+        let (usual, fips) = (try KeyExchange(), try KeyExchange(allowsX25519: false))
+        let (text, fallback) = (Array("secret".utf8), usual.publicKey(for: fips.publicKey))
+        #expect(fallback != usual.publicKey && fips.seal(text, for: usual.publicKey) == nil)
+        #expect(usual.publicKey(for: try KeyExchange().publicKey) == usual.publicKey)
+        #expect(fips.seal(text, for: fallback).flatMap { usual.open($0, from: fips.publicKey) } == text)
+        #expect(usual.seal(text, for: fips.publicKey).flatMap { fips.open($0, from: fallback) } == text)
+        // No point of the curve has this coordinate.
+        #expect(usual.seal(text, for: Array(repeating: 0xff, count: 32)) == nil)
+    }
+
     @Test func secrets() throws {
         let (one, other, third) = (try KeyExchange(), try KeyExchange(), try KeyExchange())
         let text = Array("secret".utf8)

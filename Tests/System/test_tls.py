@@ -1,11 +1,12 @@
-"""Abusive clients at an HTTPS frontend with one worker: other clients are served, and memory stays bounded."""
+"""HTTPS frontends serve other clients while some are abusive, and work with OpenSSL 4 in FIPS mode."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from harness import program, wait
+from harness import ROOT, program, wait
+from harness.network import run
 
 # Five hundred unfinished handshakes take about 2 MB.
 GROWTH_MAX_KB = 64 * 1024
@@ -30,3 +31,37 @@ def test_other_clients_are_served(cluster, abuse):
     assert abusers.popen.wait() == 0
     assert int(served) > 10 and failed == "0"
     wait("all connections to end", lambda: "\ntriad_client_connections 0\n" in node.get(f"{node.url}/metrics"))
+
+
+@pytest.mark.needs("openssl", "gcc")
+def test_a_node_in_fips_mode_serves_https_shares_tickets_and_joins(cluster, tmp_path):
+    def connect(node, *options):
+        return cluster.client.run("openssl", "s_client", "-tls1_2", "-connect", f"{node.address}:443", *options).text
+
+    def resumes(first, second):
+        connect(first, "-sess_out", tmp_path / "session")
+        return "Reused," in connect(second, "-sess_in", tmp_path / "session")
+
+    # Triad finds an unusable libssl.so.3, and a libssl.so.4 that wraps the system's library.
+    real = Path(run("gcc", "-print-file-name=libssl.so.3").out.strip()).resolve()
+    link = f"-Wl,--no-as-needed,--disable-new-dtags,-rpath,{real.parent}"
+    run(
+        "gcc", "-shared", "-fPIC", ROOT / "Tests/System/programs/fips_openssl.c", link, real, "-o", tmp_path / "libssl.so.4"
+    ).expect()
+    (tmp_path / "libcrypto.so.4").symlink_to("libssl.so.4")
+    (tmp_path / "libssl.so.3").touch()
+    cluster.start_api()
+    https = {"name": "https", "port": 443, "backend": "api", "tls": {"defaultCertificate": "shop.example"}}
+    cluster.config |= {"vip": None, "certificates": [cluster.certify("site", "DNS:shop.example")], "frontends": [https]}
+    fips, usual, _ = cluster.add_nodes()
+    for node in cluster.nodes:
+        node.configure()
+        node.start(**{"LD_LIBRARY_PATH": str(tmp_path)} if node is fips else {})
+    cluster.wait_until_healthy()
+    assert "Temp Key: ECDH, prime256v1" in connect(fips) and "Temp Key: X25519" in connect(usual)
+    wait("a session to be resumed on the other node", lambda: resumes(fips, usual))
+    # Both sides of `triad join` fall back to P-256.
+    for number, (node, environment) in enumerate([(fips, {}), (usual, {"LD_LIBRARY_PATH": str(tmp_path)})], 4):
+        code = wait("a join code", lambda node=node: node.triad("invite").out).split()[-1]
+        machine = cluster.host(f"n{number}", f"10.80.0.{10 + number}")
+        machine.run(cluster.binary, "join", code, "--directory", tmp_path / machine.name, **environment).expect("is node n")

@@ -1,4 +1,4 @@
-// COpenSSL: the part of OpenSSL 3 that Triad uses, declared without OpenSSL's headers and loaded at run time.
+// COpenSSL: the part of OpenSSL 3 and 4 that Triad uses, declared without OpenSSL's headers and loaded at run time.
 //
 // Each function has the name, arguments and meaning of the one in OpenSSL's manual (`man SSL_read`), and calls it
 // through a table that `copenssl_load` must fill in first. Triad's own additions start with `copenssl_`. All types are
@@ -116,9 +116,11 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(ssl, int, SSL_key_update, (SSL *ssl, int kind), (ssl, kind)) \
     F(ssl, int, SSL_version, (const SSL *ssl), (ssl)) \
     F(ssl, int, SSL_session_reused, (const SSL *ssl), (ssl)) \
+    F(ssl, SSL_SESSION *, SSL_get_session, (const SSL *ssl), (ssl)) \
     F(ssl, SSL_SESSION *, SSL_get1_session, (SSL *ssl), (ssl)) \
     F(ssl, int, SSL_set_session, (SSL *ssl, SSL_SESSION *session), (ssl, session)) \
     F(ssl, int, SSL_SESSION_is_resumable, (const SSL_SESSION *session), (session)) \
+    F(ssl, uint8_t, SSL_SESSION_get_max_fragment_length, (const SSL_SESSION *session), (session)) \
     F(ssl, void, SSL_SESSION_free, (SSL_SESSION *session), (session)) \
     F(ssl, const SSL_CIPHER *, SSL_get_current_cipher, (const SSL *ssl), (ssl)) \
     F(ssl, const char *, SSL_CIPHER_get_name, (const SSL_CIPHER *cipher), (cipher)) \
@@ -220,6 +222,8 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (int kind, ENGINE *engine, const unsigned char *key, size_t length), (kind, engine, key, length)) \
     F(crypto, EVP_PKEY *, EVP_PKEY_new_raw_public_key, \
       (int kind, ENGINE *engine, const unsigned char *key, size_t length), (kind, engine, key, length)) \
+    F(crypto, EVP_PKEY *, d2i_PUBKEY, (EVP_PKEY **into, const unsigned char **bytes, long length), \
+      (into, bytes, length)) \
     F(crypto, int, EVP_PKEY_get_raw_public_key, (const EVP_PKEY *key, unsigned char *bytes, size_t *length), \
       (key, bytes, length)) \
     F(crypto, EVP_PKEY_CTX *, EVP_PKEY_CTX_new, (EVP_PKEY *key, ENGINE *engine), (key, engine)) \
@@ -350,9 +354,8 @@ static inline long SSL_set_tlsext_host_name(SSL *ssl, const char *name) {
 
 // Triad's own additions.
 
-/// Loads the libraries (libssl.so.3 and libcrypto.so.3, or others in tests) and resolves every function above. Returns
-/// NULL, or an error text that is valid until this thread's next call. Call it once, from one thread, before anything
-/// else.
+/// Loads the libraries, such as libssl.so.3 and libcrypto.so.3, and resolves every function above. Returns NULL, or an
+/// error text that is valid until this thread's next call. Call it from one thread, before anything else.
 const char *copenssl_load(const char *ssl, const char *crypto);
 
 /// Ciphertext that OpenSSL has produced in the current call, to be written in one send.

@@ -22,21 +22,17 @@ struct JoinCall {
     static func admission(of own: String, by code: JoinCode) throws -> Admission {
         let call = JoinCall(address: code.address, usesTLS: code.usesTLS)
         let exchange = try KeyExchange()
-        let own = JoinRequest(address: own)
-        let proof = JoinSide.machine.proof(code.secret, code: code.id, keys: [exchange.publicKey])
-        let hello = JoinMessage.hello(code: code.id, key: exchange.publicKey, proof: proof)
-        var reader = ByteReader(try call.answer(to: hello, by: code))
-        let (peer, answer) = (reader.raw(KeyExchange.keyBytes), reader.raw(SHA256.digestBytes))
-        let expected = JoinSide.node.proof(code.secret, code: code.id, keys: [exchange.publicKey, peer])
-        guard reader.finished, equalInConstantTime(answer, expected),
-            let sealed = exchange.seal(own.bytes, for: peer)
-        else {
+        var peer = try call.hello(key: exchange.publicKey, by: code)
+        let key = exchange.publicKey(for: peer)
+        // A node without X25519 responds with a P-256 key. Start again on that curve.
+        if key != exchange.publicKey { peer = try call.hello(key: key, by: code) }
+        guard let sealed = exchange.seal(JoinRequest(address: own).bytes, for: peer) else {
             throw ChangeProblem(
                 description:
-                    "the machine at \(code.address) doesn't know the code, so it isn't the node that created it: check "
-                    + "for a proxy in between, or another machine with this address")
+                    "the node at \(code.address) offers only X25519, which this machine's OpenSSL lacks (FIPS mode): "
+                    + "upgrade Triad on that node first")
         }
-        let request = JoinMessage.request(key: exchange.publicKey, sealed: sealed)
+        let request = JoinMessage.request(key: key, sealed: sealed)
         guard let bytes = exchange.open(try call.answer(to: request, by: code), from: peer),
             let admission = Admission(bytes)
         else {
@@ -44,6 +40,21 @@ struct JoinCall {
         }
         if !admission.problem.isEmpty { throw ChangeProblem(description: admission.problem) }
         return admission
+    }
+
+    /// Offers a public key. Returns the node's own, once the node has proved that it knows the code.
+    private func hello(key: [UInt8], by code: JoinCode) throws -> [UInt8] {
+        let proof = JoinSide.machine.proof(code.secret, code: code.id, keys: [key])
+        var reader = ByteReader(try answer(to: .hello(code: code.id, key: key, proof: proof), by: code))
+        let (peer, peerProof) = (reader.raw(KeyExchange.keyBytes), reader.raw(SHA256.digestBytes))
+        let expected = JoinSide.node.proof(code.secret, code: code.id, keys: [key, peer])
+        guard reader.finished, equalInConstantTime(peerProof, expected) else {
+            throw ChangeProblem(
+                description:
+                    "the machine at \(code.address) doesn't know the code, so it isn't the node that created it: check "
+                    + "for a proxy in between, or another machine with this address")
+        }
+        return peer
     }
 
     /// The peer isn't authenticated yet, so the error messages are made here and never taken from its response.
@@ -79,7 +90,7 @@ struct JoinCall {
     ) throws -> PresenceAnswer {
         guard let address = SocketAddress(address: node.address, port: node.statusPort),
             let sealed = Vault.joining(configuration).seal(presence.bytes, as: "presence")
-        else { throw ChangeProblem(description: "OpenSSL 3 and a gossip key are needed") }
+        else { throw ChangeProblem(description: "OpenSSL and a gossip key are needed") }
         let call = JoinCall(address: address, usesTLS: configuration.status.usesTLS)
         let answer = try call.post(.presence(sealed: sealed), timeoutMs: presenceMs)
         guard answer.status == 200 else { throw ChangeProblem(description: "it answers with status \(answer.status)") }

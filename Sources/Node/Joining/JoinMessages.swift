@@ -6,7 +6,7 @@
 //     request, sealed                               ──▶   its name, keys and file, sealed
 //     presence, sealed with the gossip key          ──▶   the file that names it, or that it has to wait
 //
-// A proof is an HMAC of both sides' ephemeral keys (X25519, `KeyExchange`) under the code's secret, and later messages
+// A proof is an HMAC of both sides' ephemeral keys (`KeyExchange`) under the code's secret, and later messages
 // are encrypted for those keys. The secret is never sent, and neither an eavesdropper nor a man in the middle learns
 // anything, even with the code later on.
 

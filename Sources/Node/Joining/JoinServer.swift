@@ -82,11 +82,11 @@ struct JoinServer: Sendable {
     // MARK: By a code
 
     private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> StatusResponse {
-        guard let own = try? KeyExchange() else { return StatusResponse(503, "joining needs OpenSSL 3") }
+        guard let own = try? KeyExchange() else { return StatusResponse(503, "joining needs OpenSSL 3 or 4") }
         newcomers.begin(Newcomers.Exchange(own: own, peer: key, code: code))
+        let ownKey = own.publicKey(for: key)
         return StatusResponse(
-            sealed: [own.publicKey, JoinSide.node.proof(secret, code: code, keys: [key, own.publicKey])].flatMap(\.self)
-        )
+            sealed: [ownKey, JoinSide.node.proof(secret, code: code, keys: [key, ownKey])].flatMap(\.self))
     }
 
     private func admit(_ exchange: Newcomers.Exchange, _ sealed: [UInt8]) -> StatusResponse {

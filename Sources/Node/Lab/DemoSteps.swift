@@ -93,7 +93,8 @@ final class DemoSteps {
                     : "off: nft is missing or not permitted. With the gate, a crash causes an outage of 250ms instead of"
             )
             if !cluster.isGated {
-                line("", "1.3s, and a planned failover breaks no connections. To enable it: apt install nftables")
+                let command = PackageManager.command(installing: "nftables")
+                line("", "1.3s, and a planned failover breaks no connections. To enable it: \(command)")
             }
         }
         line("state", "agreed on all nodes after \(DemoWindow.ms(settled)): API 1 to 5 up, 6 to 9 down")

@@ -46,7 +46,7 @@ struct TicketSharing {
     /// known.
     func note(for member: MemberID, leads: Bool, now: Instant) -> TicketNote? {
         guard let exchange else { return nil }
-        var note = TicketNote(publicKey: exchange.publicKey)
+        var note = TicketNote(publicKey: exchange.publicKey(for: peers[member.index]))
         guard leads, !peers[member.index].isEmpty else { return note }
         var writer = ByteWriter()
         writer.varint(UInt64(max(0, changedAt.duration(to: now).milliseconds)))

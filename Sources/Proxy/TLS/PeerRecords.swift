@@ -38,6 +38,7 @@ struct PeerRecords: BitwiseCopyable {
         switch RecordKind(rawValue: kind) {
         case .data: return .data
         case .alert:
+            if content.isEmpty { return .violation(alert: TLSAlert.unexpectedMessage) }
             guard content.count == 2 else { return .violation(alert: TLSAlert.decodeError) }
             switch content[1] {
             case TLSAlert.closeNotify: return .closed

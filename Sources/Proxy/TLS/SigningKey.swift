@@ -4,7 +4,7 @@
 import COpenSSL
 
 public final class SigningKey: Sendable {
-    private let key: PrivateKey
+    let key: PrivateKey
 
     /// Generates a new key.
     public init() throws(TLSError) {

@@ -11,18 +11,23 @@ public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
 
 public enum TLSLibrary {
     /// Why TLS is unavailable on this machine; nil if it is available. Evaluated once.
-    public static let problem = find("libssl.so.3", "libcrypto.so.3")
+    public static let problem = find([3, 4].map { ("libssl.so.\($0)", "libcrypto.so.\($0)") })
 
     /// `OpenSSL 3.0.19 27 Jan 2026`; nil without the library.
     public static var version: String? {
         problem == nil ? String(cString: OpenSSL_version(Int32(OPENSSL_VERSION))) : nil
     }
 
-    static func find(_ ssl: String, _ crypto: String) -> TLSError? {
-        guard let reason = copenssl_load(ssl, crypto) else { return nil }
+    /// Loads the first usable pair of libraries.
+    static func find(_ candidates: [(ssl: String, crypto: String)]) -> TLSError? {
+        var reasons: [String] = []
+        for (ssl, crypto) in candidates {
+            guard let reason = copenssl_load(ssl, crypto) else { return nil }
+            reasons.append(String(cString: reason))
+        }
         return TLSError(
-            "TLS needs OpenSSL 3, which can't be loaded (\(String(cString: reason))); install it: apt-get install libssl3"
-        )
+            "TLS needs OpenSSL 3 or 4, which can't be loaded (\(reasons.joined(separator: "; "))): "
+                + PackageManager.command(installing: "openssl"))
     }
 
     /// Must succeed before any OpenSSL function is called.

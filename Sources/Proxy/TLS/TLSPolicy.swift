@@ -28,9 +28,9 @@ enum TLSPolicy {
         "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"
         + "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305"
     private static let suites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-    private static let curves = "X25519:P-256:P-384"
-    /// Post-quantum key exchange, which protects recorded traffic. Available from OpenSSL 3.5.
-    private static let hybrid = "X25519MLKEM768"
+    /// The first list that OpenSSL accepts is used. The post-quantum key exchange, which protects recorded traffic,
+    /// needs OpenSSL 3.5. FIPS mode has no X25519.
+    private static let groups = ["X25519MLKEM768:X25519:P-256:P-384", "X25519:P-256:P-384", "P-256:P-384"]
 
     /// Creates the SSL_CTX from which OpenSSL makes connections. The caller frees it.
     /// - Parameter method: TLS_server_method or TLS_client_method.
@@ -53,13 +53,12 @@ enum TLSPolicy {
         let isSet =
             SSL_CTX_set_min_proto_version(template, Int(versionMin.rawValue)) == 1
             && SSL_CTX_set_cipher_list(template, ciphers) == 1 && SSL_CTX_set_ciphersuites(template, suites) == 1
-            && (SSL_CTX_set1_groups_list(template, "\(hybrid):\(curves)") == 1
-                || SSL_CTX_set1_groups_list(template, curves) == 1)
+            && groups.contains { SSL_CTX_set1_groups_list(template, $0) == 1 }
         guard isSet else {
             SSL_CTX_free(template)
             throw failed("TLS, because its policy (openssl.cnf) allows none of Triad's ciphers")
         }
-        // Older OpenSSL versions leave an error for the hybrid group.
+        // A rejected list of groups leaves an error.
         ERR_clear_error()
         return template
     }

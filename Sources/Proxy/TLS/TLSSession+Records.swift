@@ -26,8 +26,8 @@ struct TLSRecords {
 }
 
 extension TLSSession {
-    /// The largest record: header, content and the expansion allowed for AES-GCM (RFC 8446, 5.2).
-    private static let recordBytesMax = (16 << 10) + 256 + TrafficKeys.headerBytes
+    /// The largest record. Padding counts as content (RFC 8446, 5.4), and AES-GCM adds only its tag.
+    private static let recordBytesMax = TLSLimits.recordBytesMax &+ TrafficKeys.overhead
 
     var hasOwnRecords: Bool { state.pointee.records?.pointee.keys != nil }
 
@@ -65,6 +65,8 @@ extension TLSSession {
     func takeRecords() {
         guard let records = state.pointee.records, records.pointee.keys == nil else { return }
         guard state.pointee.isEstablished, failure == nil, cipherNumber == 0x1301,
+            // OpenSSL keeps the connections that negotiated smaller records (RFC 6066, 4).
+            !(1...4).contains(SSL_SESSION_get_max_fragment_length(SSL_get_session(ssl))),
             let client = records.pointee.clientSecret, let server = records.pointee.serverSecret
         else { return forgetRecords() }
         records.pointee.isResumed = isResumed

@@ -12,17 +12,23 @@ import Testing
     }
 
     @Test func missing() {
-        let problem = TLSLibrary.find("libssl.so.0", "libcrypto.so.3")?.description ?? ""
-        #expect(
-            problem.hasPrefix("TLS needs OpenSSL 3, which can't be loaded (libssl.so.0: cannot open shared object file")
-        )
-        #expect(problem.hasSuffix("install it: apt-get install libssl3"))
+        let problem = TLSLibrary.find([("libssl.so.0", "libcrypto.so.3")])?.description ?? ""
+        #expect(problem.hasPrefix("TLS needs OpenSSL 3 or 4, which can't be loaded (libssl.so.0: cannot open shared"))
+        #expect(problem.hasSuffix(PackageManager.command(installing: "openssl")))
+    }
+
+    @Test func adviceNamesTheInstalledPackageManager() throws {
+        let files = try ScratchFiles()
+        let directory = files.folder.path
+        #expect(PackageManager.command(installing: "openssl", in: directory) == "install the package openssl")
+        _ = try files.run("touch dnf && chmod +x dnf")
+        #expect(PackageManager.command(installing: "openssl", in: directory) == "dnf install openssl")
     }
 
     /// A library that lacks a function isn't used at all.
     @Test func incomplete() {
         #expect(
-            TLSLibrary.find("libcrypto.so.3", "libcrypto.so.3")?.description.contains("has no TLS_server_method")
+            TLSLibrary.find([("libcrypto.so.3", "libcrypto.so.3")])?.description.contains("has no TLS_server_method")
                 == true)
         #expect(TLSLibrary.version != nil)
     }

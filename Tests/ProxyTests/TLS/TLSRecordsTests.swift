@@ -111,6 +111,19 @@ import Testing
         #expect(pair.pass("answer", from: pair.server, to: pair.client) == "answer")
     }
 
+    /// RFC 6066, 4. The client refuses larger records than it asked for.
+    @Test func negotiatedRecordSize() throws {
+        let pair = try TLSPair(server: { $0.hasOwnRecords = true })
+        let name = "SSL_set_tlsext_max_fragment_length"
+        let symbol = try #require(dlsym(dlopen("libssl.so.3", RTLD_NOW), name))
+        let limitTo512 = unsafeBitCast(symbol, to: (@convention(c) (OpaquePointer?, UInt8) -> Int32).self)
+        #expect(limitTo512(pair.client.ssl, 1) == 1)
+        _ = try pair.shaken()
+        pair.server.takeRecords()
+        let text = String(repeating: "x", count: 2_000)
+        #expect(pair.pass(text, from: pair.server, to: pair.client) == text)
+    }
+
     @Test(arguments: [1, 100, 20_000, 65_536], [1_000, 300_000]) func transfers(piece: Int, size: Int) throws {
         if piece == 1, size > 1_000 { return }
         let pair = try Self.pair()
@@ -183,7 +196,8 @@ import Testing
         arguments: [
             ([23], [], nil), ([22], [24, 0], nil), ([21], [1, 90], nil), ([21], [1, 0], .ended),
             ([21], [2, 40], .refusedByPeer(alert: 40)), ([21], [1], .violated(alert: 50)),
-            ([20], [1], .violated(alert: 10)),
+            ([20], [1], .violated(alert: 10)), ([21], [], .violated(alert: 10)),
+            ([23], [UInt8](repeating: 1, count: 16_385), .violated(alert: 22)),
             ([22], [4, 0, 0, 0], .violated(alert: 10)), ([22], [24, 0, 0, 1, 2], .violated(alert: 47)),
             ([22], [24, 0, 0, 1, 0, 24], .violated(alert: 10)), ([22, 23], [24, 0], .violated(alert: 10)),
         ] as [([UInt8], [UInt8], Said?)])
