@@ -19,7 +19,7 @@ enum Refusal: UInt8, Error, CaseIterable {
     case traceBody, bodySize
     case chunkSize, chunkLine, chunkExtension, chunkEnd, trailerLine, trailerSize, trailerName
     // Exchanges.
-    case interimCount, protocolSwitch
+    case interimCount, protocolSwitch, webSocketAccept
 
     /// The HTTP status that the client gets.
     var status: Int {
@@ -83,6 +83,8 @@ enum Refusal: UInt8, Error, CaseIterable {
             "a trailer has a field that is only allowed as a header, such as Content-Length or Host (RFC 9110, 6.5.1)"
         case .interimCount: "more than \(ProxyLimits.interimsMax) interim responses (1xx)"
         case .protocolSwitch: "the server switched to a protocol that the client didn't ask for"
+        case .webSocketAccept:
+            "the response to a WebSocket request lacks the right Sec-WebSocket-Accept (RFC 6455, 4.1)"
         }
     }
 }

@@ -112,7 +112,7 @@ extension HTTP2Session {
         }
         let isOfStream: Bool
         switch frame.kind {
-        case .data: return try beginData(frame, nowMs)
+        case .data: return try beginData(frame)
         case .headers:
             guard frame.stream != 0 else { throw .frameStream }
             // Update `filledMs`, from which a new stream takes its start time.
@@ -150,7 +150,7 @@ extension HTTP2Session {
         let frame = state.pointee.frame
         if state.pointee.headerStream != 0 { return try readHeader(bytes, &at) }
         switch frame.kind {
-        case .data: return try readData(bytes, &at)
+        case .data: return try readData(bytes, &at, nowMs)
         case .headers: return try readHeader(bytes, &at)
         case .settings: return try readSettings(bytes, &at)
         case .ping, .goAway, .reset, .windowUpdate, .priority:
@@ -308,9 +308,8 @@ extension HTTP2Session {
 
     // MARK: data
 
-    private func beginData(_ frame: FrameHeader, _ nowMs: UInt64) throws(HTTP2Fault) {
+    private func beginData(_ frame: FrameHeader) throws(HTTP2Fault) {
         guard frame.stream != 0 else { throw .frameStream }
-        if frame.length == 0, !frame.has(FrameFlags.endStream) { try spend(nowMs) }
         // Replenish the connection window on receipt; each stream has its own window for backpressure.
         state.pointee.owed &+= frame.length
         guard state.pointee.owed <= HTTP2Limits.connectionWindowBytes else { throw .connectionWindow }
@@ -328,28 +327,28 @@ extension HTTP2Session {
         guard stream.state.pointee.receiveWindow >= 0 else { throw .streamWindow }
     }
 
-    private func readData(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault) -> HTTP2Event {
+    private func readData(_ bytes: Span<UInt8>, _ at: inout Int, _ nowMs: UInt64) throws(HTTP2Fault) -> HTTP2Event {
         let frame = state.pointee.frame
+        let isStart = !state.pointee.isInside
+        if isStart {
+            // Invalid padding is a connection error, even in a frame that is discarded (6.1).
+            guard try readPadding(bytes, &at) else { return .none }
+            if state.pointee.left == state.pointee.padding, !frame.has(FrameFlags.endStream) { try spend(nowMs) }
+        }
         // The stream may have ended since the frame began.
         guard let stream = state.pointee.streams.find(frame.stream), !stream.isOver else {
             skip(bytes, &at)
             return .none
         }
         if stream.isForgotten {
-            if !state.pointee.isInside {
-                state.pointee.isInside = true
-                stream.forget(frame.length)
-            }
+            if isStart { stream.forget(frame.length) }
             skip(bytes, &at)
             if state.pointee.left < 0, frame.has(FrameFlags.endStream) {
                 state.pointee.streams.find(frame.stream)?.free()
             }
             return .none
         }
-        if !state.pointee.isInside {
-            guard try readPadding(bytes, &at) else { return .none }
-            stream.replenishWindow(frame.length &- state.pointee.left &+ state.pointee.padding)
-        }
+        if isStart { stream.replenishWindow(frame.length &- state.pointee.left &+ state.pointee.padding) }
         let count = min(state.pointee.left &- state.pointee.padding, bytes.count &- at)
         if count > 0 {
             try stream.take(bytes, at..<at &+ count)

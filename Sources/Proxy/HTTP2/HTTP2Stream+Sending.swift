@@ -56,6 +56,7 @@ extension HTTP2Stream {
             if isTunnel { keepAccept(of: key.map { text[$0] }) }
         }
         var encoder = HeaderEncoder(shared.state.pointee.tables, shared.store, ByteQueue())
+        encoder.neverIndexed |= state.pointee.neverIndexed
         if !session.state.pointee.hasEncoded { encoder.forget() }
         session.state.pointee.hasEncoded = true
         let written =
@@ -84,8 +85,8 @@ extension HTTP2Stream {
         return head.count
     }
 
-    /// Stores the Sec-WebSocket-Accept value for the client (RFC 6455, 4.2.2).
-    private func keepAccept(of key: [UInt8]) {
+    /// Stores the Sec-WebSocket-Accept value that belongs to this key (RFC 6455, 4.2.2).
+    func keepAccept(of key: [UInt8]) {
         let text = Array(SHA1.webSocketAccept(key).utf8)
         state.pointee.accept.append(text.span, text.indices, session.state.pointee.shared.store)
     }

@@ -51,6 +51,8 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         /// The peer didn't process the request, so it can be retried (RFC 9113, 8.7).
         var isUntouched = false
         var fault: HTTP2Fault?
+        /// The names that this peer, or the one whose message is forwarded to it, marked as never indexed.
+        var neverIndexed: UInt64 = 0
         /// The remaining receive window, and its full size.
         var receiveWindow = HTTP2Limits.windowBytes
         var windowBytes = HTTP2Limits.windowBytes
@@ -67,7 +69,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         var sendWindow: Int
         /// The request is HEAD, so the response has no body, whatever its headers say.
         var isHead = false
-        /// Whether the request may ask for an upgrade, and the Sec-WebSocket-Accept value for the client.
+        /// Whether the request may ask for an upgrade, and the Sec-WebSocket-Accept value for its key.
         var upgrades = false
         var accept = ByteQueue()
         /// END_STREAM was sent.
@@ -176,6 +178,16 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     /// Allows the request to ask for an upgrade. Call it before sending.
     func mayUpgrade() { state.pointee.upgrades = true }
 
+    /// Keeps the never-indexed marks of a head that is forwarded from `source` (RFC 7541, 6.2.3). Call it before sending.
+    func inheritMarks(from source: HTTP2Stream?) {
+        state.pointee.neverIndexed |= source?.state.pointee.neverIndexed ?? 0
+    }
+
+    /// Whether this is the Sec-WebSocket-Accept value for the key in the request.
+    func isAccept(_ value: Span<UInt8>) -> Bool {
+        value.withUnsafeBytes { state.pointee.accept.bytes.elementsEqual($0) }
+    }
+
     /// A token that identifies the stream's user.
     var owner: UInt64 {
         get { state.pointee.owner }
@@ -211,6 +223,10 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
                 shared.state.pointee.list, to: &state.pointee.text, store, isWhole: ends,
                 nonce: shared.state.pointee.nonce)
             state.pointee.isHead = body.isHead
+            if body.isTunnel {
+                let bytes = state.pointee.text.bytes.bindMemory(to: UInt8.self)
+                if let key = HeaderEncoder.webSocketKey(bytes.span) { keepAccept(of: Array(bytes[key])) }
+            }
         } else {
             // Interim responses accumulate while our own client reads nothing.
             guard state.pointee.text.count <= shared.blockBytesMax else { throw .interims }
@@ -218,6 +234,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
                 shared.state.pointee.list, to: &state.pointee.text, store, isWhole: ends,
                 hasNoBody: state.pointee.isHead, accept: state.pointee.accept)
         }
+        state.pointee.neverIndexed |= shared.state.pointee.list.neverIndexed
         state.pointee.ahead = state.pointee.text.count
         // Another head follows an interim response.
         state.pointee.hasHead = isServer || body.status >= 200
@@ -240,6 +257,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
 
     /// Handles the end of the peer's message.
     func handleEnd(withTrailers: Bool = false) throws(HTTP2Fault) {
+        guard state.pointee.hasHead else { throw .trailers }
         guard state.pointee.lengthLeft <= 0 else { throw .contentLength }
         state.pointee.isReceived = true
         guard state.pointee.isChunked else { return }

@@ -25,6 +25,10 @@ struct HeaderDecoder: BitwiseCopyable {
             } else {
                 let isKept = first & 0x40 != 0
                 try read(block, &at, bits: isKept ? 6 : 4, isKept: isKept, &list)
+                if first & 0xf0 == 0x10 {
+                    let name = list.read { tables.number(ofName: $0, list[list.count - 1].name) }
+                    list.neverIndexed |= 1 << UInt64(truncatingIfNeeded: name)
+                }
             }
         }
     }

@@ -24,6 +24,10 @@ struct HeaderEncoder: BitwiseCopyable {
     private let tables: HPACKTables
     private let store: BlockStore
     private(set) var block: ByteQueue
+    /// The names to mark as never indexed, so that no intermediary stores their values (RFC 7541, 7.1.3). Each bit is
+    /// an index of the static table, and bit 0 stands for all other names. Authorization, Cookie, Proxy-Authorization
+    /// and Set-Cookie are always marked.
+    var neverIndexed: UInt64 = 1 << 23 | 1 << 32 | 1 << 49 | 1 << 55
 
     init(_ tables: HPACKTables, _ store: BlockStore, _ block: ByteQueue) {
         self.tables = tables
@@ -93,6 +97,8 @@ struct HeaderEncoder: BitwiseCopyable {
 
     /// Encodes trailers, given as field lines without a first line or a final empty line.
     mutating func trailers(_ bytes: Span<UInt8>) {
+        // Trailers are forwarded as text, after their own marks are lost.
+        neverIndexed = .max
         var head = Head()
         _ = writeFields(bytes, from: 0, &head)
     }
@@ -165,9 +171,7 @@ struct HeaderEncoder: BitwiseCopyable {
     private mutating func write(
         name: Int, _ bytes: Span<UInt8>, _ value: Range<Int>, newName: Range<Int>? = nil
     ) {
-        // Mark authorization, cookie and set-cookie as never indexed, so that intermediaries don't store them either
-        // (7.1.3).
-        let isSecret = name == 23 || name == 32 || name == 55
+        let isSecret = neverIndexed &>> UInt64(truncatingIfNeeded: name) & 1 == 1
         if newName == nil, value.count < 127 {
             // Fast path: index and length take two or three bytes, and are appended together with the value.
             let (start, count) = name < 15 ? (name, 1) : (15 | (name - 15) << 8, 2)

@@ -20,6 +20,8 @@ struct HeaderList: BitwiseCopyable {
     private(set) var count = 0
     /// The bytes used by all fields, including the one that is being written.
     private(set) var end = 0
+    /// The names of the fields that were sent as never indexed, in the form of `HeaderEncoder.neverIndexed`.
+    var neverIndexed: UInt64 = 0
 
     /// - Parameter capacity: bytes of all names and values.
     init(capacity: Int) {
@@ -33,7 +35,7 @@ struct HeaderList: BitwiseCopyable {
         fields.deallocate()
     }
 
-    mutating func clear() { (count, end) = (0, 0) }
+    mutating func clear() { (count, end, neverIndexed) = (0, 0, 0) }
 
     /// - Precondition: below `count`.
     subscript(index: Int) -> Field {

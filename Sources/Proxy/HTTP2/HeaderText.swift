@@ -301,6 +301,10 @@ struct HeaderText: BitwiseCopyable {
                 let length = isTrailer ? nil : Bytes.number(bytes, value, digitsMax: 18)
                 body.length = length.map(Int64.init) ?? body.length
                 if body.isChunked, length != nil { continue }
+            // Triad writes these two itself (RFC 8441, 5).
+            case 17 where Bytes.equalExactly(bytes, field.name, "sec-websocket-key"),
+                20 where Bytes.equalExactly(bytes, field.name, "sec-websocket-accept"):
+                if body.isTunnel { continue }
             default: break
             }
             text.append(field: bytes, name: field.name, value: value, store)

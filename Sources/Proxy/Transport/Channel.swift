@@ -16,7 +16,7 @@ public struct Channel: BitwiseCopyable {
     private var carrier = Carrier.socket
     /// For an HTTP/2 stream, this is the TLS session of its parent connection.
     private var tls: TLSSession?
-    private var stream: HTTP2Stream?
+    private(set) var stream: HTTP2Stream?
     /// For an HTTP/2 stream, this is the socket of its parent connection, which other streams share.
     public let descriptor: Int32
     public var isReadable: Bool

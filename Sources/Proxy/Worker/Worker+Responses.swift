@@ -290,6 +290,13 @@ extension Worker {
         exchanges[slot].responseScan = HeadScan()
         // Send the rest of the request body first. This head is parsed again afterwards.
         if head.status == 101, exchanges[slot].upgrades, !exchanges[slot].requestDone { return false }
+        if let stream = connections[exchanges[slot].connection].channel.stream {
+            stream.inheritMarks(from: links[exchanges[slot].link].channel.stream)
+            if exchanges[slot].upgrades, isFalseAcceptance(head, from, stream) {
+                badResponse(slot, .webSocketAccept)
+                return false
+            }
+        }
         if !head.isInterim || head.status == 101 { noteAnswer(slot, status: head.status) }
         if head.status == 101 { return switchProtocols(slot, head, from) }
         if head.isInterim {
@@ -413,6 +420,18 @@ extension Worker {
         if seen < count { exchanges[slot].linkIsReusable = false }
         exchanges[slot].response.start = response.start
         return kept
+    }
+
+    /// Whether an HTTP/2 client would take this response for an open WebSocket, although the server didn't complete the
+    /// handshake. The client can't tell: it never sees the key, and any 2xx status means success (RFC 8441, 5).
+    private func isFalseAcceptance(_ head: ResponseHead, _ from: BufferRange, _ stream: HTTP2Stream) -> Bool {
+        guard head.status == 101 else { return 200...299 ~= head.status }
+        return buffers.bytes(from) { bytes in
+            for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "sec-websocket-accept") {
+                return !stream.isAccept(bytes.extracting(fields[index].value))
+            }
+            return true
+        }
     }
 
     /// Handles 101 Switching Protocols: turns the exchange into a tunnel.

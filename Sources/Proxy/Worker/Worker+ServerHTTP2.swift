@@ -16,6 +16,7 @@ extension Worker {
         links[link].parent = parent
         links[link].isReused = links[parent].isReused
         if exchanges[slot].upgrades { stream.mayUpgrade() }
+        stream.inheritMarks(from: connections[exchanges[slot].connection].channel.stream)
         stream.owner = Token(kind: TokenKind.server, slot: link.index, generation: links.generation(link)).raw
         attach(slot, link, server)
         if links[parent].isConnected {

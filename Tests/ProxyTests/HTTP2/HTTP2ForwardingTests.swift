@@ -1,0 +1,64 @@
+// HTTP2ForwardingTests: what must survive, or be verified, when a message is converted between HTTP/2 and HTTP/1.1.
+
+import Testing
+
+@testable import Proxy
+
+@Suite("HTTP/2: forwarding") struct HTTP2ForwardingTests {
+    private static let connect = [(":method", "CONNECT"), (":protocol", "websocket")] + TestFrame.get.dropFirst()
+
+    /// RFC 6455, 4.1; RFC 8441, 5.
+    @Test(arguments: [
+        ("101 Go", "right", true), ("101 Go", "wrong", false), ("101 Go", "missing", false), ("200 OK", "right", false),
+    ])
+    func onlyACompleteHandshakeOpensAWebSocket(status: String, accept: String, opens: Bool) throws {
+        let server = try TestServer { wire, _, _ in
+            let request = try wire.readMessage()
+            let right = SHA1.webSocketAccept(Array((request["sec-websocket-key"].first ?? "").utf8))
+            let field = accept == "missing" ? "" : "Sec-WebSocket-Accept: \(accept == "right" ? right : "eA==")\r\n"
+            try wire.send("HTTP/1.1 \(status)\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\(field)\r\n")
+            _ = try wire.readSome()
+        }
+        let plane = try TestPlane([server.route]) { $0.frontends[0].speaksClearHTTP2 = true }
+        let wire = try plane.connect()
+        // The client's own key must not reach the server.
+        let request = TestFrame.headers(1, Self.connect + [("sec-websocket-key", "eA==")], ends: false)
+        try wire.send(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + TestFrame.settings().bytes + request.bytes)
+        // The first header block begins with a table size update. Then comes status 200 or 502.
+        let (opened, refused): ([UInt8], [UInt8]) = ([0x20, 0x88], [0x20, 8, 3] + Array("502".utf8))
+        var received: [UInt8] = []
+        while !received.contains(opened), !received.contains(refused) { received += try wire.readSome() }
+        #expect(received.contains(opened) == opens)
+    }
+
+    /// RFC 7541, 6.2.3.
+    @Test(arguments: [UInt8(0), 0x10]) func neverIndexedFieldsStaySo(representation: UInt8) throws {
+        let (frontend, backend) = (FramePeer(), FramePeer(isServer: false))
+        let field = [representation] + TestFrame.block([("x-key", "secret")]).dropFirst()
+        let agent: [UInt8] = [0x0f, 58 - 15, 1, 0x61]
+        frontend.say(TestFrame(kind: 1, flags: 5, stream: 1, payload: TestFrame.block(TestFrame.get) + field + agent))
+        let stream = try #require(backend.session.open())
+        stream.inheritMarks(from: frontend.streams[0])
+        _ = stream.send(Array(frontend.text().utf8))
+        let block = try #require(backend.hear().first { $0.kind == 1 }).payload
+        #expect(Array(block.suffix(field.count + agent.count)) == field + agent)
+    }
+
+    /// RFC 9113, 6.1.
+    @Test func invalidPaddingEndsTheConnectionAfterAReset() {
+        let peer = FramePeer()
+        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.close()
+        peer.say(TestFrame(kind: 0, flags: 8, stream: 1, payload: [9, 1, 2]))
+        #expect(peer.faults == [.frameStream])
+    }
+
+    @Test func framesWithOnlyPaddingCountAsEmpty() {
+        let peer = FramePeer()
+        peer.say(.headers(1, TestFrame.post, ends: false))
+        for _ in 0...HTTP2Limits.controlFramesMax {
+            peer.say(TestFrame(kind: 0, flags: 8, stream: 1, payload: [1, 0]))
+        }
+        #expect(peer.faults == [.controlFrames])
+    }
+}
