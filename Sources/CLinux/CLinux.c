@@ -2,7 +2,6 @@
 #include "CLinux.h"
 
 #include <arpa/inet.h>
-#include <arpa/nameser.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,10 +14,8 @@
 #include <net/ethernet.h>
 #include <net/if.h>
 #include <net/if_arp.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <resolv.h>
 #include <sched.h>
 #include <signal.h>
 #include <spawn.h>
@@ -201,44 +198,6 @@ int clinux_password_matches(const char *password, const char *hash) {
     int outcome = !made || made[0] == '*' ? -1 : strcmp(made, hash) == 0;
     free(memory);
     return outcome;
-}
-
-/// Makes a resolver state query only this server, ignoring resolv.conf(5).
-static int ask_only(struct __res_state *state, const struct sockaddr *server) {
-    // IPv6 server addresses are stored separately, and res_nclose frees only the first `nscount` of them.
-    for (int index = 0; index < MAXNS; index++) {
-        free(state->_u._ext.nsaddrs[index]);
-        state->_u._ext.nsaddrs[index] = NULL;
-    }
-    state->nscount = 1;
-    state->options = RES_INIT | RES_RECURSE | RES_USE_EDNS0;
-    state->retrans = 2;
-    state->retry = 2;
-    memset(&state->nsaddr_list[0], 0, sizeof state->nsaddr_list[0]);
-    if (server->sa_family == AF_INET) {
-        memcpy(&state->nsaddr_list[0], server, sizeof(struct sockaddr_in));
-        return 0;
-    }
-    struct sockaddr_in6 *copy = malloc(sizeof *copy);
-    if (!copy) return -1;
-    memcpy(copy, server, sizeof *copy);
-    state->_u._ext.nsaddrs[0] = copy;
-    return 0;
-}
-
-int clinux_ask_name_server(const struct sockaddr *server, const char *name, int type, uint8_t *answer, int size) {
-    struct __res_state state;
-    memset(&state, 0, sizeof state);
-    if (res_ninit(&state) != 0) return -1;
-    int count = -1;
-    if (!server)
-        count = res_nsearch(&state, name, ns_c_in, type, answer, size);
-    else if (ask_only(&state, server) == 0)
-        count = res_nquery(&state, name, ns_c_in, type, answer, size);
-    int problem = state.res_h_errno;
-    res_nclose(&state);
-    if (count < 0) return problem == HOST_NOT_FOUND || problem == NO_DATA ? 0 : -1;
-    return count > size ? size : count;
 }
 
 int clinux_pass_on_capability(int capability) {

@@ -83,3 +83,35 @@ def test_configured_name_servers(cluster, tmp_path):
     wait("a response that needs TCP", lambda: len(node.servers("many")) == 200)
     record("a.test", 1, socket.inet_aton("10.80.0.29"))
     wait("a new address while thirty other lookups get no response", lambda: ("10.80.0.29", 10, False) in servers())
+
+
+def test_long_lists_are_complete_and_survive_a_frozen_tcp_connection(cluster, tmp_path):
+    def counts():
+        return {len(node.servers(backend["name"])) for node in nodes for backend in backends}
+
+    def publish(count):
+        addresses = " ".join(bytes([127, 9, 4, number]).hex() for number in range(1, count + 1))
+        services = " ".join((struct.pack(">HHH", 1, 1, 1_000 + port) + b"\1a\4test\0").hex() for port in range(count))
+        files = {"many.test.1": addresses, "web.consul.1": addresses, "_web._tcp.consul.33": services, "a.test.1": "7f090501"}
+        for name, text in files.items():
+            (tmp_path / "new").write_text(text)
+            (tmp_path / "new").rename(tmp_path / name)
+
+    publish(70)
+    cluster.servers.spawn("dns", *program("name_server"), tmp_path).wait_for("ready")
+    sources = [{"name": "many.test", "port": 80}, {"name": "web.consul", "port": 81}, {"name": "_web._tcp.consul"}]
+    backends = [{"name": name, "discover": source} for name, source in zip(("api", "a", "srv"), sources, strict=True)]
+    # Two clusters of one node: the first has `resolvers`, and the second uses resolv.conf.
+    n1, n2 = nodes = cluster.add_nodes(2)
+    n1.configure(nodes=cluster.members([n1]), vip=None, backends=backends, resolvers={"servers": [f"{A}:53"]})
+    n1.start()
+    n2.configure(nodes=cluster.members([n2]), vip=None, backends=backends)
+    n2.write("resolv.conf", f"nameserver {A}\n")
+    n2.start("unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/resolv.conf; exec "$@"', n2.folder / "resolv.conf")
+    # Collecting 70 servers from random subsets would take about five minutes.
+    wait("all servers", lambda: counts() == {70})
+    (tmp_path / "freeze").touch()
+    wait("a warning", lambda: all(node.reports("many.test") for node in nodes))
+    publish(71)
+    (tmp_path / "freeze").unlink()
+    wait("the new server", lambda: counts() == {71})

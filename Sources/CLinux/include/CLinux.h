@@ -178,10 +178,6 @@ int clinux_password_matches(const char *password, const char *hash);
 /// Whether this machine can check passwords against a hash: 1 or 0. With libxcrypt it computes nothing.
 int clinux_password_is_supported(const char *hash);
 
-/// Queries a DNS server for one record type (RFC 1035, 3.2.2). A NULL server selects the system's servers and search
-/// list. Returns the response's length, 0 if there are no such records, or -1 without a response.
-int clinux_ask_name_server(const struct sockaddr *server, const char *name, int type, uint8_t *answer, int size);
-
 /// The size of the terminal behind a descriptor; 0, or -1 when it is none.
 int clinux_terminal_size(int descriptor, int *columns, int *rows);
 

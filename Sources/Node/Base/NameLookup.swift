@@ -40,9 +40,12 @@ package struct FoundServers: Sendable, Equatable {
 
 package struct NameLookup {
     package static let resolversMax = 8
+    /// The time for resolving all targets of a name's SRV records.
+    private static let targetsTimeoutMs = 30_000
 
     /// DNS servers to use instead of the system resolver, tried in order until one responds.
     var resolvers: [SocketAddress]
+    private var isOverTCP = false
 
     package init(resolvers: [SocketAddress] = []) { self.resolvers = resolvers }
 
@@ -57,12 +60,30 @@ package struct NameLookup {
         try NameLookup().find(name).addresses
     }
 
-    package func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
+    /// Resolves a name, and confirms over TCP any result that differs from the `previous` one. Over UDP, Consul returns
+    /// a random subset of a long list without marking it as truncated. If TCP fails, the first result stands.
+    package func find(_ name: HostName, previous: [SocketAddress]) throws(LookupProblem) -> FoundServers {
+        let found = try find(name)
+        if previous.isEmpty || found.addresses == previous { return found }
+        var overTCP = self
+        overTCP.isOverTCP = true
+        return (try? overTCP.find(name)) ?? found
+    }
+
+    private func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
         if let port = name.port { return FoundServers(addresses: try addresses(of: name.name, port: port)) }
         var targets: [(record: ServiceRecord, addresses: [SocketAddress])] = []
-        for record in try services(of: name.name) {
+        let (records, overUDP) = (try services(of: name.name), NameLookup(resolvers: resolvers))
+        let deadline = HTTPCall.deadline(afterMs: Self.targetsTimeoutMs)
+        for record in records {
+            guard System.bootNanoseconds() < deadline else {
+                throw LookupProblem(
+                    description:
+                        "resolving its SRV targets took longer than \(Quantity.text(.milliseconds(Self.targetsTimeoutMs)))"
+                )
+            }
             // SRV targets are fully qualified. A target that doesn't resolve is skipped.
-            let addresses = (try? addresses(of: record.target.lowercased() + ".", port: record.port)) ?? []
+            let addresses = (try? overUDP.addresses(of: record.target.lowercased() + ".", port: record.port)) ?? []
             targets.append((record, addresses))
         }
         let shares = ServerShare.all(targets)
@@ -74,7 +95,7 @@ package struct NameLookup {
         let whole = name.withoutFinalDot
         // The C library skips /etc/hosts for names with a trailing dot.
         var found = whole != name || !resolvers.isEmpty ? HostsFile.own.addresses(of: whole) : []
-        if found.isEmpty { found = try resolvers.isEmpty ? Self.resolve(name) : ask(whole) }
+        if found.isEmpty { found = try resolvers.isEmpty ? resolve(name) : ask(whole) }
         let usable = found.filter { $0.unusableKind == nil }.map {
             SocketAddress(high: $0.high, low: $0.low, port: port, isIPv6: $0.isIPv6)
         }
@@ -88,19 +109,19 @@ package struct NameLookup {
 
     // MARK: This machine's resolver
 
-    private static func resolve(_ name: String) throws(LookupProblem) -> [SocketAddress] {
+    private func resolve(_ name: String) throws(LookupProblem) -> [SocketAddress] {
         // AI_ADDRCONFIG omits IPv6 results if this machine has no IPv6 address. It ignores loopback addresses, so names
         // that resolve to loopback get both families.
         let found = try resolve(name, AI_ADDRCONFIG)
         return try found.allSatisfy(\.isLoopback) ? resolve(name, 0) : found
     }
 
-    private static func resolve(_ name: String, _ flags: Int32) throws(LookupProblem) -> [SocketAddress] {
+    private func resolve(_ name: String, _ flags: Int32) throws(LookupProblem) -> [SocketAddress] {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         hints.ai_flags = flags
         var first: UnsafeMutablePointer<addrinfo>?
-        let code = getaddrinfo(name, nil, &hints, &first)
+        let code = clinux_resolve(name, &hints, isOverTCP, &first)
         guard code == 0 else { throw LookupProblem(description: String(cString: gai_strerror(code)).lowercased()) }
         defer { freeaddrinfo(first) }
         var all: [SocketAddress] = []
@@ -138,23 +159,23 @@ package struct NameLookup {
     /// The first response. A negative response counts too.
     private func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupProblem) -> DNSAnswer {
         for resolver in resolvers {
-            if let answer = resolver.withSockaddr({ server, _ in Self.answer(of: server, name, kind) }) {
+            if let answer = resolver.withSockaddr({ server, _ in self.answer(of: server, name, kind) }) {
                 return answer
             }
         }
-        if resolvers.isEmpty, let answer = Self.answer(of: nil, name, kind) { return answer }
+        if resolvers.isEmpty, let answer = answer(of: nil, name, kind) { return answer }
         let asked = resolvers.map(\.description).joined(separator: ", ")
         throw LookupProblem(description: "no answer from \(resolvers.isEmpty ? "the machine's name servers" : asked)")
     }
 
     /// nil if the server doesn't respond.
-    private static func answer(
+    private func answer(
         of server: UnsafePointer<sockaddr>?, _ name: String, _ kind: DNSAnswer.Kind
     ) -> DNSAnswer? {
         var bytes = [UInt8](repeating: 0, count: 64 << 10)
         let count = Int(
             clamping: clinux_ask_name_server(
-                server, name, Int32(clamping: kind.rawValue), &bytes, Int32(clamping: bytes.count)))
+                server, name, Int32(clamping: kind.rawValue), isOverTCP, &bytes, Int32(clamping: bytes.count)))
         if count == 0 { return DNSAnswer() }
         return count < 0 ? nil : DNSAnswer(Array(bytes.prefix(count)))
     }

@@ -119,8 +119,9 @@ final class NameWatch: Sendable {
     private func lookUp() {
         while let name = shared.withLock({ $0.plan.begin(nowMs: Self.nowMs) }) {
             let lookup = NameLookup(resolvers: shared.withLock { $0.resolvers })
+            let previous = shared.withLock { $0.memories[name]?.answer.latest ?? [] }
             Work.name.begin(name.description)
-            let found = Result { () throws(LookupProblem) in try lookup.find(name) }
+            let found = Result { () throws(LookupProblem) in try lookup.find(name, previous: previous) }
             Work.end()
             let isNew = shared.withLock { shared in
                 guard shared.plan.end(name, nowMs: Self.nowMs) else { return false }

@@ -1,8 +1,10 @@
 """A name server on port 53: `name_server.py FOLDER`. The file NAME.TYPE has the records' data in hex, separated by spaces.
 
-It never responds to names below silent.test, and truncates UDP responses above 1,000 bytes.
+It never responds to names below silent.test, and truncates UDP responses above 1,000 bytes. Like Consul, it returns three random
+records over UDP for names below consul. While the file `freeze` exists, it accepts TCP connections but never responds on them.
 """
 
+import random
 import socket
 import struct
 import sys
@@ -21,6 +23,8 @@ def respond(query: bytes, size_max: int) -> bytes | None:
     if name.endswith(".silent.test"):
         return None
     records = [bytes.fromhex(word) for file in FOLDER.glob(f"{name}.{kind}") for word in file.read_text().split()]
+    if name.endswith(".consul") and size_max <= 1_000:
+        records = random.sample(records, min(3, len(records)))
     body = b"".join(b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 5, len(data)) + data for data in records)
     flags = 0x8580 if any(FOLDER.glob(f"{name}.*")) else 0x8583
     if len(body) > size_max:
@@ -29,9 +33,14 @@ def respond(query: bytes, size_max: int) -> bytes | None:
 
 
 def serve_tcp(listener: socket.socket) -> None:
+    frozen = []
     while True:
-        with listener.accept()[0] as stream:
-            if response := respond(stream.recv(2_000)[2:], 60_000):
+        stream = listener.accept()[0]
+        if (FOLDER / "freeze").exists():
+            frozen.append(stream)
+            continue
+        with stream, stream.makefile("rb") as queries:
+            while (size := queries.read(2)) and (response := respond(queries.read(int.from_bytes(size)), 60_000)):
                 stream.sendall(struct.pack(">H", len(response)) + response)
 
 
