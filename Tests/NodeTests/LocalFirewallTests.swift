@@ -42,6 +42,32 @@ import Testing
         #expect(warnings(trusted, Self.endpoint("tcp", 80, on: "docker0")).isEmpty)
     }
 
+    /// firewalld 2 rejects a packet after its zone's chain has returned.
+    @Test(arguments: [("eth0", "internal"), ("eth1", "public")]) func firewalld2(interface: String, zone: String) {
+        let text = """
+            table inet firewalld {
+              chain filter_INPUT {
+                type filter hook input priority filter + 10; policy accept;
+                jump filter_INPUT_POLICIES
+              }
+              chain filter_INPUT_POLICIES {
+                ip saddr 192.0.2.0/24 jump filter_IN_work
+                iifname "eth0" jump filter_IN_policy_allow-host-ipv6
+                iifname "eth0" jump filter_IN_internal
+                iifname "eth0" reject with icmpx admin-prohibited
+                jump filter_IN_policy_allow-host-ipv6
+                jump filter_IN_public
+                reject with icmpx admin-prohibited
+              }
+
+            """
+        let zones = ["policy_allow-host-ipv6", "work", "internal", "public"].map {
+            "chain filter_IN_\($0) {\njump filter_IN_\($0)_allow\n}\nchain filter_IN_\($0)_allow {\ntcp dport 22 accept\n}\n"
+        }
+        let found = warnings(text + zones.joined() + "}", Self.door("tcp", 80, on: interface))
+        #expect(found.count == 1 && found[0].contains("--zone=\(zone) --add-port=80/tcp"), "\(found)")
+    }
+
     @Test func ufw() throws {
         let text = try recorded("ufw")
         // 22 and 8000 to 8090 are open to all, 443 to one address.

@@ -20,8 +20,8 @@ struct FirewallRules {
         var table: String
         /// The base chain that the packet enters.
         var chain: String
-        /// The chain that drops the packet.
-        var end: String
+        /// The chains that the packet certainly jumps to, in order.
+        var path: [String]
     }
 
     private struct Chain {
@@ -127,8 +127,8 @@ struct FirewallRules {
         var mayEnter = false
         /// The packet may leave the chain without a verdict.
         var mayPass = false
-        /// The chain that drops the packet, if it can neither be accepted nor pass.
-        var end = ""
+        /// See `BlockingRule.path`.
+        var path: [String] = []
     }
 
     func contains(chain: String, in table: String) -> Bool { chains[table]?[chain] != nil }
@@ -141,7 +141,7 @@ struct FirewallRules {
             for (name, chain) in chains.sorted(by: { $0.key < $1.key }) where chain.isEntrance {
                 let fate = self.fate(of: packet, in: name, table)
                 if fate.mayEnter || fate.mayPass && !chain.drops { continue }
-                return BlockingRule(table: table, chain: name, end: fate.mayPass ? name : fate.end)
+                return BlockingRule(table: table, chain: name, path: fate.path)
             }
         }
         return nil
@@ -152,7 +152,6 @@ struct FirewallRules {
         var fate = Verdict()
         for rule in chain.rules {
             for (isSure, verdict) in outcomes(of: rule, for: packet, table) {
-                var end = name
                 switch verdict {
                 case .enter: fate.mayEnter = true
                 case .block: break
@@ -160,13 +159,11 @@ struct FirewallRules {
                 case .visit(let next), .move(let next):
                     let inner = self.fate(of: packet, in: next, table, depth: depth + 1)
                     fate.mayEnter = fate.mayEnter || inner.mayEnter
+                    if isSure { fate.path.append(contentsOf: [[next], inner.path].joined()) }
                     if case .visit = verdict, inner.mayPass { continue }
                     fate.mayPass = fate.mayPass || inner.mayPass
-                    end = inner.end
                 }
-                guard isSure else { continue }
-                fate.end = end
-                return fate
+                if isSure { return fate }
             }
         }
         fate.mayPass = true

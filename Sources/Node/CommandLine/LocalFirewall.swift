@@ -117,8 +117,9 @@ enum LocalFirewall {
 
         init(_ rule: FirewallRules.BlockingRule, _ rules: FirewallRules) {
             if rule.table.hasSuffix(" firewalld") {
-                let zone = rule.end.hasPrefix("filter_IN_") ? String(rule.end.dropFirst("filter_IN_".count)) : nil
-                self = .firewalld(zone: zone)
+                // The zone's chain comes before those of its parts. firewalld 2 rejects packets only after leaving it.
+                let chain = rule.path.first { $0.hasPrefix("filter_IN_") && !$0.hasPrefix("filter_IN_policy_") }
+                self = .firewalld(zone: chain.map { String($0.trimmingPrefix("filter_IN_")) })
             } else if rule.chain == "INPUT", rule.table.hasSuffix(" filter") {
                 let isUFW = ["ufw-user-input", "ufw6-user-input"].contains { rules.contains(chain: $0, in: rule.table) }
                 self = isUFW ? .ufw : .iptables(rule.table.hasPrefix("ip6 ") ? "ip6tables" : "iptables")
