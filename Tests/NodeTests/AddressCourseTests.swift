@@ -116,6 +116,19 @@ import Testing
         #expect(story.course.place == .here)
     }
 
+    /// Hetzner Robot allows an account 100 queries and 50 moves an hour. Two standby nodes make 8 of the queries.
+    @Test(arguments: [1, 2, 3], [true, false]) func anHourStaysWithinRateLimits(vipCount: Int, succeeds: Bool) {
+        var story = Story()
+        story.course.vipCount = vipCount
+        story.become(.owns)
+        let end = story.now.advanced(by: .seconds(3_600))
+        while story.now < end, let call = story.next() {
+            story.course.hear(succeeds ? Self.here : call == .take ? Self.busy : Self.there, to: call, now: story.now)
+        }
+        let (queries, moves) = (story.calls.count { $0.hasSuffix("where") }, story.calls.count { $0.hasSuffix("take") })
+        #expect(story.now >= end && queries * vipCount <= 92 && moves * vipCount <= 50, "\(queries), \(moves)")
+    }
+
     @Test func whoLosesTheVIPAsksNoMore() {
         var story = Story()
         story.become(.owns)

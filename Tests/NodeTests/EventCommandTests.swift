@@ -64,10 +64,13 @@ struct EventCommandTests {
         command.submit(job([scratch.file("absent")]))
         try wait("the end") { command.isIdle }
         #expect(command.takeProblem()?.contains("is it there, and executable?") == true)
+        command.submit(job([script("incomplete", "no-such-program\n")]))
+        try wait("the end") { command.isIdle }
+        #expect(command.takeProblem()?.contains("no-such-program") == true)
         command.submit(job([script("dies", "kill -9 $$\n")]))
         try wait("the end") { command.isIdle }
         #expect(command.takeProblem()?.contains("ended by signal 9") == true)
-        #expect(command.metrics.failed == 3)
+        #expect(command.metrics.failed == 4)
         #expect(command.takeProblem() == nil)
     }
 

@@ -146,6 +146,8 @@ def test_a_lost_quorum(cluster):
     n1, n2, n3 = cluster.nodes
     n2.process.kill()
     n3.process.kill()
-    follow_advice(n1, named([n1], "clients aren't served as far as node n1 knows", "n2 and n3 are unreachable", "start Triad there"))
+    follow_advice(
+        n1, named([n1], "clients aren't served as far as node n1 knows", "n2 and n3 are unreachable", "start Triad there")
+    )
     curl = ["curl", "-sk", "-m", "5", "--resolve", f"shop.example:443:{VIP}", "https://shop.example/"]
     wait("a response", lambda: "welcome" in cluster.client.run(*curl).out)

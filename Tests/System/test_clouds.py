@@ -40,6 +40,7 @@ def platforms(cluster):
         node.configure(vip=vips, timeouts={"drain": "200ms"})
         for name, text in CREDENTIALS.items():
             node.write(f"{name}.env", text)
+    clouds(cluster, ports=[port(node, "10.80.0.101") for node in nodes])
 
 
 @pytest.fixture
@@ -58,6 +59,26 @@ def clouds(cluster, **settings):
     return json.loads(wait("the stand-ins", lambda: cluster.servers.get(f"{URL}/lab", json.dumps(settings))))
 
 
+def port(node, allowed, interface="eth0"):
+    """The OpenStack port of an interface, which allows one address or network. Only eth0 has the node's address."""
+    mac = node.run("ip", "-brief", "link", "show", interface).out.split()[2]
+    return {
+        "id": f"{node}-{interface}",
+        "device_id": node.name,
+        "network_id": interface,
+        "mac_address": mac,
+        "fixed_ips": [{"ip_address": node.address}] if interface == "eth0" else [],
+        "allowed_address_pairs": [{"ip_address": allowed, "mac_address": mac}],
+    }
+
+
+def script(node, name, verb, vip, **more):
+    """Runs a platform script as the node would."""
+    own = {"TRIAD_VIP": vip, "TRIAD_INTERFACE": "eth0", "TRIAD_CREDENTIALS": str(node.folder / f"{name}.env")}
+    own |= {"TRIAD_ADDRESS": node.address, "TRIAD_ADDRESSES": " ".join(one.address for one in node.cluster.nodes)}
+    return node.run(ROOT / "cluster/platforms" / name, verb, **environment(node) | own | more)
+
+
 def routed_owner(cluster):
     """Waits until every platform routes its address to the owner, and the owner knows it."""
 
@@ -73,9 +94,39 @@ def test_check_names_missing_permissions(cluster, owner):
     node = cluster.standbys()[0]
     check = [cluster.binary, "check", "--platform", node.file]
     assert node.run(*check, **environment(node)).expect().count("the platform routes it") == 4
-    clouds(cluster, allowed={one.address: [] if one is node else ["10.80.0.101"] for one in cluster.nodes}, reads_only=True)
-    remedy = f"openstack port set --allowed-address ip-address=10.80.0.101 port-of-{node.address}"
-    node.run(*check, **environment(node)).expect("UnauthorizedOperation", "token_readonly", remedy, code=1)
+    clouds(cluster, ports=[port(one, "10.244.0.0/16") for one in cluster.nodes], reads_only=True)
+    remedy = f"openstack port set --allowed-address ip-address=10.80.0.101 {owner}-eth0"
+    # The owner needs the permissions too, for the way back.
+    check[-1] = owner.file
+    owner.run(*check, **environment(owner)).expect("UnauthorizedOperation", "token_readonly", remedy, code=1)
+    # The service can't read the operator's home directory.
+    (owner.folder / ".aws").mkdir()
+    owner.write(".aws/credentials", "[default]\n" + CREDENTIALS["aws"].lower())
+    owner.write("aws.env", "AWS_EC2_METADATA_DISABLED=true\n")
+    wrong_server = {"ROBOT_SERVER_IP": "192.0.2.7"}
+    owner.run(*check, **environment(owner) | wrong_server).expect("locate credentials", "no server in this account", code=1)
+
+
+def test_scripts_find_the_right_address_and_report_errors(cluster):
+    n1, n2, n3 = nodes = cluster.nodes
+    # A VPC outside RFC 1918.
+    clouds(cluster, subnet="100.64.0.0/24")
+    script(n1, "aws", "take", "100.64.0.100").expect()
+    script(n1, "aws", "where", "100.64.0.100").expect("here")
+    script(n1, "aws", "where", "10.80.0.100", TRIAD_CHECK="1").expect("not in the subnet", code=1)
+
+    # The VIP is on a second interface.
+    for node in nodes:
+        cluster.plug(node, "eth1")
+    ports = [port(node, "10.9.0.100") for node in nodes] + [port(n1, "10.9.0.0/24", "eth1"), port(n2, "10.9.0.10", "eth1")]
+    clouds(cluster, ports=ports)
+    remedy = "openstack port set --allowed-address ip-address=10.9.0.100 n2-eth1"
+    second = {"TRIAD_INTERFACE": "eth1", "OS_AUTH_URL": URL}
+    script(n1, "openstack", "where", "10.9.0.100", **second).expect(f"here {remedy}; the node {n3.address} has no port")
+    script(n2, "openstack", "where", "10.9.0.100", **second).expect(f"nowhere {remedy}")
+    script(n1, "openstack", "where", "10.9.0.100", OS_NETWORK_ENDPOINT=f"{URL}/wrong").expect("404", code=1)
+    n1.write("openstack.env", CREDENTIALS["openstack"].replace("openstack-secret", "wrong"))
+    script(n1, "openstack", "where", "10.9.0.100").expect("401", code=1)
 
 
 def test_addresses_follow_a_handover_despite_refusals_and_a_crash(cluster, owner):
@@ -108,8 +159,7 @@ def test_late_requests_of_a_former_owner_are_undone_and_leak_no_secret(cluster, 
 @pytest.mark.parametrize("kind", ["elastic", "ipv6"])
 def test_other_aws_addresses_move(cluster, kind):
     def aws(node, verb, **more):
-        more |= {"TRIAD_VIP": vip, "TRIAD_INTERFACE": "eth0", "TRIAD_CREDENTIALS": str(node.folder / "aws.env")}
-        return node.run(ROOT / "cluster/platforms/aws", verb, **environment(node), **more).expect()
+        return script(node, "aws", verb, vip, **more).expect()
 
     vip = clouds(cluster)["elastic"] if kind == "elastic" else "2001:db8::100"
     n1, n2, _ = cluster.nodes
@@ -120,3 +170,9 @@ def test_other_aws_addresses_move(cluster, kind):
         assert aws(other, "where").startswith("elsewhere i-")
         # While clients are waiting, the script skips the lookup of the instance.
         assert aws(other, "where", TRIAD_AWAITED="1") == "elsewhere\n"
+    if kind == "ipv6":
+        # The holder never unassigns its own address, but needs the permission to do so.
+        clouds(cluster, actions=[], denied=["UnassignIpv6Addresses"])
+        aws(n2, "take")
+        assert clouds(cluster)["actions"] == ["DescribeNetworkInterfaces"]
+        script(n2, "aws", "where", vip, TRIAD_CHECK="1").expect("UnassignIpv6Addresses", code=1)

@@ -113,6 +113,18 @@ def test_a_script_that_was_applied_reaches_a_machine_that_joins_later(cluster):
     assert (n4.root / "etc/triad/on-event").exists()
 
 
+def test_check_runs_a_platform_script_as_the_service_would(cluster):
+    machine = install(cluster, 1)
+    script = '#!/bin/sh\necho "$TRIAD_VIP: ${OF_SERVICE-} ${OF_SHELL-unset}, $(cat /root/key 2>&1)" >&2; exit 1\n'
+    machine.sh(
+        "install /dev/stdin /etc/triad/cloud; echo secret >/root/key; echo OF_SERVICE=set >/etc/default/triad", script
+    ).expect()
+    vip = {"address": VIP, "interface": "eth0", "platform": "/etc/triad/cloud"}
+    text = cluster.text(nodes=cluster.members([machine]), vip=vip, gossip=None, status=None, data=None)
+    check = machine.sh("cat >/root/new.json5; OF_SHELL=set triad check --platform /root/new.json5", text)
+    check.expect(f"/etc/triad/cloud exited with 1: {VIP}: set unset, cat: /root/key", code=1)
+
+
 def test_one_command_creates_a_node_without_a_service_and_runs_it_again(cluster):
     cluster.start_api()
     host = cluster.host("container", "10.80.0.11")

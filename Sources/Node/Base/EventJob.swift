@@ -77,7 +77,7 @@ extension EventJob {
         let words = words.isEmpty ? "" : ": \(words)"
         return switch end {
         case .exited(0): .done(answer)
-        case .exited(127): .failed("\(path) exited with 127: is it there, and executable?")
+        case .exited(127) where words.isEmpty: .failed("\(path) exited with 127: is it there, and executable?")
         case .exited(let code): .failed("\(path) exited with \(code)\(words)")
         case .signalled(let number): .failed("\(path) was ended by signal \(number)\(words)")
         }

@@ -30,9 +30,10 @@ enum CheckCommand {
                 + PlatformCheck.problems(of: configuration, on: place?.node)
             for warning in warnings { Console.error(warning.asWarning) }
             // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
-            if !ServiceUnit.isOwn, place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder),
-                let service = ServiceCheck()
-            {
+            let isForService =
+                !ServiceUnit.isOwn && (place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder))
+            let service = isForService ? ServiceCheck() : nil
+            if let service {
                 if let advice = service.advice {
                     Console.error(ConfigurationProblem(file: file, path: "", text: advice).asWarning)
                 }
@@ -41,8 +42,9 @@ enum CheckCommand {
                 if !problems.isEmpty { return 1 }
             }
             Console.out("\(file): \(summary(configuration))")
-            return !asksPlatform
-                || ServiceCheck.becomeServiceUser() && PlatformCheck.ask(configuration, on: place?.node) ? 0 : 1
+            guard asksPlatform else { return 0 }
+            guard service != nil || ServiceCheck.becomeServiceUser() else { return 1 }
+            return PlatformCheck.ask(configuration, on: place?.node, launcher: service?.launcher) ? 0 : 1
         case .failure(let problems):
             Console.error(problems.description)
             for warning in problems.warnings { Console.error(warning.asWarning) }

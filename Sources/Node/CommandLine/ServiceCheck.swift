@@ -17,7 +17,7 @@ struct ServiceCheck {
         "ProtectSystem",
         "ProtectHome", "PrivateTmp", "PrivateDevices", "ReadWritePaths", "ReadOnlyPaths", "InaccessiblePaths",
         "BindPaths",
-        "BindReadOnlyPaths", "TemporaryFileSystem",
+        "BindReadOnlyPaths", "TemporaryFileSystem", "MemoryDenyWriteExecute", "Environment", "EnvironmentFiles",
     ]
 
     /// Prints one line for each file in TRIAD_FILES: the problem, or `ok`.
@@ -51,8 +51,22 @@ struct ServiceCheck {
                 patienceMs: 10_000),
             shown.text.contains("LoadState=loaded")
         else { return nil }
-        properties = shown.text.split(separator: "\n").filter { !$0.hasSuffix("=") && !$0.hasPrefix("LoadState=") }.map(
-            String.init)
+        let lines = shown.text.split(separator: "\n").filter { !$0.hasSuffix("=") && !$0.hasPrefix("LoadState=") }
+        properties = lines.map { line in
+            // `EnvironmentFiles=/etc/default/triad (ignore_errors=yes)`
+            guard line.hasPrefix("EnvironmentFiles=") else { return String(line) }
+            return
+                "EnvironmentFile=-\(line.trimmingPrefix("EnvironmentFiles=").split(separator: " (ignore_errors").first ?? "")"
+        }
+    }
+
+    /// The command that runs a program with the service's user, environment and sandbox.
+    var launcher: [String] {
+        [
+            Subprocess.find("systemd-run") ?? "systemd-run", "--quiet", "--wait", "--pipe", "--collect",
+            "--unit=triad-check-\(getpid())",
+        ]
+            + (properties + ["RuntimeMaxSec=120"]).map { "--property=\($0)" }
     }
 
     /// The one step that makes an installation run as the user triad; nil if it doesn't run as root.
@@ -92,14 +106,9 @@ struct ServiceCheck {
                 }
             }
         }
-        let options =
-            [
-                "--quiet", "--wait", "--pipe", "--collect", "--unit=triad-check-\(getpid())",
-                "--setenv=TRIAD_FILES=\(String(decoding: writer.bytes, as: UTF8.self))",
-            ]
-            + properties.map { "--property=\($0)" }
+        let options = launcher.dropFirst() + ["--setenv=TRIAD_FILES=\(String(decoding: writer.bytes, as: UTF8.self))"]
         let output = Subprocess.output(
-            of: "systemd-run", options + [InstalledBinary.path, "access"], patienceMs: 30_000)
+            of: "systemd-run", Array(options) + [InstalledBinary.path, "access"], patienceMs: 30_000)
         let lines = output?.text.split(separator: "\n").map(String.init) ?? []
         guard output?.end == .exited(0), lines.count == files.count else {
             Console.error(

@@ -1,6 +1,6 @@
 // AddressCourse: decides which call to make next so that a cloud platform routes a VIP to its owner. Pure.
 //
-//   elected ──▶ where ──▶ routed here: `where` again after 1, 2, 4 … seconds, up to once a minute
+//   elected ──▶ where ──▶ routed here: `where` again after 1, 2, 4 … seconds, up to a minute for each VIP of the script
 //               ▲   │
 //               │   └───▶ elsewhere, or no response: take, once this node holds the VIP
 //               │           │ accepted: at once; refused: after 1, 2, 4 … seconds
@@ -28,6 +28,9 @@ struct AddressCourse: Sendable {
         static let call = Duration.seconds(120)
         static let betweenLooks = Duration.seconds(60)
         static let betweenAttempts = Duration.seconds(30)
+        /// After `persistence` without success, attempts slow down to stay within hourly limits: Hetzner Robot allows 50.
+        static let persistence = Duration.seconds(300)
+        static let betweenLateAttempts = Duration.seconds(180)
         static let standby = Duration.seconds(900)
         /// Checks before an accepted `take` counts as failed. Platforms apply the change after they respond.
         static let looksAfterTake = 3
@@ -63,6 +66,8 @@ struct AddressCourse: Sendable {
         case strayed(AddressDestination)
     }
 
+    /// The number of VIPs that use this script. They share the account's rate limit, so routine calls are that much rarer.
+    var vipCount = 1
     private(set) var stage = Stage.votes
     /// Incremented when the results of earlier calls become obsolete.
     private(set) var tenure = 0
@@ -92,7 +97,7 @@ struct AddressCourse: Sendable {
         (place, since, problem, news, pauses, looksLeft) = (nil, now, nil, [], 0, 0)
         switch stage {
         case .votes: due = nil
-        case .standsBy: plan(.look, at: before == .votes ? now : now.advanced(by: Limit.standby))
+        case .standsBy: plan(.look, at: before == .votes ? now : now.advanced(by: Limit.standby * vipCount))
         case .leads, .owns: plan(.look, at: now)
         }
     }
@@ -115,7 +120,7 @@ struct AddressCourse: Sendable {
         case .refused(let why):
             problem = why
             if call == .take {
-                plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenAttempts)))
+                planRetry(now: now)
             } else {
                 goOn(now: now)
             }
@@ -147,22 +152,29 @@ struct AddressCourse: Sendable {
     /// Schedules the next call after a `where`.
     private mutating func goOn(now: Instant) {
         if stage == .standsBy {
-            plan(.look, at: now.advanced(by: Limit.standby))
+            plan(.look, at: now.advanced(by: Limit.standby * vipCount))
         } else if place == .here {
             looksLeft = 0
-            plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenLooks)))
+            plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenLooks * vipCount)))
         } else if looksLeft > 0 {
             looksLeft -= 1
-            plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenAttempts)))
+            planRetry(now: now)
         } else {
             plan(.take, at: now)
         }
     }
 
+    private mutating func planRetry(now: Instant) {
+        let isLate = since.duration(to: now) >= Limit.persistence / vipCount
+        plan(
+            .look,
+            at: now.advanced(by: pause(atMost: isLate ? Limit.betweenLateAttempts * vipCount : Limit.betweenAttempts)))
+    }
+
     private mutating func plan(_ call: Call, at time: Instant) { due = (call, time) }
 
     private mutating func pause(atMost limit: Duration) -> Duration {
-        defer { pauses = min(pauses + 1, 6) }
+        defer { pauses = min(pauses + 1, 16) }
         return min(limit, .seconds(1 << pauses))
     }
 }

@@ -28,9 +28,11 @@ package enum PlatformCheck {
 
     /// Runs each script's `where` as this machine's node would. TRIAD_CHECK=1 tells the script to also test whether it
     /// may move the VIP.
-    /// - Parameter place: the index of the node that has this machine's address, if any.
+    /// - Parameters:
+    ///   - place: the index of the node that has this machine's address, if any.
+    ///   - launcher: the `systemd-run` command that imitates the service; nil if the service isn't installed.
     /// - Returns: whether all checks passed.
-    package static func ask(_ configuration: Configuration, on place: Int?) -> Bool {
+    package static func ask(_ configuration: Configuration, on place: Int?, launcher: [String]?) -> Bool {
         guard configuration.hasPlatform else {
             let example = "vip: { …, platform: \"\(Configuration.VIP.platformExample)\" }"
             Console.error("\(configuration.file): no VIP has a platform; add one: \(example)")
@@ -42,10 +44,13 @@ package enum PlatformCheck {
             Console.error("warning: this machine is not a node in the configuration; run this check on each node")
         }
         var isWell = true
-        let programs = configuration.platformPrograms(on: node, inherited: Environment.all)
+        // The service has none of the operator's files, such as ~/.aws.
+        let inherited = launcher == nil ? Environment.all.filter { !$0.hasPrefix("HOME=") } + ["HOME=/nonexistent"] : []
+        let programs = configuration.platformPrograms(on: node, inherited: inherited)
         for (vip, program) in zip(configuration.vips, programs) {
             guard var program else { continue }
             program.environment.append("TRIAD_CHECK=1")
+            if let launcher { program.launcher = launcher + program.environment.map { "--setenv=\($0)" } }
             switch program.ask(.look, within: AddressCourse.Limit.call) {
             case .leads(let place, let remark):
                 Console.out("\(vip.host): \(program.path) reports that the platform routes it \(place.report().place)")

@@ -33,6 +33,7 @@ final class PlatformLink: Sendable {
     /// - Returns: the current state, and the events since the last call.
     func follow(_ stage: AddressCourse.Stage, now: Instant) -> (course: AddressCourse, news: [AddressCourse.News]) {
         let (course, news, mustStart) = state.withLock { state in
+            state.course.vipCount = state.program.vipCount
             state.course.enter(stage, now: now)
             let mustStart = !state.isBusy && state.course.isDue(now: now)
             if mustStart { state.isBusy = true }

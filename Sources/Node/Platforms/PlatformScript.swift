@@ -9,6 +9,10 @@ struct PlatformScript: Sendable, Equatable {
     var path: String
     /// `NAME=value`
     var environment: [String]
+    /// The number of VIPs that use this script.
+    var vipCount = 1
+    /// The command that starts the script; empty to start it directly.
+    var launcher: [String] = []
 
     /// Runs the script until it exits, times out, or `isWanted` returns false. Never call it on the control thread. The
     /// first call after an election gets TRIAD_AWAITED=1, because clients are waiting for it.
@@ -17,10 +21,10 @@ struct PlatformScript: Sendable, Equatable {
     ) -> AddressCourse.Answer {
         let isAwaited = timeout == AddressCourse.Limit.firstLook
         let job = EventJob(
-            command: [path, call.rawValue], timeoutMs: timeout.wholeMilliseconds,
+            command: launcher + [path, call.rawValue], timeoutMs: timeout.wholeMilliseconds,
             environment: environment + (isAwaited ? ["TRIAD_AWAITED=1"] : []), isQuestion: true)
         switch job.run(while: isWanted) {
-        case .failed(let why): return .refused(why)
+        case .failed(let why): return .refused(launcher.first.map { why.replacing($0, with: path) } ?? why)
         case .killed: return .refused("\(path) \(call.rawValue) took longer than \(Quantity.text(timeout))")
         case .done where call == .take: return .accepted
         case .done(let words):
@@ -65,7 +69,7 @@ extension Configuration {
                 "TRIAD_ADDRESS=\(me?.address ?? "")", "TRIAD_ADDRESSES=\(owners.joined(separator: " "))",
                 "TRIAD_CLUSTER=\(cluster)", "TRIAD_CREDENTIALS=\(credentials(of: path))",
             ]
-            return PlatformScript(path: path, environment: others + own)
+            return PlatformScript(path: path, environment: others + own, vipCount: vips.count { $0.platform == path })
         }
     }
 }

@@ -7,6 +7,7 @@ machine are held and carried out later, whether it still waits or not.
 """
 
 import io
+import ipaddress
 import json
 import sys
 import threading
@@ -30,7 +31,7 @@ from moto.moto_server.werkzeug_app import (
 from werkzeug.serving import make_server
 
 REGION = "eu-central-1"
-PRIVATE, FLOATING, FAILOVER, PAIRED = "10.80.0.100", "198.51.100.20", "198.51.100.30", "10.80.0.101"
+PRIVATE, FLOATING, FAILOVER = "10.80.0.100", "198.51.100.20", "198.51.100.30"
 TOKEN, PASSWORD, SECRET = "hcloud-secret", "robot-secret", "openstack-secret"
 ORDERS = (b"Action=AssignPrivateIpAddresses", b"Action=AssociateAddress")
 
@@ -73,7 +74,12 @@ class Cloud:
         self.aws = DomainDispatcherApplication(create_backend_app)
         self.cards: dict[str, Any] = {}
         self.holders = {FLOATING: nodes[0], FAILOVER: nodes[0]}
-        self.allowed = {node: [PAIRED] for node in nodes}
+        # OpenStack's ports.
+        self.ports: list[dict[str, Any]] = []
+        # The subnet in AWS' metadata, the EC2 actions that the role lacks, and the actions that were called.
+        self.subnet = "10.80.0.0/24"
+        self.denied: list[str] = []
+        self.actions: list[str] = []
         # By platform.
         self.refuse: dict[str, int] = {}
         # Machines whose orders wait.
@@ -123,17 +129,23 @@ class Cloud:
         for name, value in json.loads(body or "{}").items():
             setattr(self, name, value)
         leads = {one: self.holder(one) for one in (PRIVATE, FLOATING, FAILOVER)}
-        return 200, {"leads": leads, "waiting": self.waiting, "elastic": self.elastic}
+        return 200, {"leads": leads, "waiting": self.waiting, "elastic": self.elastic, "actions": self.actions}
 
     def metadata(self, path: str, node: str) -> Answer:
         if path.endswith("placement/region"):
             return 200, REGION
         card, kind = self.cards[node], path.rpartition("/")[2]
-        facts = {"interface-id": card.id, "vpc-id": card.subnet.vpc_id}
-        found = facts.get(kind) or "\n".join(addresses(card, kind))
+        facts = {"interface-id": card.id, "vpc-id": card.subnet.vpc_id, "subnet-ipv4-cidr-block": self.subnet}
+        if kind == "ipv6s":
+            # The metadata spell out groups of zeros, unlike the API.
+            groups = [ipaddress.ip_address(one).exploded.split(":") for one in card.ipv6_addresses]
+            facts[kind] = "\n".join(":".join(f"{int(group, 16):x}" for group in one) for one in groups)
+        elif kind.endswith("ipv4s"):
+            facts[kind] = "\n".join(addresses(card, kind))
+        found = facts.get(kind)
         return (200, found) if found else (404, "")
 
-    def hetzner(self, path: str, method: str, body: bytes, node: str) -> Answer:
+    def hetzner(self, path: str, query: str, method: str, body: bytes, node: str) -> Answer:
         if self.reads_only and method != "GET":
             return 403, {"error": {"code": "token_readonly", "message": "The token is only allowed to perform GET requests"}}
         if path.endswith("/actions/assign"):
@@ -152,6 +164,9 @@ class Cloud:
             "type": "ipv4",
             "server": self.nodes.index(self.holders[FLOATING]) + 1,
         }
+        if method == "GET" and parse_qs(query).get("page") != ["2"]:
+            others = [floating | {"id": number, "ip": f"198.51.100.{200 + number}"} for number in range(50)]
+            return 200, {"floating_ips": others, "meta": {"pagination": {"next_page": 2}}}
         return 200, {"floating_ip": floating} if method == "PUT" else {"floating_ips": [floating], "meta": {}}
 
     def robot(self, method: str, body: bytes, node: str) -> Answer:
@@ -171,10 +186,10 @@ class Cloud:
         locked = {"error": {"status": 409, "code": "FAILOVER_LOCKED", "message": "blocked due to another active request"}}
         return self.carry_out("robot", node, switch, (409, locked))
 
-    def ports(self, query: str) -> Answer:
-        node = parse_qs(query)["fixed_ips"][0].removeprefix("ip_address=")
-        pairs = [{"ip_address": one, "mac_address": "fa:16:3e:00:00:01"} for one in self.allowed.get(node, [])]
-        return 200, {"ports": [{"id": f"port-of-{node}", "port_security_enabled": True, "allowed_address_pairs": pairs}]}
+    def find_ports(self, query: str) -> Answer:
+        ((name, (value,)),) = parse_qs(query).items()
+        wanted = [{"ip_address": value.removeprefix("ip_address=")}] if name == "fixed_ips" else value
+        return 200, {"ports": [port for port in self.ports if port[name] == wanted]}
 
     def answer(self, environment: WSGIEnvironment, body: bytes) -> Answer:
         path, method, node = environment["PATH_INFO"], environment["REQUEST_METHOD"], environment["REMOTE_ADDR"]
@@ -190,7 +205,13 @@ class Cloud:
             return 200, str(self.nodes.index(node) + 1)
         if path.startswith("/v1/floating_ips"):
             unknown = {"error": {"code": "unauthorized", "message": "unable to authenticate"}}
-            return self.hetzner(path, method, body, node) if right == f"Bearer {TOKEN}" else (401, unknown)
+            return (
+                self.hetzner(path, environment["QUERY_STRING"], method, body, node)
+                if right == f"Bearer {TOKEN}"
+                else (401, unknown)
+            )
+        if path == "/server":
+            return 200, [{"server": {"server_ip": one, "server_ipv6_net": None}} for one in self.nodes]
         if path == f"/failover/{FAILOVER}":
             is_known = right == "Basic " + b64encode(f"user:{PASSWORD}".encode()).decode()
             return self.robot(method, body, node) if is_known else (401, {"error": {"code": "UNAUTHORIZED", "message": ""}})
@@ -200,7 +221,7 @@ class Cloud:
             endpoint = {"interface": "public", "region": "one", "url": f"http://{self.own}/network"}
             return 201, {"token": {"catalog": [{"type": "network", "endpoints": [endpoint]}]}}
         if path == "/network/v2.0/ports" and environment.get("HTTP_X_AUTH_TOKEN") == "session":
-            return self.ports(environment["QUERY_STRING"])
+            return self.find_ports(environment["QUERY_STRING"])
         return 404, {"error": {"code": "not_found", "message": path}}
 
     def __call__(self, environment: WSGIEnvironment, respond: StartResponse) -> Iterable[bytes]:
@@ -214,11 +235,15 @@ class Cloud:
 
     def amazon(self, environment: WSGIEnvironment, respond: StartResponse) -> Iterable[bytes]:
         body = environment["wsgi.input"].read(int(environment.get("CONTENT_LENGTH") or 0))
-        if not body.startswith(ORDERS) or environment["REMOTE_ADDR"] == self.own:
+        action = parse_qs(body.decode())["Action"][0]
+        self.actions.append(action)
+        is_denied = action in self.denied or (self.reads_only and body.startswith(ORDERS))
+        is_outside_subnet = b"=100%3A%3A1" in body
+        if not (is_denied or is_outside_subnet or body.startswith(ORDERS)) or environment["REMOTE_ADDR"] == self.own:
             return self.pass_on(environment, respond, body)
         answer: Any
         status, answer = 403, "UnauthorizedOperation"
-        if not self.reads_only:
+        if not is_denied:
             status, answer = 400, "InvalidParameterValue"
             # An address that somebody has moves by force alone.
             if b"AllowRea" in body:
