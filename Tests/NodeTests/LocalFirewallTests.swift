@@ -64,7 +64,7 @@ import Testing
         let zones = ["policy_allow-host-ipv6", "work", "internal", "public"].map {
             "chain filter_IN_\($0) {\njump filter_IN_\($0)_allow\n}\nchain filter_IN_\($0)_allow {\ntcp dport 22 accept\n}\n"
         }
-        let found = warnings(text + zones.joined() + "}", Self.door("tcp", 80, on: interface))
+        let found = warnings(text + zones.joined() + "}", Self.endpoint("tcp", 80, on: interface))
         #expect(found.count == 1 && found[0].contains("--zone=\(zone) --add-port=80/tcp"), "\(found)")
     }
 
