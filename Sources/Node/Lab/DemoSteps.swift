@@ -93,7 +93,7 @@ final class DemoSteps {
                     : "off: nft is missing or not permitted. With the gate, a crash causes an outage of 250ms instead of"
             )
             if !cluster.isGated {
-                let command = PackageManager.command(installing: "nftables")
+                let command = SystemPackages.command(installing: "nftables")
                 line("", "1.3s, and a planned failover breaks no connections. To enable it: \(command)")
             }
         }

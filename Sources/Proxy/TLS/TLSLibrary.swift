@@ -27,7 +27,7 @@ public enum TLSLibrary {
         }
         return TLSError(
             "TLS needs OpenSSL 3 or 4, which can't be loaded (\(reasons.joined(separator: "; "))): "
-                + PackageManager.command(installing: "openssl"))
+                + SystemPackages.command(installing: "openssl"))
     }
 
     /// Must succeed before any OpenSSL function is called.

@@ -14,15 +14,15 @@ import Testing
     @Test func missing() {
         let problem = TLSLibrary.find([("libssl.so.0", "libcrypto.so.3")])?.description ?? ""
         #expect(problem.hasPrefix("TLS needs OpenSSL 3 or 4, which can't be loaded (libssl.so.0: cannot open shared"))
-        #expect(problem.hasSuffix(PackageManager.command(installing: "openssl")))
+        #expect(problem.hasSuffix(SystemPackages.command(installing: "openssl")))
     }
 
     @Test func adviceNamesTheInstalledPackageManager() throws {
         let files = try ScratchFiles()
         let directory = files.folder.path
-        #expect(PackageManager.command(installing: "openssl", in: directory) == "install the package openssl")
+        #expect(SystemPackages.command(installing: "openssl", in: directory) == "install the package openssl")
         _ = try files.run("touch dnf && chmod +x dnf")
-        #expect(PackageManager.command(installing: "openssl", in: directory) == "dnf install openssl")
+        #expect(SystemPackages.command(installing: "openssl", in: directory) == "dnf install openssl")
     }
 
     /// A library that lacks a function isn't used at all.

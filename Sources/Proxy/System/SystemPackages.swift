@@ -1,8 +1,8 @@
-// PackageManager: the command that installs a package on this system, for error messages.
+// SystemPackages: the command that installs a package on this system, for error messages.
 
 import Glibc
 
-public enum PackageManager {
+public enum SystemPackages {
     private static let commands = [
         ("apt-get", "install"), ("dnf", "install"), ("yum", "install"), ("zypper", "install"), ("pacman", "-S"),
     ]
