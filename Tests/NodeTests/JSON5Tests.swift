@@ -104,7 +104,8 @@ import Testing
         let many = "[" + String(repeating: "0,", count: 100_000) + "]"
         #expect(refusal(many).hasSuffix("more than 100000 values"))
         #expect(
-            JSON5.parse([UInt8](repeating: 32, count: (1 << 20) + 1)).problems.first?.text.contains("at most 1048576")
+            JSON5.parse([UInt8](repeating: 32, count: (1 << 20) + 1)).problems.first?.text.contains(
+                "the limit is 1048576")
                 == true)
     }
 

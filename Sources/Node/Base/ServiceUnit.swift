@@ -47,8 +47,10 @@ package enum ServiceUnit {
         }
         guard ["always", "on-failure"].contains(values(of: "Restart=").last) else { return false }
         let environmentFiles = values(of: "EnvironmentFile=").map { String($0.trimmingPrefix("-")) }
-        // A directory's time shows that a drop-in was removed.
-        return (files + dropInFolders + environmentFiles + ["/etc/systemd/system"]).contains { path in
+        // A directory's time shows that a drop-in was removed. `systemctl daemon-reload` recreates the generators' directories, and may
+        // load a change that is older than this process.
+        let traces = ["/etc/systemd/system", "/run/systemd/generator", "/run/systemd/generator.late"]
+        return (files + dropInFolders + environmentFiles + traces).contains { path in
             var facts = stat()
             return stat(path, &facts) == 0
                 && Int64(facts.st_ctim.tv_sec) * 1_000 + Int64(facts.st_ctim.tv_nsec / 1_000_000) > startedMs

@@ -11,7 +11,7 @@ struct ChangeOrder: Sendable {
     /// Why a change that restricts current traffic is refused. The plan follows it.
     static let consentNeeded =
         "the change affects traffic that is served today. If that is intended, run the command again with --yes"
-    static let revisions = 0...Int(Int32.max)
+    static let revisions = 0...Int(clamping: Int32.max)
     private static let confirmSecondsMax = 86_400
 
     var isRollback = false

@@ -43,7 +43,7 @@ extension Changes {
                 case .success(let fresh): try examine(fresh, proposal, plan.net, snapshot, into: &findings)
                 }
             }
-        } catch { findings.objection = "\(error)" }
+        } catch { findings.objection = (error as? DiskError)?.explained ?? "\(error)" }
         return findings
     }
 

@@ -76,7 +76,10 @@ package struct FileAccess: Sendable, Equatable {
     private func cause(of error: DiskError) -> String? {
         let target = Disk.target(of: error.path)
         let folder = use == .store || Disk.names(in: target) != nil ? target : Disk.parent(of: target)
-        let bind = "\(use == .read || use == .run ? "BindReadOnlyPaths" : "BindPaths")=\(folder)"
+        // The service shouldn't see all of a home or of /tmp for one file. The dash lets it start when the path is gone.
+        let isShared = folder.split(separator: "/").count < (folder.hasPrefix("/home/") ? 3 : 2)
+        let bind =
+            use == .read || use == .run ? "BindReadOnlyPaths=-\(isShared ? target : folder)" : "BindPaths=-\(folder)"
         let mount = Mount.containing(target)
         let isHome = ["/root", "/home", "/run/user"].contains(mount?.point)
         if mount?.root.contains("/inaccessible") == true || isHome && mount?.type == "tmpfs" && ServiceUnit.isOwn {
@@ -94,7 +97,7 @@ package struct FileAccess: Sendable, Equatable {
         if error.code == EROFS, ServiceUnit.isOwn {
             let usual = use == .store ? Configuration.dataDirectory : PrivilegedChange.logFolder
             return
-                "it is read-only for the service (ProtectSystem). Use \(usual), or \(ServiceUnit.advice(["ReadWritePaths=\(folder)"]))"
+                "it is read-only for the service (ProtectSystem). Use \(usual), or \(ServiceUnit.advice(["ReadWritePaths=-\(folder)"]))"
         }
         return error.code == EACCES ? ownerProblem(error.path, target) : nil
     }
@@ -145,6 +148,11 @@ package struct FileAccess: Sendable, Equatable {
         else { return nil }
         return "its interpreter \(words[1].printable) is not in the node's PATH"
     }
+}
+
+extension DiskError {
+    /// The description, or the cause and remedy if the sandbox or the file's owner keeps this process from reading it.
+    var explained: String { (code == EACCES ? FileAccess(.read, path).sandboxProblem : nil) ?? description }
 }
 
 extension ConfigurationProblems {

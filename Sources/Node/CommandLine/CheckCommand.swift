@@ -29,18 +29,10 @@ enum CheckCommand {
                 + LocalFirewall.problems(of: configuration, at: place) + VIPAdvice.problems(of: configuration)
                 + PlatformCheck.problems(of: configuration, on: place?.node)
             for warning in warnings { Console.error(warning.asWarning) }
+            let isNode = place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder)
             // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
-            let isForService =
-                !ServiceUnit.isOwn && (place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder))
-            let service = isForService ? ServiceCheck() : nil
-            if let service {
-                if let advice = service.advice {
-                    Console.error(ConfigurationProblem(file: file, path: "", text: advice).asWarning)
-                }
-                let problems = service.problems(of: configuration)
-                for problem in problems { Console.error(problem.description) }
-                if !problems.isEmpty { return 1 }
-            }
+            let service = isNode && !ServiceUnit.isOwn ? ServiceCheck() : nil
+            if let service, !passes(configuration, as: service) { return 1 }
             Console.out("\(file): \(summary(configuration))")
             guard asksPlatform else { return 0 }
             guard service != nil || ServiceCheck.becomeServiceUser() else { return 1 }
@@ -50,6 +42,14 @@ enum CheckCommand {
             for warning in problems.warnings { Console.error(warning.asWarning) }
             return 1
         }
+    }
+
+    /// Prints what the systemd service would find wrong.
+    private static func passes(_ configuration: Configuration, as service: ServiceCheck) -> Bool {
+        let (errors, warnings) = service.problems(of: configuration)
+        let advice = service.advice.map { [ConfigurationProblem(file: configuration.file, path: "", text: $0)] } ?? []
+        for line in (advice + warnings).map(\.asWarning) + errors.map(\.description) { Console.error(line) }
+        return errors.isEmpty
     }
 
     /// `ok: cluster web: 3 nodes, 1 VIP, 1 frontend, 1 backend, 5 servers; digest 0123456789abcdef`

@@ -69,30 +69,39 @@ struct ServiceCheck {
             + (properties + ["RuntimeMaxSec=120"]).map { "--property=\($0)" }
     }
 
+    private var runsAsRoot: Bool { !properties.contains { $0.hasPrefix("User=") && $0 != "User=root" } }
+
     /// The one step that makes an installation run as the user triad; nil if it doesn't run as root.
     var advice: String? {
-        if properties.contains(where: { $0.hasPrefix("User=") && $0 != "User=root" }) { return nil }
+        guard runsAsRoot else { return nil }
         let script = ["/usr", "/usr/local"].map { "\($0)/share/triad/run-as-triad" }.first(where: Disk.isRegularFile)
         return script.map {
             "the service runs as root; to switch it to the user triad, run \($0) on one node at a time"
         }
     }
 
-    func problems(of configuration: Configuration) -> [ConfigurationProblem] {
+    /// - Returns: what the service can't use; and as warnings, root's files in its directory, which it gets at the next start or reload.
+    func problems(of configuration: Configuration) -> (errors: [ConfigurationProblem], warnings: [ConfigurationProblem])
+    {
         let isInstalled =
             Disk.target(of: Disk.parent(of: Disk.absolute(configuration.file))) == Self.configurationFolder
         // `triad apply` resolves relative names against the node's directory, and tests them there.
         let files = configuration.source.namedFiles.filter { isInstalled || $0.name.hasPrefix("/") }
             .compactMap { file in FileAccess(file).map { (file, $0) } }
-        let (own, others) = (files.filter { Self.isOwn($1) }, files.filter { !Self.isOwn($1) })
+        let (pending, others) = (files.filter { isPending($1) }, files.filter { !isPending($1) })
         let found =
             zip(others, testInSandbox(others.map(\.1))).map { ($0.0, $1) }
-            + own.map { ($0, $1.use == .run ? $1.problem : nil) }
-        return found.compactMap { file, problem in problem.map { configuration.problem(with: file, $0) } }
+            + pending.map { ($0, $1.use == .run ? $1.problem : nil) }
+        let problems = found.compactMap { file, problem in problem.map { configuration.problem(with: file, $0) } }
+        let warnings = problems.filter { !runsAsRoot && $0.text.contains("chown triad \(Self.configurationFolder)/") }
+        return (problems.filter { !warnings.contains($0) }, warnings)
     }
 
-    private static func isOwn(_ access: FileAccess) -> Bool {
-        ownFolders.contains { Disk.relative(Disk.target(of: access.path), to: $0) != nil }
+    /// Whether the file is in one of the service's directories that systemd has yet to create or to give to the service's user.
+    private func isPending(_ access: FileAccess) -> Bool {
+        guard let folder = Self.ownFolders.first(where: { Disk.relative(Disk.target(of: access.path), to: $0) != nil })
+        else { return false }
+        return Disk.owner(of: folder).map { $0.user == 0 && !runsAsRoot } ?? true
     }
 
     private func testInSandbox(_ files: [FileAccess]) -> [String?] {

@@ -33,7 +33,8 @@ package enum ConnectionList {
         // inet_diag_sockid: the ports in network order, the addresses, any interface, no cookie.
         for end in [local, remote] { Netlink.append(end.port.byteSwapped, to: &body) }
         for end in [local, remote] {
-            body.append(contentsOf: end.hostBytes + (end.isIPv6 ? [] : [UInt8](repeating: 0, count: 12)))
+            body.append(contentsOf: end.hostBytes)
+            body.append(contentsOf: repeatElement(0, count: end.isIPv6 ? 0 : 12))
         }
         for word in [0, UInt32.max, UInt32.max] { Netlink.append(word, to: &body) }
         _ = Subprocess.write(

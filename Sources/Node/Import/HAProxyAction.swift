@@ -20,7 +20,7 @@ struct HAProxyAction {
     /// Why the action is not needed.
     var needless: String?
     /// The parts of the request that the action modifies. Later haproxy conditions see the modified values.
-    var changes: Set<HAProxyContext.Part> = []
+    var changes: Set<HAProxyScope.Part> = []
 
     var isNothing: Bool { members.isEmpty && fields.isEmpty && !denies && !spares }
     /// The proxy responds itself, so the request reaches no server.
@@ -32,12 +32,12 @@ struct HAProxyAction {
 
     private init() {}
 
-    private init(lost loss: String, _ changes: Set<HAProxyContext.Part> = []) {
+    private init(lost loss: String, _ changes: Set<HAProxyScope.Part> = []) {
         (self.loss, self.changes) = (loss, changes)
     }
 
     /// - Parameter words: the words after the keyword, without the condition. Unrecognized words are left in it.
-    init(_ words: inout ImportWords, _ context: HAProxyContext) {
+    init(_ words: inout ImportWords, _ context: HAProxyScope) {
         switch words.keyword {
         case "http-response" where words.next == "deny", "http-after-response" where words.next == "deny":
             self.init(refusing: &words, status: 502)
@@ -61,7 +61,7 @@ struct HAProxyAction {
 
     // MARK: http-request
 
-    private init(request words: inout ImportWords, _ context: HAProxyContext) {
+    private init(request words: inout ImportWords, _ context: HAProxyScope) {
         let verb = words.next ?? ""
         switch verb {
         case "allow":
@@ -133,7 +133,7 @@ struct HAProxyAction {
     // MARK: headers
 
     /// `set-header NAME FORMAT`, `add-header`, `del-header NAME`.
-    private init(change words: inout ImportWords, _ message: String, _ context: HAProxyContext) {
+    private init(change words: inout ImportWords, _ message: String, _ context: HAProxyScope) {
         let verb = words.next ?? ""
         guard ["set-header", "add-header", "del-header"].contains(verb), let name = words.rest.dropFirst().first else {
             self.init(lost: Self.rewriting)
@@ -175,7 +175,7 @@ struct HAProxyAction {
     // MARK: redirections and paths
 
     /// `location URL`, `prefix URL` or `scheme https`, with `code` and `drop-query`.
-    private init(redirection words: inout ImportWords, _ context: HAProxyContext) {
+    private init(redirection words: inout ImportWords, _ context: HAProxyScope) {
         self.init()
         advice = "replace answer with redirect: \"…\""
         var (kind, place, status, dropsQuery) = ("", "", 302, false)
@@ -223,7 +223,7 @@ struct HAProxyAction {
     }
 
     /// Converts `replace-path ^/api/(.*) /\1` and `set-path %[path,regsub(^/api/,/)]`, which replace or strip a prefix.
-    private init(path words: inout ImportWords, _ context: HAProxyContext) {
+    private init(path words: inout ImportWords, _ context: HAProxyScope) {
         self.init(lost: Self.rewriting, [.path])
         let arguments = Array(words.rest.dropFirst())
         var (from, to) = ("", "")

@@ -36,7 +36,7 @@ struct HAProxyCondition {
         ] as [String: [String]]).mapValues { [$0[...]] }
 
     /// - Parameter words: `if …` or `unless …`; empty matches every request.
-    init(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyContext) {
+    init(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyScope) {
         isUnless = words.first == "unless"
         if words.isEmpty {
             rows = [[]]
@@ -54,7 +54,7 @@ struct HAProxyCondition {
         rows.append(row(terms[start...], acls, context))
     }
 
-    private mutating func row(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyContext) -> [Term] {
+    private mutating func row(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyScope) -> [Term] {
         var (terms, rest, isNegated) = ([Term](), words, false)
         func add(_ tests: [HAProxyTest]) {
             terms.append(Term(tests: tests, isNegated: isNegated))

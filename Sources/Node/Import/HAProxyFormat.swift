@@ -4,11 +4,11 @@
 import Proxy
 
 struct HAProxyFormat {
-    let context: HAProxyContext
+    let context: HAProxyScope
     /// How the converted template differs from the original.
     private(set) var remark: String?
 
-    init(_ context: HAProxyContext) { self.context = context }
+    init(_ context: HAProxyScope) { self.context = context }
 
     /// Returns the template, or nil if `format` can't be converted.
     /// - Parameter inResponse: the template is the value of a response header.

@@ -58,7 +58,7 @@ extension HAProxyReader {
         if let tls = security.tls, tls.certificates.isEmpty {
             return notes.add(bind.line.number, bind.text, .notConverted(HAProxyKnown.tls))
         }
-        var context = HAProxyContext(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
+        var context = HAProxyScope(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
         let address = bind.address == HAProxyBind.everyIPv4 ? nil : bind.address
         context.address = address.flatMap { SocketAddress(address: $0, port: 0) }
         context.serverCounts = serverCounts

@@ -22,7 +22,7 @@ struct HAProxyRules {
     private(set) var rest: String?
     private(set) var questions: [String] = []
     private(set) var notes: ImportNotes
-    private(set) var context: HAProxyContext
+    private(set) var context: HAProxyScope
     /// The first line that tests the client's address or puts it in a header.
     private(set) var sourceLine: ImportLine?
     /// The ACL names that the conditions use.
@@ -34,7 +34,7 @@ struct HAProxyRules {
     /// The note that deny rules match more paths than in haproxy has been added. It appears only once.
     private var isWidened = false
 
-    init(_ context: HAProxyContext, backends: [String: HAProxyBackendName], file: String) {
+    init(_ context: HAProxyScope, backends: [String: HAProxyBackendName], file: String) {
         (self.context, self.backends) = (context, backends)
         notes = ImportNotes(file: file)
     }

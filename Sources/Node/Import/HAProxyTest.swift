@@ -45,7 +45,7 @@ struct HAProxyTest {
     // MARK: reading
 
     /// - Parameter words: the words inside `{ … }`, or after the name of an `acl`.
-    init(_ words: ArraySlice<String>, _ context: HAProxyContext) {
+    init(_ words: ArraySlice<String>, _ context: HAProxyScope) {
         guard let criterion = words.first else {
             self.init(unknown: "the condition is empty")
             return
@@ -97,7 +97,7 @@ struct HAProxyTest {
         asksForAbsence = fetch.name.hasSuffix("_cnt") && texts.compare(0) == true
     }
 
-    private init(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyContext, shown: String) {
+    private init(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyScope, shown: String) {
         if let known = Self.state(fetch, texts, context) {
             self = known
             return
@@ -152,7 +152,7 @@ struct HAProxyTest {
         "an earlier rule modifies the tested value, but Triad's conditions see the request as the client sent it"
 
     /// Evaluates a test that doesn't depend on the request; nil for any other.
-    private static func state(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyContext) -> HAProxyTest? {
+    private static func state(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyScope) -> HAProxyTest? {
         func compared(to number: Int, _ difference: String? = nil) -> HAProxyTest? {
             texts.compare(number).map { HAProxyTest($0, difference: difference) }
         }

@@ -53,7 +53,8 @@ package enum PlatformCheck {
             if let launcher { program.launcher = launcher + program.environment.map { "--setenv=\($0)" } }
             switch program.ask(.look, within: AddressCourse.Limit.call) {
             case .leads(let place, let remark):
-                Console.out("\(vip.host): \(program.path) reports that the platform routes it \(place.report().place)")
+                Console.out(
+                    "\(vip.host): \(program.path) reports that the platform's route leads it \(place.report().place)")
                 if !remark.isEmpty {
                     Console.error("\(vip.host): \(remark)")
                     isWell = false

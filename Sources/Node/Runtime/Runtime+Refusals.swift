@@ -69,7 +69,7 @@ extension ProxyNotice {
             let name = self.request.isEmpty ? "" : " for \(self.request)"
             return "frontend \(frontend): no TLS connection\(name) with \(client.host): \(reason)"
         case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
-        case .shortage: return "can't connect to server \(server) for \(request): \(reason)"
+        case .shortage: return "server \(server) got no connection for \(request): \(reason)"
         }
     }
 }

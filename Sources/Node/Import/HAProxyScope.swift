@@ -1,9 +1,9 @@
-// HAProxyContext: the context in which haproxy evaluates a condition: the listener, and the parts of the request that
+// HAProxyScope: the context in which haproxy evaluates a condition: the listener, and the parts of the request that
 // earlier rules modified. Triad's conditions see only the unmodified request.
 
 import Proxy
 
-struct HAProxyContext {
+struct HAProxyScope {
     /// A part of the request that a rule can modify and a later condition can test.
     enum Part: Hashable {
         case path, query, method, host, source
