@@ -170,7 +170,7 @@ import Testing
             Plan for recent traffic (100 requests):
               ! 31% of requests to shop.example would get 403 instead of backend web (POST /cart, rule 1)
               - 9% of requests to shop.example would go to backend api instead of backend web (GET /reset/…/?, rule 2)
-              - file users would be replaced
+              - file users would be written
             Lines with ! affect traffic that is served today.
             """
         #expect(plan.text == expected)

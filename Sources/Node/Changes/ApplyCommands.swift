@@ -77,7 +77,9 @@ enum ApplyCommands {
         }
         guard response.isOK else {
             response.print()
-            if response.text.contains(System.explain(ENOENT)), !arguments.has("with-files") {
+            if response.text.contains(System.explain(ENOENT)), response.text.contains("can't read"),
+                !arguments.has("with-files")
+            {
                 Console.error("--with-files sends the files in the configuration's directory to all nodes")
             }
             return false

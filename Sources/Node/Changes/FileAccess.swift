@@ -55,6 +55,9 @@ package struct FileAccess: Sendable, Equatable {
                 if error.code == EACCES { throw error }
             }
         case .append, .store:
+            if Mount.containing(Disk.target(of: path))?.root.contains("/systemd-private-") == true {
+                return "the service has its own temporary directories (PrivateTmp), which are deleted when it stops"
+            }
             guard let mode = Disk.mode(of: path) else {
                 try Disk().rehearseCreating(in: Disk.parent(of: Disk.target(of: path)))
                 return nil
@@ -107,16 +110,21 @@ package struct FileAccess: Sendable, Equatable {
         func ancestors(_ path: String) -> [String] {
             path == "/" || path == "." ? [] : ancestors(Disk.parent(of: path)) + [path]
         }
-        let way = ancestors(Disk.parent(of: path)) + ancestors(Disk.parent(of: target))
+        let way = [path, target].flatMap { ancestors(Disk.parent(of: "/\(Disk.relative($0, to: "/") ?? "")")) }
         let closed = way.first { Disk.mode(of: $0) != nil && access($0, X_OK) != 0 }
         guard let owner = Disk.owner(of: closed ?? target), let mode = Disk.mode(of: closed ?? target),
             owner.user != geteuid(),
             closed != nil || use != .run || mode & 0o111 != 0
         else { return nil }
+        // Another program's file must keep its owner.
         let remedy =
-            closed != nil
-            ? "copy the file to /etc/triad, or allow it: setfacl -m u:\(Self.user):rx \(closed ?? "")"
-            : "chown \(Self.user) \(target)"
+            if Disk.relative(target, to: "/etc/triad") != nil, closed == nil {
+                "run `chown \(Self.user) \(target)` or `systemctl reload triad`"
+            } else if use == .append || use == .store {
+                "use \(use == .store ? Configuration.dataDirectory : PrivilegedChange.logFolder), or give that user write access"
+            } else {
+                "copy the file to /etc/triad (for a certificate, in the renewal hook), or give that user access"
+            }
         return
             "the node runs as the user \(Self.user), and \(closed ?? target) belongs to \(Self.name(owner.user)) with mode "
             + "\(String(mode & 0o777, radix: 8)); \(remedy)"
@@ -142,7 +150,10 @@ package struct FileAccess: Sendable, Equatable {
         if line.last == 13 { return "it has Windows line endings; convert it with dos2unix" }
         let words = String(decoding: line, as: UTF8.self).split(whereSeparator: \.isWhitespace).map(String.init)
         let interpreter = words.first ?? ""
-        if access(interpreter, X_OK) != 0 { return "its interpreter \(interpreter.printable) is missing" }
+        if access(interpreter, X_OK) != 0 {
+            return FileAccess(.read, interpreter).sandboxProblem
+                ?? "its interpreter \(interpreter.printable) is missing"
+        }
         guard interpreter.hasSuffix("/env"), words.count == 2, !words[1].contains("/"), !words[1].hasPrefix("-"),
             Subprocess.find(words[1]) == nil
         else { return nil }
@@ -159,10 +170,15 @@ extension ConfigurationProblems {
     /// Replaces each error about a file that the sandbox or the service's user keeps from this process with that cause.
     package func explained(by files: [NamedFile]) -> ConfigurationProblems {
         var problems = self
-        for (index, problem) in all.enumerated() where problem.text.contains("can't read") {
+        for (index, problem) in all.enumerated() where problem.text.contains("can't read") || problem.position == nil {
             // An error about a certificate's key is reported at the key that names the certificate.
             let named = files.filter { $0.key == problem.path || problem.text.contains("\($0.path):") }
-            problems.all[index].text = named.lazy.compactMap { FileAccess($0)?.sandboxProblem }.first ?? problem.text
+            let causes = named.compactMap { file in FileAccess(file)?.sandboxProblem.map { (file.key, $0) } }
+            // The configuration file itself has no key.
+            let own =
+                problem.path.isEmpty
+                ? FileAccess(.read, Disk.absolute(problem.file)).sandboxProblem.map { ("", $0) } : nil
+            if let cause = causes.first ?? own { (problems.all[index].path, problems.all[index].text) = cause }
         }
         return problems
     }

@@ -66,7 +66,9 @@ struct ServiceCheck {
             Subprocess.find("systemd-run") ?? "systemd-run", "--quiet", "--wait", "--pipe", "--collect",
             "--unit=triad-check-\(getpid())",
         ]
-            + (properties + ["RuntimeMaxSec=120"]).map { "--property=\($0)" }
+            + (properties + Self.ownFolders.map { "ReadWritePaths=-\($0)" } + ["RuntimeMaxSec=120"]).map {
+                "--property=\($0)"
+            }
     }
 
     private var runsAsRoot: Bool { !properties.contains { $0.hasPrefix("User=") && $0 != "User=root" } }

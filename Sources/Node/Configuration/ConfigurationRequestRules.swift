@@ -375,7 +375,7 @@ extension ConfigurationReader {
         guard let name = setting.string("the path of an htpasswd file", &report) else { return nil }
         let path = resolve(name)
         if let known = userFiles[path] { return known }
-        guard let text = secretFile(setting, name, bytesMax: UserFile.bytesMax, remedy: remedy) else { return nil }
+        guard let text = secretFile(setting, name, isList: true, remedy: remedy) else { return nil }
         let file = UserFile(text)
         let unusable = file.unusableLines.first.map { line in
             "\(path): line \(line)\(file.unusableLines.count > 1 ? " (and \(file.unusableLines.count - 1) more)" : "") has no "

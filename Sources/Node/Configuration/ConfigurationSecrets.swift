@@ -10,7 +10,7 @@ extension ConfigurationReader {
     static let tokenBytesMin = 8
     /// A shorter token can be guessed, but is still accepted so that existing installations keep working.
     static let tokenBytesAdvised = 16
-    static let secretFileBytesMax = 64 << 10
+    private static let secretFileBytesMax = 64 << 10
 
     /// The keys of TRIAD_GOSSIP_KEY or of the key file. Without either: none, which only a cluster of one may have.
     mutating func gossipKeys(_ root: Fields, nodes: Int) -> [[UInt8]] {
@@ -100,13 +100,13 @@ extension ConfigurationReader {
         return String(secret)
     }
 
-    mutating func secretFile(_ setting: Setting, _ name: String, bytesMax: Int = secretFileBytesMax, remedy: String)
-        -> String?
-    {
+    /// - Parameter isList: the file may be large, and a line in another encoding doesn't spoil the others.
+    mutating func secretFile(_ setting: Setting, _ name: String, isList: Bool = false, remedy: String) -> String? {
         let path = resolve(name)
         do {
-            let bytes = try disk.read(path, limit: bytesMax)
+            let bytes = try disk.read(path, limit: isList ? UserFile.bytesMax : Self.secretFileBytesMax)
             if let text = try? SavedText.decode(bytes) { return text }
+            if isList { return String(decoding: bytes, as: UTF8.self) }
             report.add(setting, "\(path) is not text; \(remedy)")
         } catch {
             // Don't advise recreating a file that exists but isn't readable.

@@ -32,11 +32,11 @@ struct FileGuard {
         secrets = Set(configuration.secrets.map { $0[...] })
         let own = [configuration.file, "\(folder)/node", "\(folder)/joining"]
         for path in own + configuration.source.files.map(\.path) {
-            if let id = Disk.identity(of: path) { needed[id] = path }
+            if let id = Disk.identity(of: path) { needed[id] = "one of the node's own files" }
         }
         for file in configuration.source.namedFiles where !file.kind.isWritten {
             guard let id = Disk.identity(of: place(file.path)) else { continue }
-            needed[id] = file.key
+            needed[id] = "the file of \(file.key)"
             if file.kind == .secret, protected[id] == nil { protected[id] = ("the file of \(file.key)", .secret) }
         }
         for script in configuration.vips.compactMap(\.platform) {
@@ -56,7 +56,7 @@ struct FileGuard {
         }
         if file.kind == .log, let other = Disk.identity(of: place(file.path)).flatMap({ needed[$0] }) {
             return Finding(
-                text: "\(file.path) is also used as \(other), and the log would damage it; name another file",
+                text: "\(file.path) is \(other), and the log would damage it; name another file",
                 isError: true)
         }
         guard isData(target) else { return nil }

@@ -42,7 +42,9 @@ package enum PrivilegedChange {
                 }
                 let identity = Disk.identity(of: target)
                 guard identity != nil,
-                    let other = known.first(where: { $0.kind != .exposed && Disk.identity(of: $0.path) == identity })
+                    let other = known.first(where: {
+                        $0.kind == .confidential && Disk.identity(of: $0.path) == identity
+                    })
                 else { continue }
                 return "\(file.key): sending the file of \(other.key)"
             }

@@ -63,7 +63,7 @@ struct Plan: Sendable {
         changes.sort { $0.share != $1.share ? $0.share > $1.share : $0.text < $1.text }
         changes += comparison.adminChanges + comparison.memberChanges
         changes += comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
-        changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be replaced") }
+        changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes
     }
 

@@ -5,11 +5,11 @@ package import NodeBase
 
 package enum StatusCommand {
     package static let urlOption = Subcommand.Option.value(
-        "url", "URL", "connects to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
+        "url", "URL", "connect to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
 
     package static let command = Subcommand(
         name: "status", summary: "show one node's view of the cluster",
-        options: [urlOption, .flag("json", "print the status as JSON")],
+        options: AdminCommands.options + [.flag("json", "print the status as JSON")],
         details: [
             "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… if the status needs a password. The default port is 8084.",
             "Lines that begin with `!` are problems, the most severe first. Server metrics are totals over all nodes.",
