@@ -77,10 +77,10 @@ def test_a_request_through_a_frontend_a_check_or_a_proxy_is_not_local(cluster, n
         remote(cluster, "apply", cluster.save(**SCRIPT), "--at-once", url=f"{VIP}:{port}").expect("privileged", code=1)
 
     request = f"POST /admin/invite HTTP/1.0\r\nAuthorization: Bearer {TOKEN}\r\n\r\n"
-    check = {"type": "tcp", "send": request, "receive": "HTTP/1.1 200"}
+    check = {"type": "tcp", "send": request, "receive": "HTTP/1.1 409"}
     backends += [{"name": "own", "check": check, "servers": [{"id": "a", "address": "127.0.0.1:8084"}]}]
     remote(cluster, "apply", cluster.save(), "--at-once").expect("revision")
-    wait("the check to be refused", lambda: "409" in node.servers("own")[0]["reason"])
+    wait("the check to be refused", lambda: node.servers("own")[0]["health"] == "up")
 
     assert post(node, "127.0.0.1", "/admin/invite", "", BEARER | {"X-Forwarded-For": "192.0.2.1"})[0] == 409
     assert [post(node, address, "/admin/invite", "")[0] for address in ("127.0.0.1", node.address)] == [200, 200]

@@ -59,7 +59,7 @@ def test_a_vip_is_added_and_moved_by_most_files(cluster):
         arrives(cluster, SECOND, owner, "eth0")
 
         owner.reload(vip=section({SECOND: "eth1"})).expect()
-        status_says(owner, f"vip {VIP} removed", f"goes on with {VIP} and {SECOND}")
+        status_says(owner, f"vip {VIP} removed", f"continues with {VIP} and {SECOND}")
         assert where(cluster, SECOND) == [(owner, "eth0")]
 
 
@@ -77,7 +77,7 @@ def test_vips_move_to_a_node_that_just_started_without_any(cluster, tmp_path):
             second.process.stop()
             second.configure(vip=[])
             second.start(PATH=f"{tmp_path}:{os.environ['PATH']}")
-            status_says(second, f"goes on with {VIP} and {SECOND}")
+            status_says(second, f"continues with {VIP} and {SECOND}")
             cluster.handover(second)
         arrives(cluster, SECOND, second, "eth0")
 
