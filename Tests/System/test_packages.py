@@ -260,7 +260,7 @@ def test_the_sandbox_explains_itself_and_a_changed_unit_takes_effect(cluster, pa
     before = main_pid(machine)
     machine.triad("restart").expect()
     assert main_pid(machine) == before
-    machine.sh("echo LimitNOFILE=54321 >>/etc/systemd/system/triad.service.d/user.conf").expect()
+    machine.sh("echo LimitNOFILE=12345 >>/etc/systemd/system/triad.service.d/user.conf").expect()
     # The first restart comes too early: systemd hasn't loaded the change yet.
     machine.sh("triad restart; systemctl daemon-reload; triad restart").expect()
-    machine.sh(f"cat /proc/{main_pid(machine).strip()}/limits").expect("54321")
+    machine.sh(f"cat /proc/{main_pid(machine).strip()}/limits").expect("12345")
