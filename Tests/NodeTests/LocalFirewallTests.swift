@@ -1,6 +1,7 @@
 // LocalFirewallTests: which ports a machine's own firewall closes, by the rules that firewalld, ufw and people make, and what opens them.
 
 import Foundation
+import Proxy
 import Testing
 
 @testable import Node
@@ -66,6 +67,31 @@ import Testing
         }
         let found = warnings(text + zones.joined() + "}", Self.endpoint("tcp", 80, on: interface))
         #expect(found.count == 1 && found[0].contains("--zone=\(zone) --add-port=80/tcp"), "\(found)")
+    }
+
+    @Test(arguments: [
+        ("10.0.0.12", "internal"), ("10.0.1.12", "public"), ("192.168.77.5", ""), ("fd00::12", "internal"),
+    ])
+    func firewalldZonesBySource(source: String, zone: String) {
+        let text = """
+            table inet firewalld {
+              chain filter_INPUT {
+                type filter hook input priority filter + 10; policy accept;
+                ip saddr 192.168.77.5 jump filter_IN_trusted
+                ip saddr 10.0.0.0/24 goto filter_IN_internal
+                ip6 saddr { fd00::/64, fd01::1 } goto filter_IN_internal
+                goto filter_IN_public
+              }
+
+            """
+        let zones = [("trusted", "accept"), ("internal", "reject"), ("public", "reject")].map {
+            "chain filter_IN_\($0.0) {\n\($0.1)\n}\n"
+        }
+        var gossip = Self.endpoint("udp", 7946, isIPv6: source.contains(":"))
+        gossip.source = SocketAddress(address: source, port: 0)
+        let found = warnings(text + zones.joined() + "}", gossip)
+        #expect(found.count == (zone.isEmpty ? 0 : 1))
+        #expect(found.allSatisfy { $0.contains("--zone=\(zone) --add-port=7946/udp") }, "\(found)")
     }
 
     @Test func ufw() throws {
@@ -153,11 +179,14 @@ import Testing
               frontends: [{ name: "web", port: 80, backend: "a" }, { name: "own", port: 81, address: "127.0.0.1", backend: "a" }],
               backends: [{ name: "a", servers: [{ id: "a", address: "10.0.0.21:80" }] }] }
             """
+        // Each port is listed for both other nodes. This omits the entries of one.
         func shown(_ text: String, _ node: Int) throws -> [String] {
+            let other = node == 0 ? "10.0.0.12" : "10.0.0.11"
             let configuration = try Example(text: text, environment: Examples.secrets).load()
-            return LocalFirewall.ports(of: node, on: "eth0", configuration).map {
-                "\($0.purpose) \($0.endpoint.transport) \($0.endpoint.port) \($0.endpoint.interface)"
-            }
+            return LocalFirewall.ports(of: node, on: "eth0", configuration).filter { $0.endpoint.source?.host != other }
+                .map {
+                    "\($0.purpose) \($0.endpoint.transport) \($0.endpoint.port) \($0.endpoint.interface)"
+                }
         }
         #expect(try shown(text, 0) == ["gossip udp 7000 eth0", "status tcp 8084 eth0", "frontend web tcp 80 eth7"])
         #expect(try shown(text, 1) == ["gossip udp 7000 eth0", "status tcp 8084 eth0"])

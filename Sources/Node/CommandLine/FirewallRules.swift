@@ -4,6 +4,8 @@
 // the chains of the input hook as nft(8) describes. An unknown condition may or may not match, so a port counts as
 // blocked only if no rule can accept the packet.
 
+import Proxy
+
 struct FirewallRules {
     /// A port, with the protocol, interface and address family of its packets.
     struct Port: Sendable, Hashable {
@@ -12,6 +14,8 @@ struct FirewallRules {
         var port: UInt16
         var isIPv6 = false
         var interface: String
+        /// The sender's address; nil if it is unknown.
+        var source: SocketAddress?
     }
 
     /// The location of the rules that block a packet.
@@ -273,10 +277,23 @@ extension FirewallRules {
                 Fact(words: ["ct", "status"], test: { _ in false }),
                 Fact(words: ["fib", "daddr", "type"], test: { $0 == "local" }),
             ]
+            if let source = endpoint.source {
+                facts.append(
+                    Fact(words: [endpoint.isIPv6 ? "ip6" : "ip", "saddr"], test: { Self.matches(source, $0) }))
+            }
             isNever = [
                 endpoint.transport == "tcp" ? "udp" : "tcp", endpoint.isIPv6 ? "ip" : "ip6", "icmp", "icmpv6", "sctp",
                 "dccp",
             ]
+        }
+
+        /// Whether an address or network in nft's notation contains the source; nil for any other value.
+        private static func matches(_ source: SocketAddress, _ text: String) -> Bool? {
+            let parts = text.split(separator: "/")
+            guard let address = SocketAddress(address: String(parts.first ?? ""), port: 0),
+                let prefix = Int(parts.dropFirst().first ?? "128")
+            else { return nil }
+            return Network(address, prefix: prefix).contains(source)
         }
     }
 }

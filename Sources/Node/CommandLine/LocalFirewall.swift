@@ -62,9 +62,22 @@ enum LocalFirewall {
         func isOpenToOthers(_ address: String?) -> Bool {
             address.flatMap { SocketAddress(address: $0, port: 0) }?.isLoopback != true
         }
-        var ports: [NeededPort] = []
-        if configuration.nodes.count > 1 { ports.append(port("gossip", "udp", own.gossipPort)) }
-        if isOpenToOthers(configuration.status.address) { ports.append(port("status", "tcp", own.statusPort)) }
+        // Rules and firewalld zones can depend on the sender, so a port that other nodes use is traced from each.
+        let peers = configuration.nodes.indices.filter { $0 != node }.map {
+            SocketAddress(address: configuration.nodes[$0].address, port: 0)
+        }
+        func fromPeers(_ port: NeededPort) -> [NeededPort] {
+            peers.map { peer in
+                var port = port
+                port.endpoint.source = peer
+                return port
+            }
+        }
+        var ports = fromPeers(port("gossip", "udp", own.gossipPort))
+        if isOpenToOthers(configuration.status.address) {
+            let status = port("status", "tcp", own.statusPort)
+            ports += peers.isEmpty ? [status] : fromPeers(status)
+        }
         for frontend in configuration.frontends where !own.votesOnly && isOpenToOthers(frontend.address) {
             let usual = port("frontend \(frontend.name)", "tcp", frontend.port)
             // Clients connect to the VIPs, unless the frontend has another address or there are no VIPs.
