@@ -65,3 +65,13 @@ def test_a_node_in_fips_mode_serves_https_shares_tickets_and_joins(cluster, tmp_
         code = wait("a join code", lambda node=node: node.triad("invite").out).split()[-1]
         machine = cluster.host(f"n{number}", f"10.80.0.{10 + number}")
         machine.run(cluster.binary, "join", code, "--directory", tmp_path / machine.name, **environment).expect("is node n")
+
+
+@pytest.mark.needs("openssl")
+def test_a_missing_fips_module_is_not_blamed_on_the_key(cluster, tmp_path):
+    (tmp_path / "fips.cnf").write_text("openssl_conf = all\n[all]\nalg_section = only\n[only]\ndefault_properties = fips=yes\n")
+    https = {"name": "https", "port": 443, "backend": "api", "tls": {"defaultCertificate": "shop.example"}}
+    cluster.config |= {"vip": None, "certificates": [cluster.certify("site", "DNS:shop.example")], "frontends": [https]}
+    (node,) = cluster.add_nodes(1)
+    node.configure()
+    node.run(cluster.binary, "check", node.file, OPENSSL_CONF=str(tmp_path / "fips.cnf")).expect("FIPS module", code=1)

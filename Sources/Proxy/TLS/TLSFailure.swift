@@ -85,7 +85,7 @@ extension TLSFailure: CustomStringConvertible {
         switch self {
         case .unknownName: "no certificate for the name that the client asked for"
         case .noCommonVersion: "no common version of TLS"
-        case .noCommonCipher: "no common cipher"
+        case .noCommonCipher: "no common cipher, key exchange group or signature algorithm"
         case .noCommonProtocol: "no common application protocol"
         case .notTLS: "not TLS"
         case .noCertificate: "the peer presented no certificate"

@@ -22,12 +22,22 @@ public enum TLSLibrary {
     static func find(_ candidates: [(ssl: String, crypto: String)]) -> TLSError? {
         var reasons: [String] = []
         for (ssl, crypto) in candidates {
-            guard let reason = copenssl_load(ssl, crypto) else { return nil }
+            guard let reason = copenssl_load(ssl, crypto) else { return providerProblem() }
             reasons.append(String(cString: reason))
         }
         return TLSError(
             "TLS needs OpenSSL 3 or 4, which can't be loaded (\(reasons.joined(separator: "; "))): "
                 + SystemPackages.command(installing: "openssl"))
+    }
+
+    /// OpenSSL loads even if its configuration leaves it without algorithms. Every key would then look invalid.
+    private static func providerProblem() -> TLSError? {
+        var digest = [UInt8](repeating: 0, count: 32)
+        if EVP_Digest("", 0, &digest, nil, EVP_sha256(), nil) == 1 { return nil }
+        ERR_clear_error()
+        return TLSError(
+            "OpenSSL provides no algorithms, probably because its configuration requires a missing FIPS module: "
+                + "install the module or correct openssl.cnf, and check with `openssl list -providers`")
     }
 
     /// Must succeed before any OpenSSL function is called.

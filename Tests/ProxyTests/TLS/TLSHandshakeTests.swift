@@ -135,6 +135,7 @@ extension TLSSession {
         let pair = try TLSPair(server: { $0.certificates = [certificates.shopRSA] })
         pair.client.set(Self.signatures, 0, "ECDSA+SHA256")
         #expect(pair.shake().server == .failed(.noCommonCipher))
+        #expect(TLSFailure.noCommonCipher.description.contains("key exchange group"))
     }
 
     @Test func noCommonProtocol() throws {
