@@ -84,7 +84,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .interimCount: "more than \(ProxyLimits.interimsMax) interim responses (1xx)"
         case .protocolSwitch: "the server switched to a protocol that the client didn't ask for"
         case .webSocketAccept:
-            "the response to a WebSocket request lacks the right Sec-WebSocket-Accept (RFC 6455, 4.1)"
+            "the WebSocket response lacks Upgrade, Connection or the right Sec-WebSocket-Accept (RFC 6455, 4.1)"
         }
     }
 }

@@ -10,7 +10,7 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
     // Stream errors; other streams continue.
     case closedStream, streamWindow, dependency, windowUpdate
     case fieldName, fieldValue, hopField, pseudoField, authority, contentLength, trailers
-    case interims
+    case interims, tunnelProtocol
     /// The connection's stream limit, or the node's limit on connections and requests, is reached. The request can be
     /// retried.
     case streamCount, places
@@ -23,7 +23,7 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
         case .preface, .frameStream, .frameOrder, .streamNumber, .idleStream, .settings, .push, .dependency:
             .protocolError
         case .windowUpdate, .fieldName, .fieldValue, .hopField, .pseudoField, .authority: .protocolError
-        case .contentLength, .trailers: .protocolError
+        case .contentLength, .trailers, .tunnelProtocol: .protocolError
         case .frameSize: .frameSize
         case .headerCode: .compression
         case .connectionWindow, .streamWindow: .flowControl
@@ -60,6 +60,7 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
         case .hopField: "the message has a header that HTTP/2 forbids, such as Connection (RFC 9113, 8.2.2)"
         case .pseudoField:
             "a pseudo-header such as :path is missing, unknown, malformed, repeated or out of order (RFC 9113, 8.3)"
+        case .tunnelProtocol: "CONNECT asks for a :protocol other than websocket, which isn't supported (RFC 8441, 4)"
         case .authority: "Host and :authority differ (RFC 9113, 8.3.1)"
         case .contentLength: "the body isn't as long as its Content-Length says (RFC 9113, 8.1.1)"
         case .trailers: "headers after the body don't end the stream (RFC 9113, 8.1)"

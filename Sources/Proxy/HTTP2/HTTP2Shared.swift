@@ -11,20 +11,18 @@ struct HTTP2Shared: BitwiseCopyable {
         /// The size limit of a head in HTTP/1.1 form. At four times this size the connection is terminated.
         let headBytesMax: Int
         var firstUnsent: HTTP2Session?
-        /// The generator state for WebSocket keys.
-        var nonce: UInt64
+        /// Makes WebSocket keys repeatable, for tests; nil: they are random.
+        let nonce: UInt64?
     }
 
     let state: UnsafeMutablePointer<State>
 
-    /// - Parameter nonce: the seed for WebSocket keys; nil: random.
     init(headBytesMax: Int, nonce: UInt64? = nil) {
-        var generator = SystemRandomNumberGenerator()
         state = .allocate(capacity: 1)
         state.initialize(
             to: State(
                 list: HeaderList(capacity: 4 * headBytesMax), headBytesMax: headBytesMax,
-                nonce: nonce ?? generator.next()))
+                nonce: nonce))
     }
 
     func free() {

@@ -218,7 +218,6 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         let isServer = session.state.pointee.isServer
         let body: HeaderText.Body
         if isServer {
-            shared.state.pointee.nonce &+= 0x9e37_79b9_7f4a_7c15
             body = try HeaderText.request(
                 shared.state.pointee.list, to: &state.pointee.text, store, isWhole: ends,
                 nonce: shared.state.pointee.nonce)

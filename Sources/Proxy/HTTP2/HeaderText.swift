@@ -44,9 +44,9 @@ struct HeaderText: BitwiseCopyable {
     /// Appends a request's head to `text`.
     /// - Parameters:
     ///   - isWhole: no body follows.
-    ///   - nonce: for a WebSocket's key.
+    ///   - nonce: replaces the random bytes of a WebSocket's key, for tests.
     static func request(
-        _ list: HeaderList, to text: inout ByteQueue, _ store: BlockStore, isWhole: Bool, nonce: UInt64
+        _ list: HeaderList, to text: inout ByteQueue, _ store: BlockStore, isWhole: Bool, nonce: UInt64?
     ) throws(HTTP2Fault) -> Body {
         var writer = HeaderText(text, store)
         defer { text = writer.text }
@@ -56,7 +56,7 @@ struct HeaderText: BitwiseCopyable {
     }
 
     private mutating func writeRequest(
-        _ list: HeaderList, _ bytes: Span<UInt8>, isWhole: Bool, nonce: UInt64
+        _ list: HeaderList, _ bytes: Span<UInt8>, isWhole: Bool, nonce: UInt64?
     ) throws(HTTP2Fault) -> Body {
         var pseudo = Pseudo()
         let first = try Self.readPseudo(list, bytes, &pseudo)
@@ -66,7 +66,8 @@ struct HeaderText: BitwiseCopyable {
         body.isHead = Bytes.equalExactly(bytes, pseudo.method, "HEAD")
         body.isTunnel = !pseudo.proto.isEmpty
         if body.isTunnel {
-            guard isConnect, Bytes.equal(bytes, pseudo.proto, "websocket"), !isWhole else { throw .pseudoField }
+            guard isConnect, !isWhole else { throw .pseudoField }
+            guard Bytes.equal(bytes, pseudo.proto, "websocket") else { throw .tunnelProtocol }
         }
         if !isConnect || body.isTunnel {
             // Any other path could be parsed as an absolute URL with its own host.
@@ -80,11 +81,10 @@ struct HeaderText: BitwiseCopyable {
         try writeFields(list, bytes, from: first, &body)
         if body.isTunnel {
             write("connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-key: ")
-            // Sixteen bytes (RFC 6455, 4.1).
-            var rest = nonce
-            let key = (0..<16).map { _ -> UInt8 in
-                defer { rest >>= 8 }
-                return UInt8(truncatingIfNeeded: rest)
+            // Sixteen random bytes (RFC 6455, 4.1).
+            var generator = SystemRandomNumberGenerator()
+            let halves: [UInt64] = [nonce ?? generator.next(), nonce ?? generator.next()]
+            let key = halves.flatMap { half in (0..<8).map { (at: Int) in UInt8(truncatingIfNeeded: half >> (at &* 8)) }
             }
             let digits = Array(Base64.encode(key).utf8)
             write(digits.span, digits.indices)

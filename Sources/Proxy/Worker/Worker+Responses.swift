@@ -427,10 +427,23 @@ extension Worker {
     private func isFalseAcceptance(_ head: ResponseHead, _ from: BufferRange, _ stream: HTTP2Stream) -> Bool {
         guard head.status == 101 else { return 200...299 ~= head.status }
         return buffers.bytes(from) { bytes in
-            for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "sec-websocket-accept") {
-                return !stream.isAccept(bytes.extracting(fields[index].value))
+            var (hasAccept, hasUpgrade, hasConnection) = (false, false, false)
+            for index in 0..<fields.count {
+                let field = fields[index]
+                if field.name == .upgrade {
+                    guard Bytes.equal(bytes, field.value, "websocket") else { return true }
+                    hasUpgrade = true
+                } else if field.name == .connection {
+                    var cursor = field.value.lowerBound
+                    while let element = Bytes.nextElement(bytes, &cursor, field.value.upperBound) {
+                        if Bytes.equal(bytes, element, "upgrade") { hasConnection = true }
+                    }
+                } else if Bytes.equal(bytes, field.nameRange, "sec-websocket-accept") {
+                    guard stream.isAccept(bytes.extracting(field.value)) else { return true }
+                    hasAccept = true
+                }
             }
-            return true
+            return !(hasAccept && hasUpgrade && hasConnection)
         }
     }
 

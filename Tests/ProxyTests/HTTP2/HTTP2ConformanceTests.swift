@@ -109,6 +109,9 @@ struct BrokenRule: Sendable, CustomStringConvertible {
         BrokenRule("8.2.1 an empty name in trailers", .fieldName, open, .headers(1, [("", "")])),
         BrokenRule("8.3 a pseudo-header in trailers", .pseudoField, open, .headers(1, [(":path", "/")])),
         BrokenRule("8.3 a pseudo-header twice", .pseudoField, .headers(1, get + [(":path", "/")])),
+        BrokenRule(
+            "RFC 8441, 4 an unsupported protocol", .tunnelProtocol,
+            .headers(1, [(":method", "CONNECT"), (":protocol", "bytestream")] + Array(get.dropFirst()), ends: false)),
         BrokenRule("8.3.1 no method", .pseudoField, .headers(1, Array(get.dropFirst()))),
         BrokenRule("8.3.1 no scheme", .pseudoField, .headers(1, get.filter { $0.0 != ":scheme" })),
         BrokenRule(

@@ -9,14 +9,21 @@ import Testing
 
     /// RFC 6455, 4.1; RFC 8441, 5.
     @Test(arguments: [
-        ("101 Go", "right", true), ("101 Go", "wrong", false), ("101 Go", "missing", false), ("200 OK", "right", false),
+        ("101 Go", "upgrade connection right", true), ("101 Go", "upgrade connection wrong", false),
+        ("101 Go", "upgrade connection", false), ("200 OK", "upgrade connection right", false),
+        ("101 Go", "upgrade right", false), ("101 Go", "connection right", false),
+        ("101 Go", "upgrade connection right wrong", false),
     ])
-    func onlyACompleteHandshakeOpensAWebSocket(status: String, accept: String, opens: Bool) throws {
+    func onlyACompleteHandshakeOpensAWebSocket(status: String, fields: String, opens: Bool) throws {
         let server = try TestServer { wire, _, _ in
             let request = try wire.readMessage()
             let right = SHA1.webSocketAccept(Array((request["sec-websocket-key"].first ?? "").utf8))
-            let field = accept == "missing" ? "" : "Sec-WebSocket-Accept: \(accept == "right" ? right : "eA==")\r\n"
-            try wire.send("HTTP/1.1 \(status)\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\(field)\r\n")
+            let lines = [
+                "upgrade": "Upgrade: WebSocket", "connection": "Connection: keep-alive, Upgrade",
+                "right": "Sec-WebSocket-Accept: \(right)", "wrong": "Sec-WebSocket-Accept: eA==",
+            ]
+            let head = fields.split(separator: " ").compactMap { lines[String($0)] }.joined(separator: "\r\n")
+            try wire.send("HTTP/1.1 \(status)\r\n\(head)\r\n\r\n")
             _ = try wire.readSome()
         }
         let plane = try TestPlane([server.route]) { $0.frontends[0].speaksClearHTTP2 = true }
@@ -29,6 +36,20 @@ import Testing
         var received: [UInt8] = []
         while !received.contains(opened), !received.contains(refused) { received += try wire.readSome() }
         #expect(received.contains(opened) == opens)
+    }
+
+    /// RFC 6455, 4.1.
+    @Test func aWebSocketKeyHasSixteenRandomBytes() throws {
+        let keys = try (0..<2).map { _ -> [UInt8] in
+            let peer = FramePeer()
+            peer.say(.headers(1, Self.connect, ends: false))
+            // The key is the last field, and CRLF is one character.
+            let digits = String(peer.text().dropLast(2).suffix(24))
+            return try #require(Base64.decode(digits))
+        }
+        #expect(keys[0].count == 16)
+        #expect(keys[0].prefix(8) != keys[1].prefix(8))
+        #expect(keys[0].suffix(8) != keys[1].suffix(8))
     }
 
     /// RFC 7541, 6.2.3.
