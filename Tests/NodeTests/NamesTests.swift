@@ -73,6 +73,21 @@ import Testing
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2]]))
     }
 
+    @Test func incompleteListsAreReported() throws {
+        let configuration = try backend("discover: { name: \"web\", port: 80 }").load()
+        let many = (1...257).map { SocketAddress(high: UInt64($0) << 32, low: 0, port: 80, isIPv6: false) }
+        var memory = NameMemory()
+        func problem(_ found: FoundServers) -> String {
+            memory.record(.success(found), nowMs: 0)
+            return configuration.problem(with: HostName(name: "web", port: 80), memory.answer) ?? ""
+        }
+        let partial = problem(FoundServers(addresses: [many[0]], warning: "TCP failed"))
+        let full = problem(FoundServers(addresses: Array(many.dropLast())))
+        let excessive = problem(FoundServers(addresses: many))
+        #expect(partial == "servers of web may be missing: TCP failed" && full.isEmpty)
+        #expect(excessive.hasPrefix("web has more than 256 addresses"))
+    }
+
     @Test("the leader tells what is new, and keeps what still holds") func places() throws {
         let file = "discover: { name: \"web\", port: 80 }, servers: [{ id: \"a\", address: \"db:5432\" }]"
         let configuration = try backend(file).load()

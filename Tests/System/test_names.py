@@ -112,6 +112,33 @@ def test_long_lists_are_complete_and_survive_a_frozen_tcp_connection(cluster, tm
     wait("all servers", lambda: counts() == {70})
     (tmp_path / "freeze").touch()
     wait("a warning", lambda: all(node.reports("many.test") for node in nodes))
+    wait("a message that names TCP", lambda: n1.reports("many.test", "too long for UDP"))
+    wait("a warning about the unconfirmed subset", lambda: n1.reports("web.consul may be missing", "TCP"))
     publish(71)
     (tmp_path / "freeze").unlink()
     wait("the new server", lambda: counts() == {71})
+
+
+def test_a_silent_first_resolver_and_unusable_srv_records(cluster, tmp_path):
+    def srv(port, host):
+        return (struct.pack(">HHH", 1, 1, port) + b"\1" + host + b"\4test\0").hex()
+
+    (tmp_path / "a.test.1").write_text("7f090501")
+    (tmp_path / "_web._tcp.test.33").write_text(" ".join([srv(80, b"x"), *(srv(1_000 + port, b"a") for port in range(20))]))
+    (tmp_path / "_zero._tcp.test.33").write_text(srv(0, b"a"))
+    cluster.servers.spawn("dns", *program("name_server"), tmp_path).wait_for("ready")
+    backends = [
+        {"name": "api", "discover": {"name": "_web._tcp.test"}},
+        {"name": "zero", "discover": {"name": "_zero._tcp.test"}},
+    ]
+    (node,) = cluster.add_nodes(1)
+    with cluster.servers.entered():
+        silent = socket.socket(type=socket.SOCK_DGRAM)
+    with silent:
+        silent.bind(("", 5353))
+        node.configure(vip=None, backends=backends, resolvers={"servers": [f"{A}:5353", f"{A}:53"]})
+        node.start()
+        # Waiting for the first resolver in each query would take minutes.
+        wait("all servers", lambda: len(node.servers("api")) == 20)
+        wait("a warning about the target", lambda: node.reports("_web._tcp.test", "x.test doesn't resolve"))
+        wait("a warning about the port", lambda: node.reports("_zero._tcp.test", "port 0"))

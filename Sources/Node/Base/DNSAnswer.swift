@@ -14,6 +14,8 @@ struct DNSAnswer: Equatable {
     /// The addresses of A and AAAA records, with port 0.
     private(set) var addresses: [SocketAddress] = []
     private(set) var services: [ServiceRecord] = []
+    /// An SRV record was skipped because it has no target or no port.
+    private(set) var hasUnusableService = false
 
     private static let headerBytes = 12
     /// Limits on a name's length (RFC 1035, 2.3.4) and on its compression pointers.
@@ -62,7 +64,10 @@ struct DNSAnswer: Equatable {
                 let port = bytes.number(data +| 4, count: 2), let target = Self.name(bytes, data +| 6)
             else { return false }
             // A dot alone says that there is no such service.
-            if target.isEmpty || port == 0 { break }
+            if target.isEmpty || port == 0 {
+                hasUnusableService = true
+                break
+            }
             services.append(
                 ServiceRecord(priority: priority, weight: weight, port: UInt16(clamping: port), target: target))
         }

@@ -36,6 +36,8 @@ package struct FoundServers: Sendable, Equatable {
     package var addresses: [SocketAddress]
     /// Weights and backup roles from SRV records.
     package var shares: [SocketAddress: ServerShare] = [:]
+    /// Why the list may be incomplete.
+    package var warning: String?
 }
 
 package struct NameLookup {
@@ -43,7 +45,8 @@ package struct NameLookup {
     /// The time for resolving all targets of a name's SRV records.
     private static let targetsTimeoutMs = 30_000
 
-    /// DNS servers to use instead of the system resolver, tried in order until one responds.
+    /// DNS servers to use instead of the system resolver, tried in order until one responds. A server that returns
+    /// records moves to the front, so an unreachable one delays a lookup once, and not for each of its queries.
     var resolvers: [SocketAddress]
     private var isOverTCP = false
 
@@ -57,23 +60,30 @@ package struct NameLookup {
 
     /// The addresses from the system resolver, sorted and never empty.
     package static func servers(of name: HostName) throws(LookupProblem) -> [SocketAddress] {
-        try NameLookup().find(name).addresses
+        try NameLookup().find(name, previous: []).addresses
     }
 
     /// Resolves a name, and confirms over TCP any result that differs from the `previous` one. Over UDP, Consul returns
     /// a random subset of a long list without marking it as truncated. If TCP fails, the first result stands.
     package func find(_ name: HostName, previous: [SocketAddress]) throws(LookupProblem) -> FoundServers {
-        let found = try find(name)
+        var lookup = self
+        var found = try lookup.find(name)
         if previous.isEmpty || found.addresses == previous { return found }
-        var overTCP = self
-        overTCP.isOverTCP = true
-        return (try? overTCP.find(name)) ?? found
+        lookup.isOverTCP = true
+        if let confirmed = try? lookup.find(name) { return confirmed }
+        // A single address isn't a subset of a long list.
+        if found.addresses.count > 1 {
+            found.warning =
+                "its addresses changed, and the query for the full list failed over TCP; allow TCP to the name servers"
+        }
+        return found
     }
 
-    private func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
+    private mutating func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
         if let port = name.port { return FoundServers(addresses: try addresses(of: name.name, port: port)) }
         var targets: [(record: ServiceRecord, addresses: [SocketAddress])] = []
-        let (records, overUDP) = (try services(of: name.name), NameLookup(resolvers: resolvers))
+        let records = try services(of: name.name)
+        var overUDP = NameLookup(resolvers: resolvers)
         let deadline = HTTPCall.deadline(afterMs: Self.targetsTimeoutMs)
         for record in records {
             guard System.bootNanoseconds() < deadline else {
@@ -88,10 +98,15 @@ package struct NameLookup {
         }
         let shares = ServerShare.all(targets)
         if shares.isEmpty { throw LookupProblem(description: "its SRV records resolve to no address") }
-        return FoundServers(addresses: Self.sorted(shares.keys), shares: shares)
+        let missing = targets.filter { $0.addresses.isEmpty }.map { $0.record.target }.min()
+        return FoundServers(
+            addresses: Self.sorted(shares.keys), shares: shares,
+            warning: missing.map {
+                "its SRV target \($0) doesn't resolve; add an address record or remove the SRV record"
+            })
     }
 
-    private func addresses(of name: String, port: UInt16) throws(LookupProblem) -> [SocketAddress] {
+    private mutating func addresses(of name: String, port: UInt16) throws(LookupProblem) -> [SocketAddress] {
         let whole = name.withoutFinalDot
         // The C library skips /etc/hosts for names with a trailing dot.
         var found = whole != name || !resolvers.isEmpty ? HostsFile.own.addresses(of: whole) : []
@@ -140,7 +155,7 @@ package struct NameLookup {
     // MARK: Name servers
 
     /// Queries the configured DNS servers for a fully qualified name.
-    private func ask(_ name: String) throws(LookupProblem) -> [SocketAddress] {
+    private mutating func ask(_ name: String) throws(LookupProblem) -> [SocketAddress] {
         let found = try answer(name, .address).addresses
         let others = (try? answer(name, .addressV6).addresses) ?? []
         // Like the system resolver, omits IPv6 addresses that this machine can't reach.
@@ -150,34 +165,50 @@ package struct NameLookup {
         return all
     }
 
-    private func services(of name: String) throws(LookupProblem) -> [ServiceRecord] {
-        let services = try answer(name, .service).services
-        if services.isEmpty { throw LookupProblem(description: "it has no SRV records") }
-        return services
+    private mutating func services(of name: String) throws(LookupProblem) -> [ServiceRecord] {
+        let response = try answer(name, .service)
+        guard response.services.isEmpty else { return response.services }
+        throw LookupProblem(
+            description: response.hasUnusableService
+                ? "its SRV records have port 0 or the target \".\"; publish them with a host name and a port"
+                : "it has no SRV records")
     }
 
     /// The first response. A negative response counts too.
-    private func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupProblem) -> DNSAnswer {
+    private mutating func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupProblem) -> DNSAnswer {
+        var needsTCP = false
         for resolver in resolvers {
-            if let answer = resolver.withSockaddr({ server, _ in self.answer(of: server, name, kind) }) {
-                return answer
-            }
+            let reply = resolver.withSockaddr { server, _ in self.query(server, name, kind) }
+            needsTCP = needsTCP || reply.needsTCP
+            guard let answer = reply.answer else { continue }
+            if answer != DNSAnswer() { resolvers = [[resolver], resolvers.filter { $0 != resolver }].flatMap(\.self) }
+            return answer
         }
-        if resolvers.isEmpty, let answer = answer(of: nil, name, kind) { return answer }
-        let asked = resolvers.map(\.description).joined(separator: ", ")
-        throw LookupProblem(description: "no answer from \(resolvers.isEmpty ? "the machine's name servers" : asked)")
+        if resolvers.isEmpty {
+            let reply = query(nil, name, kind)
+            if let answer = reply.answer { return answer }
+            needsTCP = reply.needsTCP
+        }
+        let asked =
+            resolvers.isEmpty ? "the machine's name servers" : resolvers.map(\.description).joined(separator: ", ")
+        throw LookupProblem(
+            description: needsTCP
+                ? "the response is too long for UDP, and the query over TCP failed; allow TCP to \(asked)"
+                : "no answer from \(asked)")
     }
 
-    /// nil if the server doesn't respond.
-    private func answer(
-        of server: UnsafePointer<sockaddr>?, _ name: String, _ kind: DNSAnswer.Kind
-    ) -> DNSAnswer? {
+    /// `answer` is nil if the query fails. `needsTCP` says that the server responded, but only with a truncated list.
+    private func query(
+        _ server: UnsafePointer<sockaddr>?, _ name: String, _ kind: DNSAnswer.Kind
+    ) -> (answer: DNSAnswer?, needsTCP: Bool) {
         var bytes = [UInt8](repeating: 0, count: 64 << 10)
         let count = Int(
             clamping: clinux_ask_name_server(
                 server, name, Int32(clamping: kind.rawValue), isOverTCP, &bytes, Int32(clamping: bytes.count)))
-        if count == 0 { return DNSAnswer() }
-        return count < 0 ? nil : DNSAnswer(Array(bytes.prefix(count)))
+        if count == 0 { return (DNSAnswer(), false) }
+        if count > 0 { return (DNSAnswer(Array(bytes.prefix(count))), false) }
+        // If the C library's retry over TCP fails, the buffer still holds the UDP response with its TC bit.
+        return (nil, (bytes.byte(2) ?? 0) & 2 != 0)
     }
 
     /// Whether this machine has a route to the address. Sends nothing.

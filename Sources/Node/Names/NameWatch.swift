@@ -18,6 +18,8 @@ struct NameAnswer: Sendable, Equatable {
     var shares: [SocketAddress: ServerShare] = [:]
     /// Why the last lookup failed; nil if it succeeded.
     var problem: String?
+    /// Why the last response may be incomplete.
+    var warning: String?
 }
 
 /// Merges the successive lookup results for one name. Pure.
@@ -42,7 +44,8 @@ struct NameMemory {
             namedMs = namedMs.filter { nowMs - $0.value < Self.goneAfterMs }
             let late = answer.recent.filter { !found.addresses.contains($0) && namedMs[$0] != nil }
             let shares = answer.shares.filter { late.contains($0.key) }.merging(found.shares) { $1 }
-            answer = NameAnswer(latest: found.addresses, recent: found.addresses + late, shares: shares)
+            answer = NameAnswer(
+                latest: found.addresses, recent: found.addresses + late, shares: shares, warning: found.warning)
         }
     }
 }

@@ -37,6 +37,19 @@ extension Configuration {
         return located
     }
 
+    /// The warning about a name whose lookup failed, or whose servers may not all be in use.
+    func problem(with name: HostName, _ answer: NameAnswer) -> String? {
+        if let problem = answer.problem {
+            return "\(name.name) can't be looked up: \(problem)"
+                + (answer.latest.isEmpty ? "" : "; its last addresses stay in use")
+        }
+        if answer.latest.count > Self.locatedMax, backends.contains(where: { $0.discovery == name }) {
+            return "\(name.name) has more than \(Self.locatedMax) addresses, and discover uses only the first "
+                + "\(Self.locatedMax); split the servers among several names and backends"
+        }
+        return answer.warning.map { "servers of \(name.name) may be missing: \($0)" }
+    }
+
     /// The changes that the leader must propose: servers whose address changed, and servers that no name resolves to
     /// any more.
     func places(by answers: [HostName: NameAnswer], _ table: BackendTable) -> [LocatedServer] {
@@ -87,10 +100,11 @@ extension Runtime {
         guard let answers = scout.takeAnswers() else { return }
         let configured = configuration.names
         for (name, answer) in answers.sorted(by: { $0.key.description < $1.key.description }) {
-            let before = names.answers[name]?.problem
-            guard answer.problem != before, configured.contains(name) else { continue }
-            if let problem = answer.problem {
-                log.add(.names, Self.text(name, answer, problem), level: .warning)
+            guard configured.contains(name) else { continue }
+            let problem = configuration.problem(with: name, answer)
+            guard problem != configuration.problem(with: name, names.answers[name] ?? NameAnswer()) else { continue }
+            if let problem {
+                log.add(.names, problem, level: .warning)
             } else {
                 log.add(.names, "\(name.name) resolves again")
             }
@@ -116,13 +130,8 @@ extension Runtime {
     /// For the status.
     var nameProblems: [String] {
         names.answers.sorted { $0.key.description < $1.key.description }.compactMap { name, answer in
-            answer.problem.map { Self.text(name, answer, $0) }
+            configuration.problem(with: name, answer)
         }
-    }
-
-    private static func text(_ name: HostName, _ answer: NameAnswer, _ problem: String) -> String {
-        "\(name.name) can't be looked up: \(problem)"
-            + (answer.latest.isEmpty ? "" : "; its last addresses stay in use")
     }
 }
 

@@ -23,6 +23,7 @@ extension ScoutCoder {
                 coder.flag(&share.isBackup)
             }
             coder.text(&answer.problem)
+            coder.text(&answer.warning)
         }
     }
 
