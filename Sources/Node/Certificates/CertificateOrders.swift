@@ -60,7 +60,13 @@ package final class CertificateOrders: Sendable {
             return (isNew, needsThread)
         }
         if isNew { duty.signal() }
-        if needsThread { _ = try BackgroundThread(name: "orders") { [self] in run() } }
+        guard needsThread else { return }
+        do {
+            _ = try BackgroundThread(name: "orders") { [self] in run() }
+        } catch {
+            duty.withLock { $0.hasThread = false }
+            throw error
+        }
     }
 
     package func takeNews() -> [News] {

@@ -40,13 +40,20 @@ package final class CertificateStore: Sendable {
     /// Replaces the documents and keys. The decrypting thread starts with the first document.
     package func update(_ documents: [Document], _ vault: Vault) throws(SystemError) {
         let needsThread = shared.withLock { shared in
-            if documents == shared.documents, vault == shared.vault { return false }
-            (shared.documents, shared.vault, shared.isStale) = (documents, vault, true)
+            if documents != shared.documents || vault != shared.vault {
+                (shared.documents, shared.vault, shared.isStale) = (documents, vault, true)
+            }
             defer { shared.hasThread = shared.hasThread || !documents.isEmpty }
             return !shared.hasThread && !documents.isEmpty
         }
         wake.signal()
-        if needsThread { _ = try BackgroundThread(name: "documents") { [self] in run() } }
+        guard needsThread else { return }
+        do {
+            _ = try BackgroundThread(name: "documents") { [self] in run() }
+        } catch {
+            shared.withLock { $0.hasThread = false }
+            throw error
+        }
     }
 
     /// Returns the state if it changed since the last call.
