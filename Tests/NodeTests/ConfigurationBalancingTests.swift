@@ -48,12 +48,12 @@ import Testing
         let before = try Example.least.with(backend: "balance: \"hash\"").load()
         let changes = [
             ("balance: \"hash\", hashOn: \"uri\"", "hashOn"), ("balance: \"hash\", slowStart: \"5s\"", "slowStart"),
-            ("balance: \"random\"", "balance random"), ("balance: \"hash\", sendProxy: \"v2\"", "sendProxy"),
+            ("balance: \"random\"", "balance to random"), ("balance: \"hash\", sendProxy: \"v2\"", "sendProxy"),
         ]
         for (text, told) in changes {
-            #expect(before.changes(to: try Example.least.with(backend: text).load()) == "backend api: \(told)")
+            #expect(before.changes(to: try Example.least.with(backend: text).load()) == "backend api: changed \(told)")
         }
         let spare = try Example.least.with(backend: "balance: \"hash\"", server: "backup: true").load()
-        #expect(before.changes(to: spare) == "backend api: servers api_1")
+        #expect(before.changes(to: spare) == "backend api: changed servers api_1")
     }
 }

@@ -34,11 +34,11 @@ import Testing
     }
 
     @Test(arguments: [
-        ("maxConnections: 100", "maxConnections: 101", "backend api: maxConnections"),
-        ("queue: 50", "queue: 51", "backend api: queue"),
-        ("maxConnections: 7", "maxConnections: 8", "backend api: servers api_2"),
-        ("maxConnections: 5000", "maxConnections: 5001", "frontend http: maxConnections"),
-        ("queue: \"2s\"", "queue: \"3s\"", "timeouts"),
+        ("maxConnections: 100", "maxConnections: 101", "backend api: changed maxConnections"),
+        ("queue: 50", "queue: 51", "backend api: changed queue"),
+        ("maxConnections: 7", "maxConnections: 8", "backend api: changed servers api_2"),
+        ("maxConnections: 5000", "maxConnections: 5001", "frontend http: changed maxConnections"),
+        ("queue: \"2s\"", "queue: \"3s\"", "changed timeouts"),
     ])
     func nodesAgreeOnThemAndReloadsNameThem(_ old: String, _ new: String, _ text: String) throws {
         let before = try Self.limited.load()

@@ -46,7 +46,7 @@ import Testing
         #expect(probe.settings.port == 8008 && probe.settings.address == check.address)
         let plain = try checked(by: "{ type: \"http\" }")
         #expect(configuration.sectionsDiffering(from: plain.sectionDigests) == [.backends])
-        #expect(plain.changes(to: configuration) == "backend api: check")
+        #expect(plain.changes(to: configuration) == "backend api: changed check")
     }
 
     @Test func anEchoHasAnAddress() throws {

@@ -79,9 +79,10 @@ import Testing
         let after = try least.with(frontend: variants[7]).load()
         digests.insert(after.digest)
         #expect(digests.count == variants.count + 1)
-        #expect(before.changes(to: after) == "frontend http: errorPages")
+        #expect(before.changes(to: after) == "frontend http: changed errorPages")
         let plain = try least.with(frontend: variants[0]).load()
-        #expect(plain.changes(to: try least.with(frontend: variants[4]).load()) == "frontend http: trustedProxies")
+        #expect(
+            plain.changes(to: try least.with(frontend: variants[4]).load()) == "frontend http: changed trustedProxies")
     }
 
     @Test func pagesFitABuffer() throws {

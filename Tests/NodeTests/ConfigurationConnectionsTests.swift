@@ -84,14 +84,14 @@ import Testing
         for (text, name) in changes {
             let changed = try Example.least.with(backend: text).load()
             #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.backends], "\(name)")
-            #expect(plain.changes(to: changed) == "backend api: \(name)")
+            #expect(plain.changes(to: changed) == "backend api: changed \(name)")
         }
         for (text, name) in [
             ("timeouts: { client: \"5m\" }", "timeouts"), ("clientScheme: \"https\"", "clientScheme"),
         ] {
             let changed = try Example.least.with(frontend: text).load()
             #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.frontends], "\(name)")
-            #expect(plain.changes(to: changed) == "frontend http: \(name)")
+            #expect(plain.changes(to: changed) == "frontend http: changed \(name)")
         }
         let changed = try Example.least.with(top: "timeouts: { idleServer: \"21s\" }").load()
         #expect(plain.sectionsDiffering(from: changed.sectionDigests) == [.timeouts])
@@ -103,6 +103,7 @@ import Testing
             return try Example.least.with("servers: [", "servers: [\(servers.joined(separator: ", ")), ").load()
         }
         let text = try configuration(0..<3_000).changes(to: configuration(1_000..<4_000))
-        #expect(text.hasPrefix("backend api: servers +s3000 +s3001 ") && text.hasSuffix(" +s3031 and 1968 more"))
+        #expect(
+            text.hasPrefix("backend api: changed servers +s3000 +s3001 ") && text.hasSuffix(" +s3031 and 1968 more"))
     }
 }

@@ -56,7 +56,7 @@ import Testing
             #expect(plain.sectionsDiffering(from: other.sectionDigests) == [.limits], "\(more)")
         }
         let logged = try Example.full.with("\"info\"", "\"info\", access: { to: \"stdout\" }").load()
-        #expect(plain.digest == logged.digest && plain.changes(to: logged) == "log")
+        #expect(plain.digest == logged.digest && plain.changes(to: logged) == "changed log")
     }
 
     @Test func shortagesAreToldOnceAndWhenTheyAreOver() {

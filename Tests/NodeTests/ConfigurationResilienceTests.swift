@@ -32,7 +32,7 @@ import Testing
     func nodesAgreeOnThemAndReloadsNameThem(_ old: String, _ new: String, _ text: String) throws {
         let before = try Self.full.load()
         let after = try Self.full.with(old, new).load()
-        #expect(before.changes(to: after) == "backend api: \(text)")
+        #expect(before.changes(to: after) == "backend api: changed \(text)")
         #expect(before.sectionsDiffering(from: after.sectionDigests) == [.backends])
         // Nothing said isn't 0.
         let without = try Self.full.with("max: 3,", "").load()

@@ -52,8 +52,8 @@ import Testing
         let before = try two.with(frontend: "routes: [{ path: \"/a\", backend: \"v1\" }]").load()
         let after = try two.with(frontend: "routes: [{ path: \"/b\", backend: \"v1\" }]").load()
         let other = try two.with(frontend: "routes: [{ path: \"/a\", backend: \"api\" }]").load()
-        #expect(before.changes(to: after) == "frontend http: routes")
-        #expect(before.changes(to: other) == "frontend http: routes")
+        #expect(before.changes(to: after) == "frontend http: changed routes")
+        #expect(before.changes(to: other) == "frontend http: changed routes")
         #expect(before.digest != after.digest)
         #expect(before.digest != other.digest)
     }

@@ -32,7 +32,7 @@ import Testing
         let before = try Self.full.load()
         let after = try Self.full.with(old, new).load()
         #expect(before.digest != after.digest && before.sectionsDiffering(from: after.sectionDigests) == [.backends])
-        #expect(before.changes(to: after) == "backend api: autoscale")
+        #expect(before.changes(to: after) == "backend api: changed autoscale")
     }
 
     @Test func theStatusSaysIt() throws {

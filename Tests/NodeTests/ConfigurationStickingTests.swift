@@ -43,7 +43,7 @@ import Testing
         ]
         let loaded = try variants.map { try keyed().with(backend: $0).load() }
         #expect(Set(loaded.map(\.digest)).count == variants.count)
-        for other in loaded.dropFirst() { #expect(loaded[0].changes(to: other) == "backend api: stickCookie") }
+        for other in loaded.dropFirst() { #expect(loaded[0].changes(to: other) == "backend api: changed stickCookie") }
         // Keys are no part of the file.
         let second = Base64.encode([UInt8](repeating: 200, count: 32))
         #expect(try keyed([second]).with(backend: variants[1]).load().digest == loaded[1].digest)

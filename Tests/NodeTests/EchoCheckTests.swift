@@ -90,7 +90,7 @@ struct EchoCheckTests {
         #expect(try bench.turn { $0.changes.count == 4 })
         for change in bench.changes[2...] {
             #expect(change.verdict == .down)
-            #expect(["no answer in 400ms", "host unreachable"].contains(change.reason), "\(change)")
+            #expect(["no response in 400ms", "host unreachable"].contains(change.reason), "\(change)")
         }
         try bench.run("ip addr add 10.9.0.1/32 dev lo && ip addr add fd09::1/128 dev lo nodad")
         #expect(try bench.turn { $0.changes.count == 6 })
@@ -137,7 +137,7 @@ struct EchoCheckTests {
                 answer()
                 return $0.changes.count == 1
             })
-        #expect(bench.changes.first?.verdict == .down && bench.changes.first?.reason == "no answer in 400ms")
+        #expect(bench.changes.first?.verdict == .down && bench.changes.first?.reason == "no response in 400ms")
         #expect(forged > 0)
         isHonest = true
         #expect(

@@ -188,6 +188,6 @@ struct ConfigurationNotifyTests {
         let other = try Example.least.with(top: "notify: { command: [\"/bin/true\"], timeout: \"1s\" }").load()
         #expect(one.digest != other.digest)
         #expect(one.sectionsDiffering(from: other.sectionDigests) == [.notify])
-        #expect(one.changes(to: other) == "notify")
+        #expect(one.changes(to: other) == "changed notify")
     }
 }

@@ -115,7 +115,7 @@ struct ImportServersTests: ImportSuite {
 
     @Test func ownAddressesAreAskedAbout() throws {
         let result = try convert(backend("server a 127.0.0.1:9000 check"))
-        #expect(result.text?.contains("DECIDE: 127.0.0.1 is local to each node") == true)
+        #expect(result.text?.contains("DECIDE: each node would connect to itself at 127.0.0.1") == true)
         #expect(result.notes.contains { "\($0)".contains("use the machine's address") })
     }
 

@@ -77,7 +77,7 @@ import Testing
         }
         let (none, one) = (try read(""), try read(", platform: \"/opt/move\""))
         #expect(none.digest == one.digest && none.hasPlatform == false && one.hasPlatform)
-        #expect(none.changes(to: one) == "vip 10.0.0.9: platform")
+        #expect(none.changes(to: one) == "vip 10.0.0.9: changed platform")
         var running = none
         running.takeOver(one, connectionsMax: 20_000)
         #expect(running.vips[0].platform == "/opt/move" && running.whatNeedsRestart(comparedTo: one) == [])

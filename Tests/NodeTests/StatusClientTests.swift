@@ -239,9 +239,9 @@ private final class Count: Sendable {
 
     @Test func failuresAreOneClearLine() throws {
         let cases: [(String, String)] = [
-            ("", "no answer within 300ms"), ("garbage", "the answer isn't HTTP"),
-            ("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nshort", "the answer is cut short"),
-            ("HTTP/1.1 200 OK\r\nContent-Le", "the answer is cut short"),
+            ("", "no response within 300ms"), ("garbage", "the response isn't HTTP"),
+            ("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nshort", "the response is truncated"),
+            ("HTTP/1.1 200 OK\r\nContent-Le", "the response is truncated"),
             ("HTTP/1.1 200 OK\r\n\r\n<html>\nother\n", "isn't a node's status"),
             ("HTTP/1.1 500 Oops\r\nContent-Length: 9\r\n\r\none\ntwo\nx", "answered 500: one"),
         ]

@@ -252,9 +252,9 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
             try first(.answersAndCloses(bad), settings()).reason == "HTTP 200, body lacks \"ok\"")
         #expect(
             try first(.answersAndCloses(String(ok.dropLast())), settings()).reason
-                == "the answer is cut short")
+                == "the response is truncated")
         let cut = try first(.answers(String(ok.dropLast())), settings(.milliseconds(400)))
-        #expect(cut.reason == "no answer in 400ms")
+        #expect(cut.reason == "no response in 400ms")
     }
 
     @Test func aServerAsksToBeDrained() throws {
@@ -307,26 +307,26 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         let began = System.bootNanoseconds()
         let change = try first(.frozen, http(timeout: 300))
         #expect(change.verdict == .down)
-        #expect(change.reason == "no answer in 300ms")
+        #expect(change.reason == "no response in 300ms")
         #expect(System.bootNanoseconds() - began >= 300_000_000)
     }
 
     @Test func aLateAnswerIsNoAnswer() throws {
         let change = try first(.answersLate(afterMs: 900, ok), http(timeout: 300))
-        #expect(change.reason == "no answer in 300ms")
+        #expect(change.reason == "no response in 300ms")
         #expect(try first(.answersLate(afterMs: 100, ok), http()).verdict == .up)
     }
 
     @Test func badAnswersSayWhatIsWrong() throws {
         let huge = "HTTP/1.1 200 OK\r\nX: " + String(repeating: "a", count: 30_000) + "\r\n\r\n"
-        #expect(try first(.answers("HTTP/1.1 200 OK\r\nA: b\r\n"), http(timeout: 300)).reason == "no answer in 300ms")
+        #expect(try first(.answers("HTTP/1.1 200 OK\r\nA: b\r\n"), http(timeout: 300)).reason == "no response in 300ms")
         let cases: [(Behaviour, String)] = [
             (.answers("HTTP/1.1 500 Oops\r\n\r\n"), "HTTP 500, expected 200"),
-            (.answers("220 mail.example.com ESMTP\r\n"), "the answer isn't HTTP"),
+            (.answers("220 mail.example.com ESMTP\r\n"), "the response isn't HTTP"),
             (.answers(huge), "response headers larger than 16 KiB"),
-            (.answersAndCloses(""), "closed without an answer"),
-            (.answersAndCloses("HTTP/1.1 200 OK\r\n"), "the answer is cut short"),
-            (.answers("HTTP/1.1 200 OK\r\nbroken\r\n\r\n"), "malformed answer: invalid header line"),
+            (.answersAndCloses(""), "closed without a response"),
+            (.answersAndCloses("HTTP/1.1 200 OK\r\n"), "the response is truncated"),
+            (.answers("HTTP/1.1 200 OK\r\nbroken\r\n\r\n"), "malformed response: invalid header line"),
         ]
         for (behaviour, reason) in cases {
             let change = try first(behaviour, http())
@@ -366,7 +366,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         stage.prober.probeNow("api/a", now: System.bootNanoseconds())
         // Long before the interval.
         #expect(stage.run { $0.changes.count == 2 })
-        #expect(stage.changes.last == ProbeChange(id: "api/a", verdict: .down, reason: "closed without an answer"))
+        #expect(stage.changes.last == ProbeChange(id: "api/a", verdict: .down, reason: "closed without a response"))
     }
 
     @Test func targetsThatStayKeepTheirVerdict() throws {

@@ -114,13 +114,13 @@ import Testing
     }
 
     @Test(arguments: [
-        ("Content-Length: 4\r\n\r\ngoo", "the answer is cut short"),
-        ("Transfer-Encoding: chunked\r\n\r\n4\r\ngood\r\n", "the answer is cut short"),
-        ("Transfer-Encoding: chunked\r\n\r\n4x\r\ngood\r\n", "malformed answer: invalid chunked encoding"),
-        ("Transfer-Encoding: gzip\r\n\r\n", "malformed answer: Transfer-Encoding gzip"),
-        ("Content-Length: -4\r\n\r\n", "malformed answer: Content-Length -4"),
-        ("Content-Length: 4\r\nContent-Length: 5\r\n\r\n", "malformed answer: Content-Length 4, 5"),
-        ("Content-Length: \r\n\r\n", "malformed answer: Content-Length "),
+        ("Content-Length: 4\r\n\r\ngoo", "the response is truncated"),
+        ("Transfer-Encoding: chunked\r\n\r\n4\r\ngood\r\n", "the response is truncated"),
+        ("Transfer-Encoding: chunked\r\n\r\n4x\r\ngood\r\n", "malformed response: invalid chunked encoding"),
+        ("Transfer-Encoding: gzip\r\n\r\n", "malformed response: Transfer-Encoding gzip"),
+        ("Content-Length: -4\r\n\r\n", "malformed response: Content-Length -4"),
+        ("Content-Length: 4\r\nContent-Length: 5\r\n\r\n", "malformed response: Content-Length 4, 5"),
+        ("Content-Length: \r\n\r\n", "malformed response: Content-Length "),
     ])
     func refusesABodyWithoutAClearEnd(_ rest: String, _ reason: String) {
         for bytes in [1, 1 << 20] {

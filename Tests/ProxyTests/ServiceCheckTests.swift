@@ -34,7 +34,7 @@ import Testing
         (check.send, check.receive) = ("PING\r\n", "PONG")
         let (said, end) = talk(check, ["+PO", "NG\r\n"])
         #expect(said == ["PING\r\n"] && end == .passed("answered as expected"))
-        #expect(talk(check, ["-ERR\r\n", nil]).end == .failed("the answer lacks \"PONG\""))
+        #expect(talk(check, ["-ERR\r\n", nil]).end == .failed("the response doesn't contain \"PONG\""))
         check.send = nil
         #expect(talk(check, ["PONG"]).said.isEmpty)
     }

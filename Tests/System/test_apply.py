@@ -156,7 +156,7 @@ def test_a_change_its_history_and_the_rollback(cluster, site, nodes):
     opened = {"frontends": [HTTP | {"rules": []}]}
     assert "restart" not in n1.apply("--note", "open", **opened).expect("revision 2 is in use on n1, n2 and n3: frontends")
     assert cluster.uses(**opened) and site.ask(path="/admin") == str(GOOD)
-    n2.triad("history").expect("open", "what the nodes had before", "in use")
+    n2.triad("history").expect("open", "initial configuration", "in use")
     assert n2.triad("show", "1").out == cluster.text()
     n2.triad("diff", cluster.save(**opened, **timeout(1))).expect('+  "connect": "1001ms"')
     assert json.loads(n2.apply("--json", **opened).expect())["result"] == "unchanged"

@@ -251,7 +251,7 @@ extension Member {
         case .scale(let backend, nil):
             note(.scaling, "\(backend) is no longer autoscaled")
         case .locate(let id, let address?): note(.names, "\(id) is at \(address)")
-        case .locate(let id, nil): note(.names, "no name leads to \(id) any more")
+        case .locate(let id, nil): note(.names, "no name resolves to \(id) any more")
         }
     }
 }

@@ -172,7 +172,7 @@ package struct HTTPCall {
     }
 
     private var late: HTTPProblem {
-        HTTPProblem(description: "no answer within \(Quantity.text(.milliseconds(timeoutMs)))")
+        HTTPProblem(description: "no response within \(Quantity.text(.milliseconds(timeoutMs)))")
     }
 
     /// False when the deadline came first.

@@ -49,7 +49,7 @@ struct CanaryRun: ChangeProcedure {
         let node: String
         var heardAt: Instant
         var isAsked = false
-        /// Its counters when clients were first diverted, and now.
+        /// The node's counters when clients were first diverted, and now.
         var first: TrafficStats?
         var latest = TrafficStats()
 
@@ -82,7 +82,7 @@ struct CanaryRun: ChangeProcedure {
         if plan?.changes.contains(where: { $0.kind == .protocolChanged }) == true {
             return "clients have to connect in another way after the change"
         }
-        if !revision.fileNames.isEmpty { return "it can't test replaced files" }
+        if !revision.fileNames.isEmpty { return "the change adds or replaces files, which a canary can't test" }
         return invisibleSections.isSuperset(of: revision.sections)
             ? "the change doesn't affect how requests are served" : nil
     }
@@ -182,7 +182,7 @@ struct CanaryRun: ChangeProcedure {
         if node == owner?.node { owner?.note(report.stats, now: now) }
         guard let canary, let owner else { return nil }
         switch report.state {
-        // Its counters begin again, and the configuration may have crashed it.
+        // A restart resets the canary node's counters, and the configuration may have crashed it.
         case .starting where node == canary.node && !ports.isEmpty: return .failed("\(node) restarted; see its log")
         case .starting: break
         case .refused(let reason): return .failed("\(node) can't use the configuration: \(reason)")

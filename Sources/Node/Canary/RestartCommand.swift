@@ -15,7 +15,8 @@ enum RestartCommand {
         ],
         details: [
             "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
-            "The first one is a canary: it serves one client in twenty for up to a minute. After a regression, no other node is restarted.",
+            "The first one is a canary: it serves one client in twenty for up to a minute. If it has more errors or is slower than",
+            "the leader, no other node is restarted.",
         ],
         run: { (arguments) throws(UsageProblem) in try run(arguments) })
 

@@ -7,7 +7,7 @@ import NodeConfiguration
 import Proxy
 
 struct RevisionDraft: Sendable, Equatable {
-    /// Its last revision is the new one.
+    /// The revision log, ending with the new revision.
     var log: RevisionLog
     /// Remarks for the operator, such as files that a rollback doesn't restore.
     var notes: [String] = []
@@ -61,7 +61,7 @@ extension Changes {
         var number = max(log.last?.number ?? 0, findings.values.map(\.taken).max() ?? 0) + 1
         if log.last == nil, former != text || proposal.files != nil {
             var first = revision(number, text: try snapshot.file.history.keep(former, as: .text), files: nil)
-            first.note = "what the nodes had before"
+            first.note = "initial configuration"
             next.add(first)
             number += 1
         }

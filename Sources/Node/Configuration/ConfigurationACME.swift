@@ -92,15 +92,17 @@ extension Configuration {
             "acme.dns", "The command that creates and deletes TXT records for DNS-01 challenges.", DNSCommand()
         ) {
             Key(
-                "command", \.command, .command,
+                "command", \.command, .command(commandExample),
                 """
                 The absolute path of the command, and its arguments. Triad appends three arguments: `present` or
                 `cleanup`, the record's name with a trailing dot, and the record's value.
-                """, required: "the command and its arguments: command: [\"/usr/local/bin/dns\"]")
+                """, required: commandExample)
             Key(
                 "wait", \.wait, .duration(.zero...Duration.seconds(3_600)),
                 "How long to wait for a new record to propagate to all of your name servers.")
         }
+
+        private static let commandExample = "the command and its arguments: command: [\"/usr/local/bin/dns\"]"
     }
 }
 

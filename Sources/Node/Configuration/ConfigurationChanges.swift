@@ -2,7 +2,7 @@
 // configuration into the running one.
 
 extension Configuration {
-    /// Such as `frontend admin added; backend api: servers +api_3, check; timeouts`.
+    /// Such as `frontend admin added; backend api: changed servers +api_3, check; changed timeouts`.
     package func changes(to after: Configuration) -> String {
         var parts = Self.parts("frontend", frontends, after.frontends, name: \.name, differences: Frontend.differences)
         parts += Self.parts("backend", backends, after.backends, name: \.name, differences: Backend.differences)
@@ -10,14 +10,14 @@ extension Configuration {
         // The other sections are listed by name. Per-node settings have no digest, so they are compared directly.
         let told: Set<Section> = [.frontends, .backends, .vip]
         for (index, section) in Section.allCases.enumerated() where !told.contains(section) {
-            if sectionDigests[index] != after.sectionDigests[index] { parts.append(section.rawValue) }
+            if sectionDigests[index] != after.sectionDigests[index] { parts.append("changed \(section.rawValue)") }
         }
-        if resolvers != after.resolvers { parts.append("resolvers") }
-        if log != after.log { parts.append("log") }
+        if resolvers != after.resolvers { parts.append("changed resolvers") }
+        if log != after.log { parts.append("changed log") }
         if (status.token, status.user) != (after.status.token, after.status.user)
             || status.password != after.status.password
         {
-            parts.append("status: credentials")
+            parts.append("changed the status port's credentials")
         }
         let gone = Set(servedCertificates.flatMap(\.names)).subtracting(after.servedCertificates.flatMap(\.names))
         if !gone.isEmpty { parts.append("certificates removed for \(gone.sorted().listed(atMost: 10))") }
@@ -38,7 +38,7 @@ extension Configuration {
                 continue
             }
             let what = differences(old, item)
-            if !what.isEmpty { parts.append("\(kind) \(name(item)): \(what.joined(separator: ", "))") }
+            if !what.isEmpty { parts.append("\(kind) \(name(item)): changed \(what.joined(separator: ", "))") }
         }
         for item in before where !after.contains(where: { name($0) == name(item) }) {
             parts.append("\(kind) \(name(item)) removed")
@@ -50,9 +50,9 @@ extension Configuration {
 extension Configuration.Frontend {
     fileprivate static func differences(_ before: Self, _ after: Self) -> [String] {
         let hasMoved = before.endpoint != after.endpoint
-        return (hasMoved ? ["at \(after.endpoint)"] : [])
+        return (hasMoved ? ["address to \(after.endpoint)"] : [])
             + keyTable.differences(before, after).filter { $0 != "address" && $0 != "port" }.map {
-                $0 != "backend" ? $0 : after.backendName.isEmpty ? "no backend" : "backend \(after.backendName)"
+                $0 != "backend" ? $0 : "backend to \(after.backendName.isEmpty ? "none" : after.backendName)"
             }
     }
 }
@@ -65,7 +65,7 @@ extension Configuration.Backend {
         keyTable.differences(before, after).map {
             switch $0 {
             case "servers": "servers \(servers(before, after))"
-            case "balance": "balance \(after.balance.rawValue)"
+            case "balance": "balance to \(after.balance.rawValue)"
             default: $0
             }
         }
@@ -79,7 +79,7 @@ extension Configuration.Backend {
             old[server.id].map { $0 == server ? nil : server.id } ?? "+\(server.id)"
         }
         servers += before.servers.filter { !staying.contains($0.id) }.map { "-\($0.id)" }
-        if servers.isEmpty { return "reordered" }
+        if servers.isEmpty { return "(reordered)" }
         let rest = servers.count > serversShownMax ? " and \(servers.count - serversShownMax) more" : ""
         return servers.prefix(serversShownMax).joined(separator: " ") + rest
     }

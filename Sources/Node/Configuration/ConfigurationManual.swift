@@ -67,7 +67,7 @@ package enum ConfigurationManual {
         """
 
     private static let forms = [
-        ("DURATION", "A number with a unit: `\"500ms\"`, `\"30s\"`, `\"5m\"`, `\"1h\"`."),
+        ("DURATION", "A number with a unit: `\"500ms\"`, `\"30s\"`, `\"5m\"`, `\"1h\"`, `\"1d\"`."),
         ("SIZE", "A number of bytes with a unit: `\"250B\"`, `\"16KiB\"`, `\"10MiB\"`."),
         ("RATE", "A count per second, minute or hour: `\"50/s\"`, `\"600/m\"`, `\"1000/h\"`."),
         ("PERCENT", "A whole percentage: `\"20%\"`."),

@@ -4,7 +4,7 @@ import Gossip
 
 extension Configuration {
     package struct NotifySection: Sendable, Equatable {
-        /// The program's absolute path, then its arguments.
+        /// The command's absolute path, then its arguments.
         package var command: [String] = []
         package var events: [EventKind] = [
             .vipAcquired, .vipReleased, .leaderElected, .leaderLost, .serverUp, .serverDown,
@@ -18,7 +18,7 @@ extension Configuration {
             "notify", "A command that each node runs for its own events.", NotifySection()
         ) {
             Key(
-                "command", \.command, .command,
+                "command", \.command, .command(commandExample),
                 "The absolute path of the command, and its arguments. It runs without a shell.",
                 required: commandExample)
             Key(
@@ -42,8 +42,9 @@ extension Configuration {
 }
 
 extension Form where Value == [String] {
-    static var command: Form {
-        Form("[ PATH, ARGUMENT… ]", files: .command, digested: { .list($0) }, read: { $1.notifyCommand($0) })
+    /// - Parameter example: describes a valid value, for error messages.
+    static func command(_ example: String) -> Form {
+        Form("[ PATH, ARGUMENT… ]", files: .command, digested: { .list($0) }, read: { $1.command($0, example) })
     }
 }
 
@@ -68,8 +69,7 @@ extension ConfigurationReader {
     private static let wordsMax = 32
     private static let wordBytesMax = 1024
 
-    fileprivate mutating func notifyCommand(_ setting: Setting) -> [String]? {
-        let example = Configuration.NotifySection.commandExample
+    fileprivate mutating func command(_ setting: Setting, _ example: String) -> [String]? {
         guard let elements = setting.elements(example, &report) else { return nil }
         if elements.isEmpty || elements.count > Self.wordsMax {
             report.add(setting, "has \(elements.count) elements; expected 1 to \(Self.wordsMax): \(example)")
@@ -77,7 +77,7 @@ extension ConfigurationReader {
         }
         var words: [String] = []
         for (index, element) in elements.enumerated() {
-            // An argument may be empty or hold anything but a zero byte; the program is a path.
+            // An argument may be empty or hold anything but a zero byte; the first word is a path.
             guard case .string(let text) = element.value.content, !text.utf8.contains(0),
                 text.utf8.count <= Self.wordBytesMax
             else {

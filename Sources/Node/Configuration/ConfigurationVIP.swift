@@ -69,7 +69,7 @@ extension Configuration {
                 How a new leader makes sure that the old one has released the VIP, to prevent split brain. `gate`:
                 nftables rules on the old leader block the VIP when its lease expires. `wait`: the new leader waits
                 until the old leader's kernel has removed the address. `trust`: the new leader doesn't wait. `auto`:
-                `gate` if nftables works on every node, otherwise `wait`.
+                `gate` if nftables works on the old leader, otherwise `wait`.
                 """)
             Key(
                 "routes", \.routes,
@@ -118,8 +118,8 @@ extension Configuration {
     /// The changes for the reload summary, such as `vip 10.0.0.101 added`.
     package static func changes(from before: [VIP], to after: [VIP]) -> [String] {
         parts("vip", before, after, name: \.host) { old, new in
-            (old.prefix == new.prefix ? [] : ["/\(new.prefix)"])
-                + (old.interface == new.interface ? [] : ["on \(new.interface)"])
+            (old.prefix == new.prefix ? [] : ["prefix to /\(new.prefix)"])
+                + (old.interface == new.interface ? [] : ["interface to \(new.interface)"])
                 + (old.routes == new.routes ? [] : ["routes"]) + (old.platform == new.platform ? [] : ["platform"])
         }
     }

@@ -177,7 +177,10 @@ struct Gate: ~Copyable {
         owns: Bool, serves: Bool, _ milliseconds: Int, _ number: UInt32, _ id: UInt64
     ) -> GateState.Event? {
         let problem = elements?.set(owns: owns, serves: serves, milliseconds: milliseconds, line: number)
-        if let problem { return .refused(line: id, reason: "the gate's nftables sets can't be updated: \(problem)") }
+        if let problem {
+            return .refused(
+                line: id, reason: "can't update the nftables rules that pass or block the VIP's traffic: \(problem)")
+        }
         known.append(number)
         return .committed(line: id)
     }

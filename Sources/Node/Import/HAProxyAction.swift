@@ -111,7 +111,7 @@ struct HAProxyAction {
     }
 
     private static let rewriting =
-        "rules can only change headers and path prefixes; see rules in cluster/docs/configuration.md"
+        "rules can only change headers and path prefixes; see rules in cluster/docs/routing.md"
 
     private init(refusing words: inout ImportWords, status: Int) {
         self.init()
@@ -269,7 +269,7 @@ struct HAProxyAction {
         case let verb where verb.hasPrefix("track-sc") || verb.hasPrefix("sc-"):
             self.init(lost: "configure per-client rate limits in frontends[].perSource")
         default:
-            self.init(lost: "Triad has no such connection action; see frontends[] in cluster/docs/configuration.md")
+            self.init(lost: "Triad has no such connection action; see frontends[] in cluster/docs/reference/keys.md")
         }
     }
 }

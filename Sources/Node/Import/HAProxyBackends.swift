@@ -165,8 +165,8 @@ extension HAProxyReader {
         check.timeout = max(timeout, 10)
         guard timeout > check.interval, let first else { return }
         let remedy =
-            "`timeout check` exceeds the interval, and checks can't overlap: the check runs every "
-            + "\(Quantity.text(.milliseconds(timeout))), and immediately when a connection fails"
+            "Triad's checks can't overlap, so the interval was raised to `timeout check`, "
+            + "\(Quantity.text(.milliseconds(timeout))); to check more often, lower check.timeout and check.interval"
         let inter = Quantity.text(.milliseconds(check.interval))
         notes.add(first.line.number, "server \(first.name) … inter \(inter)", .notConverted(remedy))
         check.interval = min(timeout, 3_600_000)
@@ -237,9 +237,10 @@ extension HAProxyReader {
         }
         if added.address?.isLoopback == true {
             added.comments.append(
-                "DECIDE: \(numeric) is local to each node; use the machine's address unless every node runs this server"
+                "DECIDE: each node would connect to itself at \(numeric); write the server's network address, unless it runs on every node"
             )
-            text += "; \(numeric) is local to each node: use the machine's address unless every node runs this server"
+            text +=
+                "; each node would connect to itself at \(numeric): write the server's network address, unless it runs on every node"
         }
         return (added, .converted(text))
     }

@@ -10,14 +10,14 @@ enum HAProxyKnown {
         if families.contains(where: { words.keyword.hasPrefix($0) }) {
             return .notConverted("Triad doesn't have this extension")
         }
-        return .notConverted("unknown directive; look for an equivalent in cluster/docs/configuration.md")
+        return .notConverted("unknown directive; look for an equivalent in cluster/docs/reference/keys.md")
     }
 
     private static let families = ["51degrees-", "deviceatlas-", "wurfl-", "lua-", "profiling.", "httpclient."]
     private static let table = ImportTable(notNeeded: notNeeded, notConverted: notConverted)
 
     static let tls =
-        "add certificates: [{ file: … }] and set tls: true on the frontend, or give it its own tls (see cluster/docs/configuration.md)"
+        "add certificates: [{ file: … }] and set tls: true on the frontend, or give it its own tls (see cluster/docs/https.md)"
 
     private static let notNeeded: [ImportTable.Reason] = [
         (
@@ -100,7 +100,8 @@ enum HAProxyKnown {
                 "option srvtcpka",
             ]
         ),
-        ("counters are updated continuously", ["option contstats", "option socket-stats"]),
+        ("counters are updated continuously", ["option contstats"]),
+        ("each bind becomes a frontend with its own statistics", ["option socket-stats"]),
         ("this only selects haproxy's internal HTTP representation", ["option http-use-htx"]),
         ("Triad has no tarpit", ["timeout tarpit *"]),
         ("Triad doesn't send email", ["timeout mail *"]),
@@ -112,10 +113,10 @@ enum HAProxyKnown {
     ]
 
     static let rewrite =
-        "rules can't express this; see rules in cluster/docs/configuration.md, or do it on the servers"
+        "rules can't express this; see rules in cluster/docs/routing.md, or do it on the servers"
     private static let stick =
         "stick tables aren't supported; for sticky sessions use balance: \"hash\" or "
-        + "stickCookie, and for per-client rate limits frontends[].perSource (see cluster/docs/configuration.md)"
+        + "stickCookie, and for per-client rate limits frontends[].perSource (see cluster/docs/backends.md and clients.md)"
     private static let lines = "the access log isn't customizable; log.access has two formats, \"json\" and \"haproxy\""
     private static let strict =
         "HTTP parsing is always strict: a request that violates RFC 9112 gets 400, and such a response becomes 502"
@@ -240,7 +241,7 @@ enum HAProxyKnown {
             ["retry-on …"]
         ),
         (
-            "Triad has no such connection action; see frontends[] in cluster/docs/configuration.md",
+            "Triad has no such connection action; see frontends[] in cluster/docs/reference/keys.md",
             ["tcp-request …", "tcp-response …"]
         ),
         (

@@ -57,7 +57,7 @@ struct HAProxyReader {
                 notes.add(
                     line.number, line.text,
                     .notConverted(
-                        "this line has no effect on the result; look for an equivalent in cluster/docs/configuration.md"
+                        "this line has no effect on the result; look for an equivalent in cluster/docs/reference/keys.md"
                     ))
             }
         }

@@ -91,7 +91,8 @@ struct HAProxyServerOptions: Sendable, Equatable {
             "proxy-v2-options": (true, header), "send-proxy-v2-ssl": (false, header),
             "send-proxy-v2-ssl-cn": (false, header),
             "log-proto": (true, "log servers aren't supported"),
-            "log-bufsize": (true, "log servers aren't supported"), "shard": (true, "log servers aren't supported"),
+            "log-bufsize": (true, "log servers aren't supported"),
+            "shard": (true, "shards divide stick tables among peers, and stick tables aren't supported"),
         ]
     }()
 
@@ -107,7 +108,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
             } else {
                 let (hasValue, remedy) =
                     Self.notConverted[option] ?? (
-                        false, "servers have no equivalent option; see cluster/docs/configuration.md"
+                        false, "servers have no equivalent option; see cluster/docs/reference/keys.md"
                     )
                 notes.add(number, Self.directive(shown, option, hasValue ? words.take() : nil), .notConverted(remedy))
             }

@@ -187,7 +187,7 @@ struct KeepalivedReader {
     /// set.
     private mutating func priority(_ line: KeepalivedStatement, state: String, neverPreempts: Bool) {
         guard let number = Int(line.argument ?? ""), (1...1000).contains(number) else {
-            return settle(line, taking: 0, .notConverted("the priority must be a number from 1 to 255"))
+            return settle(line, taking: 0, .notConverted("the priority must be a number from 1 to 1000"))
         }
         priorities.insert(number)
         // keepalived ignores `nopreempt` in state MASTER.

@@ -23,7 +23,7 @@ package enum InitCommand {
             options: [
                 .value(
                     "vip", "ADDRESS[/N]",
-                    "the virtual IP that clients connect to: an unused address in this machine's network"),
+                    "the virtual IP for clients: an unused address in this machine's network (required; see below)"),
                 .value("servers", "A:P,B:P", "the backend servers; you can also add them to the file later"),
                 .value("interface", "NAME", "the interface that gets the VIP (default: the one in the VIP's network)"),
                 .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
@@ -33,7 +33,7 @@ package enum InitCommand {
             details: [
                 "  triad init --vip 10.0.0.100/24 --servers 10.0.0.21:8080,10.0.0.22:8080",
                 "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
-                "configuration is never overwritten.",
+                "configuration is never overwritten. You can omit --vip only with --example, or with --run on an existing node.",
             ],
             run: { (arguments) throws(UsageProblem) in
                 if arguments.has("example") {
@@ -79,7 +79,12 @@ package enum InitCommand {
         switch reader.read(text) {
         case .success(let read): configuration = read
         case .failure(let problems):
-            throw ChangeProblem(description: problems.all.map { "\($0.path): \($0.text)" }.joined(separator: "\n"))
+            // The operator typed options and never saw the file, so name the option instead of the key.
+            let options = ["backends": "--servers", "vip.address": "--vip"]
+            let lines = problems.all.map { problem in
+                "\(options.first { problem.path.hasPrefix($0.key) }?.value ?? problem.path): \(problem.text)"
+            }
+            throw ChangeProblem(description: lines.joined(separator: "\n"))
         }
         let problems = FencePreflight.check(
             vips: configuration.fenceAddresses(on: MemberID(0)), gate: configuration.gateUse)

@@ -63,7 +63,7 @@ struct JoinCall {
         do { answer = try post(message, timeoutMs: Self.admissionMs) } catch {
             throw ChangeProblem(
                 description:
-                    "no answer from \(address), the node in the code: \(error). Check that the node is running and that its "
+                    "no response from \(address), the node in the code: \(error). Check that the node is running and that its "
                     + "firewall allows TCP \(address.port): run `triad check /etc/triad/triad.json5` there")
         }
         let renewal = "Run `triad invite` on a node to get a new code"
@@ -84,7 +84,7 @@ struct JoinCall {
     // MARK: With the gossip key
 
     /// Asks a node whether the cluster's file lists this machine yet.
-    /// `presence.ticket` comes from the same node's previous answer; 0: there was none.
+    /// `presence.ticket` comes from the same node's previous response; 0: there was none.
     static func answer(
         to presence: Presence, of node: Configuration.NodeEntry, in configuration: Configuration
     ) throws -> PresenceAnswer {
@@ -93,10 +93,12 @@ struct JoinCall {
         else { throw ChangeProblem(description: "OpenSSL and a gossip key are needed") }
         let call = JoinCall(address: address, usesTLS: configuration.status.usesTLS)
         let answer = try call.post(.presence(sealed: sealed), timeoutMs: presenceMs)
-        guard answer.status == 200 else { throw ChangeProblem(description: "it answers with status \(answer.status)") }
+        guard answer.status == 200 else {
+            throw ChangeProblem(description: "it responded with status \(answer.status)")
+        }
         let bytes = Vault.joining(configuration).open(answer.body, as: "answer to \(presence.number)")
         guard let answer = bytes.flatMap({ PresenceAnswer($0) }) else {
-            throw ChangeProblem(description: "its answer is sealed with another gossip key")
+            throw ChangeProblem(description: "its response is encrypted with another gossip key")
         }
         return answer
     }

@@ -169,9 +169,9 @@ struct Newcomer: Sendable, Equatable {
 /// A waiting machine's poll, which shows that it is still running.
 struct Presence: Sendable, Equatable {
     var newcomer: Newcomer
-    /// The ticket from the node's previous answer; 0: there was none. It makes a replayed poll useless.
+    /// The ticket from the node's previous response; 0: there was none. It makes a replayed poll useless.
     var ticket: UInt64
-    /// A nonce that binds the answer to this poll.
+    /// A nonce that binds the response to this poll.
     var number = UInt64.random(in: 1...UInt64.max)
 
     var bytes: [UInt8] {

@@ -138,7 +138,7 @@ struct NodeFolder: Sendable {
         guard said?.end == .exited(0) else { throw failure("the service doesn't start") }
         guard isAwaited, let url = try? StatusURL(LocalNode.url) else { return nil }
         let end = HTTPCall.deadline(afterMs: 20_000)
-        var problem = "no answer"
+        var problem = "no response"
         while System.bootNanoseconds() < end {
             if let answer = try? HTTPClient(url: url, timeoutMs: 2_000).send("/ready") {
                 if answer.status == 200 { return nil }

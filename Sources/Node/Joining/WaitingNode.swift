@@ -36,7 +36,7 @@ enum WaitingNode {
                 ticket = next
                 tell(problem.isEmpty ? "it waits for another machine to join" : problem, &told)
             } else {
-                tell("no node of the cluster answers: \(outcome.problem)", &told)
+                tell("no node of the cluster responds: \(outcome.problem)", &told)
             }
             usleep(pauseMs * 1_000)
         }

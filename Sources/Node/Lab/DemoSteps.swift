@@ -163,7 +163,7 @@ final class DemoSteps {
             try cluster.startAPI(8)
         } settle: { [cluster, fresh] in
             let took = try cluster.waitForAgreement("API 8 up") { $0.health("api_8") == "up" }
-            try cluster.lab.wait("API 8 answers a client") {
+            try cluster.lab.wait("API 8 serves a client") {
                 fresh?.results().contains { $0.who == "API #8" } ?? false
             }
             return "all nodes agree that API 8 is up after \(DemoWindow.ms(took))"

@@ -7,7 +7,7 @@ import Glibc
 import Proxy
 import NodeReport
 
-/// What kind of cluster to build.
+/// The kind of cluster to build.
 struct LabClusterOptions {
     var fencing = "wait"
     /// The APIs that run from the start, of the nine in the configuration.
@@ -53,7 +53,7 @@ struct LabLoad {
             .flatMap { LoadResult(line: $0) }?.end
     }
 
-    /// What the client printed.
+    /// The client's output.
     var summary: String { LabSystem.readText(process.output) ?? "" }
 }
 
@@ -177,7 +177,7 @@ final class LabCluster {
 
     /// Waits for a node's status port. If the node exits instead, throws an error that includes its log.
     func waitForAnswer(_ node: String) throws {
-        try lab.wait("\(node) answers on its status port") {
+        try lab.wait("\(node) responds on its status port") {
             if status(node) != nil { return true }
             guard lab.isRunning(try process(node)) else {
                 throw LabProblem(
@@ -262,7 +262,7 @@ final class LabCluster {
     private func waitForAPI(_ number: Int) throws {
         let client = try lab.network.host(LabNetwork.clientName)
         guard let address = SocketAddress(address: lab.network.api(number), port: 8080) else { return }
-        try lab.wait("API #\(number) answers") { LabHTTP.get("/health", of: address, from: client)?.status == 200 }
+        try lab.wait("API #\(number) responds") { LabHTTP.get("/health", of: address, from: client)?.status == 200 }
     }
 
     func signalAPI(_ number: Int, _ signal: Int32) throws {

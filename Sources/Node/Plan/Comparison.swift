@@ -92,7 +92,9 @@ struct Comparison {
             return requestChange(request, before, after)
         }
         var result = Result(difference: Difference(kind: kind, text: text), isDisruptive: old.serves(before))
-        if kind == .noCertificate, new.orders(text) { result.difference.cause = "until the ordered one is issued" }
+        if kind == .noCertificate, new.orders(text) {
+            result.difference.cause = "until the ACME certificate has been issued"
+        }
         if request.traits.contains(.clientCertificate), kind == .refused {
             result.difference.dependsOn = ["the issuer of the client's certificate"]
         }

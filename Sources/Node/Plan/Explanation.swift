@@ -131,7 +131,8 @@ struct Explanation {
                 "connection refused, because no frontend listens on \(url.address?.description ?? "port \(url.port)")"
         case .rejected(let rejection):
             let isOrdered = rejection == .noCertificate && routing.orders(url.host)
-            return "connection rejected, because \(rejection.reason)" + (isOrdered ? "; the cluster orders one" : "")
+            return "connection rejected, because \(rejection.reason)"
+                + (isOrdered ? "; its ACME certificate hasn't been issued yet" : "")
         case .accepted: return "the frontend expects HTTP; use an http:// or https:// URL"
         case .forwarded(let backend, _): return "backend \(backend)" + cause
         case .response(401, _): return "response 401, because the request has no valid password" + cause

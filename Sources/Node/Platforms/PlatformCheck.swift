@@ -54,7 +54,7 @@ package enum PlatformCheck {
             switch program.ask(.look, within: AddressCourse.Limit.call) {
             case .leads(let place, let remark):
                 Console.out(
-                    "\(vip.host): \(program.path) reports that the platform's route leads it \(place.report().place)")
+                    "\(vip.host): \(program.path) reports that the platform routes it \(place.report().place)")
                 if !remark.isEmpty {
                     Console.error("\(vip.host): \(remark)")
                     isWell = false

@@ -86,8 +86,8 @@ struct Conversation {
         if said == 0, let send = check.send { return .say(Array(send.utf8)) }
         guard let wanted = check.receive else { return .passed("connected") }
         search?.read(heard.takeAll())
-        if search?.isFound == true { return .passed("answered as expected") }
-        return hasEnded ? .failed("the answer lacks \"\(Array(wanted.utf8).printable)\"") : .listen
+        if search?.isFound == true { return .passed("responded as expected") }
+        return hasEnded ? .failed("the response doesn't contain \"\(Array(wanted.utf8).printable)\"") : .listen
     }
 
     // MARK: PostgreSQL (protocol 3.0)

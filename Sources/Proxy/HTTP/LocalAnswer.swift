@@ -103,7 +103,7 @@ enum LocalAnswer: Int, CaseIterable {
         case .notImplemented: "The request's method or transfer coding is not supported."
         case .badGateway: "No server gave a valid response. Try again."
         case .noServer: "No server is available now. Try again in a moment."
-        case .gatewayTimeout: "No server answered in time. Try again."
+        case .gatewayTimeout: "No server responded in time. Try again."
         case .versionNotSupported: "The request's HTTP version is not supported."
         case .ok, .noContent: ""
         case .movedPermanently, .found, .seeOther, .temporaryRedirect, .permanentRedirect:
@@ -172,7 +172,7 @@ public struct ErrorPage: Sendable, Equatable {
         self.body = body
     }
 
-    /// The statuses that the data plane answers with, and that a page can replace.
+    /// The statuses that the data plane responds with, and that a page can replace.
     public static var statuses: [Int] { LocalAnswer.allCases.map(\.status).filter { $0 >= 400 }.sorted() }
 }
 

@@ -77,7 +77,7 @@ public struct ResponseReader: Sendable {
     public mutating func end() -> Outcome {
         if framer?.kind == .untilClose, let status { return .status(status) }
         let hasBegun = headBytes > 0 || !heard.rest.isEmpty
-        return .refused(hasBegun ? "the answer is cut short" : "closed without an answer")
+        return .refused(hasBegun ? "the response is truncated" : "closed without a response")
     }
 
     public mutating func read(_ more: [UInt8]) -> Outcome {
@@ -85,7 +85,7 @@ public struct ResponseReader: Sendable {
         heard.append(more)
         while true {
             // Another protocol may never send a line end, so reject by the first bytes.
-            if status == nil, !Self.beginsLikeHTTP(heard.rest) { return .refused("the answer isn't HTTP") }
+            if status == nil, !Self.beginsLikeHTTP(heard.rest) { return .refused("the response isn't HTTP") }
             let line = heard.line()
             headBytes = headBytes +| (line.map { $0.count + 2 } ?? 0)
             guard headBytes +| (line == nil ? heard.rest.count : 0) <= Self.headBytesMax else {
@@ -100,10 +100,10 @@ public struct ResponseReader: Sendable {
     private mutating func readHeadLine(_ line: ArraySlice<UInt8>) -> Outcome? {
         guard let status else {
             self.status = Self.status(line)
-            return self.status == nil ? .refused("the answer isn't HTTP") : nil
+            return self.status == nil ? .refused("the response isn't HTTP") : nil
         }
         if !line.isEmpty {
-            guard let field = Self.field(line) else { return .refused("malformed answer: invalid header line") }
+            guard let field = Self.field(line) else { return .refused("malformed response: invalid header line") }
             fields.append(field)
             return nil
         }
@@ -120,7 +120,7 @@ public struct ResponseReader: Sendable {
             let named =
                 field("transfer-encoding").map { "Transfer-Encoding \($0)" }
                 ?? "Content-Length \(field("content-length") ?? "")"
-            return .refused("malformed answer: \(Array(named.utf8).printable)")
+            return .refused("malformed response: \(Array(named.utf8).printable)")
         }
         // 101, 204 and 304 have no body.
         guard readsBodyOf?.contains(status) == true, !isHead, status >= 200, status != 204, status != 304 else {
@@ -166,7 +166,7 @@ public struct ResponseReader: Sendable {
             at = piece.end
         }
         self.framer = framer
-        if framer.isBroken { return .refused("malformed answer: invalid chunked encoding") }
+        if framer.isBroken { return .refused("malformed response: invalid chunked encoding") }
         return framer.isDone ? .status(status) : .needMore
     }
 

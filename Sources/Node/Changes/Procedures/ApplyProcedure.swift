@@ -131,7 +131,7 @@ struct ApplyProcedure: ChangeProcedure {
     private func requireLock(_ view: ChangeView) throws(Stop) {
         if view.pending?.id == id { return }
         guard let pending = view.log?.pending, pending.id == id else {
-            throw Stop("the change was cancelled, or a rollback took its place", .cancelled)
+            throw Stop("the change was cancelled, or a rollback replaced it", .cancelled)
         }
         throw Stop(pending.stopReason, .cancelled)
     }
