@@ -304,7 +304,7 @@ public struct ProxyLimits: Sendable, Equatable {
     public static let workersMax = 256
     /// Servers across all backends at one time. Each has a fixed slot for its metrics.
     public static let serversMax = 4_096
-    /// Frontends and backends, including removed ones that still have connections or requests.
+    /// The maximum numbers of frontends and of backends. A removed one counts until its connections have ended.
     public static let frontendsMax = 1_024
     public static let backendsMax = 1_024
     /// Routes per frontend. A request that matches none is compared with all of them.

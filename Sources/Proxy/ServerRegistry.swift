@@ -9,7 +9,7 @@ struct ServerRegistry: Sendable {
     /// The version of the last table that named the slot.
     private var lastNamed: [UInt64] = []
 
-    /// Translates a table; servers beyond the limit are left out (the backend table has the same limit).
+    /// Translates a table; servers beyond the limit are omitted (the backend table has the same limit).
     /// - Parameter backends: the backends of the current settings. Each gets an entry, even if the table does not list
     ///   it yet. Other backends in the table are ignored.
     mutating func entries(of table: ServerTable, backends: [(name: String, slot: Int)]) -> [BackendSlots] {

@@ -92,7 +92,7 @@ struct clinux_interface {
     int index;
     /// Set up by the administrator (IFF_UP).
     int up;
-    /// It can send and receive: it is up and has a carrier (IFF_RUNNING; RFC 2863).
+    /// The interface can send and receive: it is up and has a carrier (IFF_RUNNING; RFC 2863).
     int running;
     /// 1 when it has Ethernet addresses (ARPHRD_ETHER).
     int ethernet;

@@ -92,7 +92,8 @@ extension Member {
         commits = CommitWatch()
     }
 
-    /// Applies the majority view of server health locally while it can't be committed.
+    /// While failing disks keep the log from committing, sets each server's health on this member only, to the
+    /// result that most members' checks report.
     mutating func presumeVerdicts(now: Instant) {
         let live = liveVoters(now: now)
         for server in dueVerdicts.take(of: servers) {

@@ -189,7 +189,7 @@ extension Member {
 
     // MARK: Agreed health
 
-    /// As leader: appends a verdict for each server whose agreed health differs from the majority view.
+    /// As leader: appends a `verdict` entry for each server whose agreed health differs from the majority view.
     mutating func decideVerdicts(now: Instant) {
         guard role == .leader else { return dueVerdicts.removeAll() }
         if commits.isStuck { return presumeVerdicts(now: now) }
@@ -212,7 +212,7 @@ extension Member {
         if proposed > 0 { sendAppends(now: now) }
     }
 
-    /// The latest verdict for each server that is in the log but not yet applied, sorted by server.
+    /// The latest health of each server that is in the log but not yet applied, sorted by server.
     private var pendingVerdicts: [(server: ServerID, health: Health)] {
         var pending: [(server: ServerID, health: Health)] = []
         for verdict in unapplied.compactMap(\.command.verdict) {

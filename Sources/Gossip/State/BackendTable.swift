@@ -26,7 +26,8 @@ public struct ServerRecord: Equatable, Sendable {
     var isLocated = false
     /// Removed at run time. This overrides the configuration.
     public internal(set) var isRemoved = false
-    /// Added under the name of a removed server, which the file may still name: removing it must leave a record.
+    /// This server was added at run time under the id of a removed one. Removing it must keep a record with
+    /// `isRemoved`, or a server with that id in the configuration file would come back.
     var isReplacement = false
     public internal(set) var admin = AdminState.ready
     /// Overrides the configured weight.

@@ -1,6 +1,6 @@
 // Envelope: signs and authenticates gossip datagrams, and rejects replays.
 //
-// It never inspects the payload, uses no clock and allocates nothing per peer at run time. It is a value type. The
+// This value type never inspects the payload, uses no clock and allocates nothing per peer at run time. The
 // control thread and the fence process each have their own.
 //
 //   offset  bytes

@@ -29,7 +29,7 @@ package struct Subcommand: Sendable {
     package struct Option: Sendable {
         /// Without dashes: `config`.
         package let name: String
-        /// What its value is called in the usage, such as `FILE`; nil for a flag.
+        /// The placeholder for the option's value in the usage, such as `FILE`; nil for a flag.
         package var value: String?
         package let summary: String
         /// The environment variable that is used when the option isn't given.
@@ -175,7 +175,7 @@ package struct Subcommand: Sendable {
     }
 }
 
-/// A usage error, in one line. Leads to exit code 2.
+/// A usage error, in one line. The exit code is 2.
 package struct UsageProblem: Error, Equatable, Sendable {
     package let text: String
 

@@ -72,7 +72,7 @@ package struct JSON5: Sendable, Equatable {
         }
     }
 
-    /// What kind of value it is, for messages: `a string`.
+    /// The value's type, for messages: `a string`.
     package var kind: String {
         switch content {
         case .null: "null"

@@ -1,5 +1,5 @@
 // JSON5Parser: recursive descent over Unicode scalars, after the grammar of spec.json5.org (1.0.0).
-// It never traps on any input: depth, size and count are limited, and every problem has a position.
+// The parser never traps on any input: depth, size and count are limited, and every problem has a position.
 
 import Proxy
 

@@ -6,7 +6,7 @@
 
 import Gossip
 
-/// What the control thread has to do for a canary.
+/// The control thread's tasks for a canary.
 struct CanaryDemand: Sendable, Equatable {
     /// The session, and the hash of the configuration to use in place of the agreed one.
     var session: CanarySession?

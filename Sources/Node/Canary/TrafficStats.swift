@@ -73,7 +73,7 @@ struct TrafficStats: Sendable, Equatable {
 }
 
 extension TrafficStats {
-    /// The counts since the node started. TCP ports are left out: diverting them would split a service between two sets
+    /// The counts since the node started. TCP ports are excluded: diverting them would split a service between two sets
     /// of servers.
     init(_ metrics: Metrics, _ configuration: Configuration, workers: Int) {
         let servers = Dictionary(grouping: metrics.servers) { $0.key.prefix { $0 != "/" } }

@@ -147,7 +147,7 @@ extension Configuration {
         return vipProblem(in: fresh, on: me)
     }
 
-    /// Probes the network for the VIPs that `fresh` adds. A cloud's network responds for every address, so its VIPs are left out.
+    /// Probes the network for the VIPs that `fresh` adds, except in a cloud, whose network responds for every address.
     fileprivate func conflict(ofVIPsIn fresh: Configuration, on node: String) -> String? {
         guard let index = fresh.index(of: node) else { return nil }
         let added = zip(fresh.vips, fresh.fenceAddresses(on: MemberID(index))).filter { vip, _ in

@@ -75,7 +75,7 @@ final class Changes: Sendable {
         var follower = FollowerState()
     }
 
-    /// What `RevisionFollower` reports.
+    /// The state that `RevisionFollower` reports.
     struct FollowerState {
         /// The last revision that this node took.
         var taken = 0

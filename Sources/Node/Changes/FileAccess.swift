@@ -22,7 +22,7 @@ package struct FileAccess: Sendable, Equatable {
         self.init([.command: .run, .log: .append, .data: .store][file.kind] ?? .read, Disk.absolute(file.path))
     }
 
-    /// What fails, why, and what to do; nil if nothing fails.
+    /// The error message, with cause and remedy; nil if the access works.
     package var problem: String? {
         let verb = [.read: "read", .run: "run", .append: "open", .store: "use the directory"][use] ?? ""
         do {

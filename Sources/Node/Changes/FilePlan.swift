@@ -115,7 +115,7 @@ struct FilePlan {
         return try CarriedFile(path, at: "\(file.folder)/\(path)")
     }
 
-    /// What a revision changed on this node.
+    /// The files that a revision changed on this node.
     private mutating func changes(by revision: Revision) -> FileChanges {
         let number = revision.number
         if let known = planned[number] ?? record.fileChanges[number].flatMap(file.history.changes) { return known }

@@ -121,7 +121,8 @@ extension NodeFile {
         return Start(configuration: .success(former), problem: problems.description)
     }
 
-    /// Guesses the data directory from a file that may be invalid.
+    /// The data directory: `TRIAD_DATA`, else `data` in the configuration file at `usual`, else the default. This must
+    /// work for an invalid file too, because the last good configuration is stored in that directory.
     private static func dataDirectory(of usual: String) -> String {
         if let path = Environment.variable("TRIAD_DATA"), !path.isEmpty { return Disk.absolute(path) }
         let text = (try? Disk().read(usual, limit: JSON5.Limit.bytes)).flatMap { try? SavedText.decode($0) } ?? ""
@@ -129,7 +130,8 @@ extension NodeFile {
         return named(in: text).map { Disk.absolute(reader.resolve($0)) } ?? Configuration.dataDirectory
     }
 
-    /// Extracts the value of `data`, even from text that doesn't parse.
+    /// Searches the text for the first `data: "…"` and returns the value. No parser is used, so syntax errors
+    /// elsewhere don't matter.
     private static func named(in text: String) -> String? {
         var rest = text[...]
         while let found = rest.firstRange(of: "data") {

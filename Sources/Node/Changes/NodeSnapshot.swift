@@ -10,10 +10,10 @@ import Proxy
 struct NodeSnapshot: Sendable {
     struct Peer: Sendable, Equatable {
         var id: String
-        /// Its status port.
+        /// The address of the node's status port.
         var address: SocketAddress?
         var isAlive: Bool
-        /// Its current incarnation.
+        /// The node's current incarnation.
         var boot: UInt64
     }
 

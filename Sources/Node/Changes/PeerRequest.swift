@@ -96,8 +96,8 @@ struct NodeProblem: Error, Sendable, Equatable, CustomStringConvertible {
     var description: String
     /// The node has restarted since its last heartbeat.
     var isStale = false
-    /// Its status port doesn't respond.
+    /// The peer's status port doesn't respond.
     var isUnreachable = false
-    /// Its version of Triad doesn't know the request.
+    /// The peer's version of Triad doesn't know the request.
     var isUnsupported = false
 }

@@ -1,6 +1,6 @@
 // FirewallRules: determines whether the local firewall accepts a new connection from another machine. Does no I/O.
 //
-// It parses `nft list ruleset`, which includes the rules of firewalld, ufw and iptables, and traces a packet through
+// The rules come from `nft list ruleset`, which includes firewalld, ufw and iptables. A packet is traced through
 // the chains of the input hook as nft(8) describes. An unknown condition may or may not match, so a port counts as
 // blocked only if no rule can accept the packet.
 

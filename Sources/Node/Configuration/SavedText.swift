@@ -26,7 +26,7 @@ package enum SavedText {
         var rest = bytes.makeIterator()
         while case .scalarValue(let scalar) = decoder.decode(&rest) { valid.append(scalar) }
         let byte = bytes.byte(valid.reduce(0) { $0 +| UTF8.width($1) }) ?? 0
-        // What Latin-1 and Windows-1252 have in common.
+        // From 0xa1 on, Latin-1 and Windows-1252 have the same characters.
         let letter = byte >= 0xa1 ? ", which is \"\(Unicode.Scalar(byte))\" in Windows-1252" : ""
         throw SavedTextProblem(
             after: valid,

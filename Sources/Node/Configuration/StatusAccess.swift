@@ -7,7 +7,7 @@
 package import Proxy
 
 package struct StatusAccess: Sendable, Equatable {
-    /// What admin requests must carry; nil refuses them all.
+    /// The token that admin requests must carry; nil refuses them all.
     package var token: String?
     /// Both or neither.
     var user: String?

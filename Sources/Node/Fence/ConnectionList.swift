@@ -1,6 +1,6 @@
 // ConnectionList: lists this machine's TCP connections with a given local address.
 //
-// It uses sock_diag(7): one dump per address family, with a filter that the kernel applies. TIME_WAIT connections are
+// The list comes from sock_diag(7): one dump per address family, filtered by the kernel. TIME_WAIT connections are
 // omitted, because there can be tens of thousands and they carry no more data. No call blocks.
 
 import Glibc

@@ -113,7 +113,8 @@ enum FenceCommand: Sendable, Equatable {
     /// Forward TCP packets for a VIP along this route unless their connection started here; nil stops forwarding. A
     /// closed gate doesn't open until such packets are forwarded, or dropped to await retransmission.
     case forward(to: FlowRoute?)
-    /// Replaces the traffic split of a canary. New connections are diverted until this instant.
+    /// Sets which clients' new connections go to the canary node, replacing the previous order. Diverting stops
+    /// at `until`.
     case split(SplitOrder, until: Instant)
 }
 

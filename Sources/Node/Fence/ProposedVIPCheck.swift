@@ -1,5 +1,5 @@
 // ProposedVIPCheck: checks once whether another machine has the address of a proposed VIP, as the fence does before it adds a new one.
-// It blocks for half a second, so it runs neither in the fence nor on the control thread.
+// The check blocks for half a second, so it runs neither in the fence nor on the control thread.
 
 import Glibc
 import Gossip

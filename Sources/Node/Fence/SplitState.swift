@@ -1,5 +1,5 @@
 // SplitState: decides what the fence writes to the traffic split's `nft`, and when. Pure: events and `now` in, effects out.
-// It shares no state with FenceState, so a failure here can't affect the gate or the lease.
+// This type shares no state with FenceState, so a failure here can't affect the gate or the lease.
 //
 //   stopped ── order ──▶ running ⟲ one line for each order that changes or renews the table
 //      ▲                    │ an order without targets: the table is deleted

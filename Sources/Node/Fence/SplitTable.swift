@@ -35,7 +35,7 @@ package struct SplitOrder: Equatable, Sendable {
     }
 }
 
-/// What the fence reports about a traffic split.
+/// The fence's report on a traffic split.
 package enum SplitReport: Equatable, Sendable {
     /// The kernel diverts new connections. Sent after each renewal.
     case active(id: UInt64)

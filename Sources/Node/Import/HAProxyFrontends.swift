@@ -172,7 +172,8 @@ extension HAProxyReader {
         draft.backends.append(backend)
     }
 
-    /// Converts timeouts, error pages and forwarding headers. haproxy also allows the last two per backend.
+    /// Converts a frontend's timeouts, error pages and forwarding headers. haproxy also sets error pages and forwarding
+    /// headers in backends, but Triad has them only on the frontend, so the backends' settings are merged in.
     /// - Parameters:
     ///   - all: the section and the backends that it routes to.
     ///   - source: a line that depends on the client's address.

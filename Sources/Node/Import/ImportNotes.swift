@@ -7,7 +7,7 @@ struct ImportNote: Sendable, Hashable, CustomStringConvertible {
         case converted(String)
         /// Why the directive is unnecessary.
         case notNeeded(String)
-        /// What to do instead.
+        /// The text tells the operator what to do instead.
         case notConverted(String)
     }
 

@@ -261,7 +261,7 @@ struct APIStream: Equatable {
     }
 }
 
-/// What the demo API needs to know of a request's head.
+/// The parts of a request's head that the demo API uses.
 struct APIRequest: Equatable {
     var method = ""
     var path = ""

@@ -3,7 +3,7 @@
 //
 // One thread, one reactor; nothing blocks. Every request ends with a response, a failure or a timeout.
 //
-// A connection: free ──start──▶ connecting ──connected──▶ waiting ──answer──▶ idle (keep-alive) ──start──▶ waiting
+// A connection: free ──start──▶ connecting ──connected──▶ waiting ─response─▶ idle (keep-alive) ──start──▶ waiting
 //                                                                   └──────▶ lingering (until the peer closes too)
 // If the peer closes a reused connection before the first response byte, the request is retried once on a new
 // connection. The close probably crossed the request, and a GET may be repeated (RFC 9112, 9.3.1).
@@ -13,7 +13,7 @@ import Glibc
 import Proxy
 import NodeBase
 
-/// What to send, where and how often.
+/// The requests to send, their target and their rate.
 struct LoadOptions: Equatable {
     var target = SocketAddress(high: 0, low: 0, port: 80, isIPv6: false)
     /// Use TLS, without verifying the server's certificate.

@@ -12,7 +12,7 @@ enum LoadOutcome: Equatable, Sendable {
     case unreachable
     /// No connection within the timeout.
     case connectTimeout
-    /// Connected, but no complete answer within the timeout.
+    /// Connected, but no complete response within the timeout.
     case answerTimeout
     case reset
     /// The connection ended before the response was complete.
@@ -172,7 +172,7 @@ struct LoadMetrics: Sendable {
     private(set) var reconnected = 0
     /// Idle connections that the peer closed without notice.
     var dropped = 0
-    /// Failures by cause and answers by server, in order of first appearance.
+    /// Failures by cause and responses by server, in order of first appearance.
     private(set) var causes: [(name: String, count: Int)] = []
     private(set) var servers: [(name: String, count: Int)] = []
     private(set) var latencies = LatencyHistogram()

@@ -128,7 +128,7 @@ extension Comparison {
         }
     }
 
-    /// What the plan cannot tell.
+    /// Notes on effects that the plan can't predict.
     var notes: [String] {
         var notes = new.dryRun.settings.frontends.filter { frontend in
             let former = old.dryRun.frontend(at: frontend.address).map { old.dryRun.settings.frontends[$0] }

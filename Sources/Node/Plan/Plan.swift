@@ -37,7 +37,7 @@ struct Plan: Sendable {
 
     /// The largest share comes first.
     private(set) var changes: [Change] = []
-    /// What the plan cannot tell about this change of configuration.
+    /// Notes on effects of this change that the plan can't predict.
     var notes: [String] = []
     /// The estimated number of requests and TCP connections that the samples represent.
     private let requests: Int

@@ -7,7 +7,7 @@ import Proxy
 struct PlanTally {
     private struct Item {
         let request: SampledRequest
-        /// What the request's share is relative to: its host, or the port of a TCP connection.
+        /// The traffic that the request's share refers to: its host, or the port of a TCP connection.
         let subject: String
         let weight: Double
     }

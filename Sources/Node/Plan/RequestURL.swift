@@ -1,4 +1,4 @@
-// RequestURL: a URL that an operator asks about, or that a redirect leads to, split into the parts that routing needs
+// RequestURL: a URL that an operator asks about, or that a redirect names, split into the parts that routing needs
 // (RFC 3986).
 
 import Proxy

@@ -67,11 +67,11 @@ struct Routing {
 
     enum DeadEnd: Hashable {
         case loop
-        /// The redirects lead to this port of the same host, which does not accept the connection.
+        /// The redirects point to this port of the same host, which does not accept the connection.
         case port(UInt16)
     }
 
-    /// Follows redirects to the request's own host and to `hosts`; nil if they end at a response, or lead elsewhere.
+    /// Follows redirects to the request's own host and to `hosts`; nil if they end at a response, or go elsewhere.
     func deadEnd(_ first: SampledRequest, _ firstTrace: DryRun.Trace, hosts: Set<String>) -> DeadEnd? {
         let authority = first.head.dropFirst().first?.dropFirst("Host: ".count) ?? ""
         guard var url = RequestURL("\(firstTrace.isSecure ? "https" : "http")://\(authority)\(first.target)") else {

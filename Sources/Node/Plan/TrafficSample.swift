@@ -34,7 +34,7 @@ struct TrafficSample: Sendable, Equatable {
         entries = dataPlane.trafficSample().filter { ports.contains($0.request.local.port) }
     }
 
-    /// At most `Limit.bytes`; the last entries are left out if necessary.
+    /// At most `Limit.bytes`; the last entries are omitted if necessary.
     var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.byte(Self.version)

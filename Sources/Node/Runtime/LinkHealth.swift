@@ -1,13 +1,13 @@
 // LinkHealth: whether clients can reach this node through one of its interfaces, by the state of its link. Pure.
 //
 //            the link goes            it comes back           up for `proof`
-//   sound ─────────────────▶ down ───────────────────▶ on trial ──────────────▶ sound
+//   sound ─────────────────▶ down ───────────────────▶ probation ─────────────▶ sound
 //                              ▲                          │
-//                              └─────── it goes again ────┘  and the next trial lasts twice as long
+//                              └─────── it goes again ────┘  and the next probation lasts twice as long
 //
-// A link that is down counts at once. A node on trial (probation) isn't given the VIP. A leader on trial keeps it,
+// A link that is down counts at once. A node on probation isn't given the VIP. A leader on probation keeps it,
 // unless its link went down `flapsMax` times within `flapSpan`. So a flapping link moves the VIP once, and a switch
-// that restarts doesn't move it. The trial is skipped when no node can serve clients.
+// that restarts doesn't move it. Probation is skipped when no node can serve clients.
 
 import Gossip
 

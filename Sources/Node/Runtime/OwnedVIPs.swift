@@ -95,7 +95,7 @@ extension Runtime {
             fence?.inquire(unownedVIPs)
             return
         }
-        // An owner that lacks one of the VIPs reports that it can't answer clients.
+        // An owner that lacks one of the VIPs reports that it can't serve clients.
         var hasAll = core.condition.answersClients
         if owner != me {
             let peer = core.peerStatus(now: now).first { $0.member == owner }

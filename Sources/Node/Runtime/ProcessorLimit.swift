@@ -97,7 +97,7 @@ struct ProcessorLimit {
     private static func root(of controllers: String) -> String {
         let root = "/sys/fs/cgroup"
         guard (Disk.names(in: root) ?? []).isEmpty else { return controllers.isEmpty ? root : "\(root)/\(controllers)" }
-        // The descriptor stays open for the life of the process.
+        // The descriptor stays open for the lifetime of the process.
         let descriptor = clinux_open_groups(controllers)
         return descriptor < 0 ? root : "/proc/self/fd/\(descriptor)"
     }

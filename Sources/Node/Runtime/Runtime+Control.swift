@@ -6,7 +6,7 @@
 //     moving ───────────────▶ draining ──────────────▶ done: exit if stopping
 //       the successor is        this node serves the connections it has, and says
 //       elected; this node      `Connection: close` on each response; over when none
-//       goes silent (yields)    is left, or `timeouts.drain` has passed
+//       yields the VIP           is left, or `timeouts.drain` has passed
 //
 //   without:
 //     draining ─────────────▶ moving ──────────────▶ done: take requests again, or exit
@@ -221,7 +221,7 @@ extension Runtime {
         guard moves.current == nil else {
             if thenExit {
                 moves.current?.thenExit = true
-                // It gave the VIP away already and must not get it back.
+                // A draining node has already given up the VIP and must not get it back.
                 moves.mustResign = core.isDraining
             }
             return

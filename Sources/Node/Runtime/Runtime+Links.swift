@@ -10,7 +10,7 @@ import Proxy
 import NodeConfiguration
 import NodeFence
 
-/// What is known of this machine: its links and routes, and how much processor time it gives.
+/// This machine's links, routes and available CPU time.
 struct NetworkView: ~Copyable {
     /// The interfaces that carry the VIPs.
     var vipLinks: LinkWatch

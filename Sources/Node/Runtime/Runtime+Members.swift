@@ -89,7 +89,7 @@ extension Configuration {
     /// The members' names, for messages.
     var memberNames: String { members.map { nodes[$0.index].id }.joined(separator: ", ") }
 
-    /// What the file proposes.
+    /// The members that this node's file proposes.
     var wantedNodes: [Roster.Node] {
         nodes.map { Roster.Node(name: $0.id, address: $0.place) }.sorted { $0.name < $1.name }
     }

@@ -138,6 +138,6 @@ extension Runtime {
 /// The state of DNS resolution.
 struct Names {
     var answers: [HostName: NameAnswer] = [:]
-    /// Used only on the leader.
+    /// Selects the next address for a down server whose name has several. Only the leader uses it.
     var turns = AddressTurns()
 }

@@ -11,7 +11,7 @@ import NodeReport
 
 /// The state of configuration reloads.
 struct Reloading {
-    /// What the loader does, the most important first.
+    /// The loader's tasks, in order of priority.
     enum Work: CaseIterable {
         case file, candidate, certificates, agreedCertificates
     }

@@ -13,7 +13,7 @@ import NodeConfiguration
 import NodeReport
 import NodeFence
 
-/// What a node is put together from.
+/// The components from which a node's runtime is built.
 struct RuntimeParts: ~Copyable {
     let configuration: Configuration
     /// The nodes as listed in the file.
@@ -208,7 +208,7 @@ extension Configuration {
             electionTimeoutMax: gossip.electionTimeoutMax)
     }
 
-    /// What the core needs to know of the file.
+    /// The settings that the consensus core needs.
     func clusterConfiguration(_ roster: Roster, me: MemberID, wanted: [Roster.Node]) -> ClusterConfiguration {
         ClusterConfiguration(
             roster: roster, me: me, wanted: wanted, timing: timing,

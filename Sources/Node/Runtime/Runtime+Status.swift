@@ -10,7 +10,7 @@ import NodeConfiguration
 import NodeReport
 
 extension Runtime {
-    /// Answers status requests and refreshes the live page, one batch at a time. Requests that arrive while the
+    /// Serves status requests and refreshes the live page, one batch at a time. Requests that arrive while the
     /// reporter is busy join the next batch, and each view is rendered once however many clients ask for it.
     func answerViews(now: Instant) {
         if let denial = status.takeDenials(now: now.nanoseconds) { log.add(.denied, denial, level: .warning) }
@@ -39,7 +39,7 @@ extension Runtime {
             hasServers: servers.backends.contains { !$0.isEmpty }, outage: unserved)
     }
 
-    /// Why no server of a backend answers clients. Servers that fail every request show in the metrics a second later.
+    /// Why no server of a backend responds to clients. Servers that fail every request show in the metrics a second later.
     private var unserved: String? {
         servers.outage(used: configuration.backendsInUse, held: Set(published.held.byBackend.keys)) ?? overview.unserved
     }

@@ -1,6 +1,6 @@
 // Runtime: one running node. The control thread's loop, and the shell around the cluster core.
 //
-// It owns everything that the control thread touches: the core, the gossip socket, the links to fence and scout,
+// Runtime owns everything that the control thread uses: the core, the gossip socket, the links to fence and scout,
 // storage results, the status port, and the handle of the data plane. Nothing here blocks: the storage thread writes to
 // disk, the workers serve requests, and the fence process adds and removes the VIP. Each turn of the loop handles
 // events, carries out the core's effects in order, and sleeps until the next deadline.
@@ -66,7 +66,7 @@ struct NodeTally {
 final class Runtime {
     let version = Version.text
     var configuration: Configuration
-    /// Fixed for the life of the process.
+    /// Fixed for the lifetime of the process.
     let me: MemberID
     var boot: UInt64
     /// The latest earlier boot that this node knows of, from its disk or from its peers.

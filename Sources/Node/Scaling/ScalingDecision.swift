@@ -1,7 +1,7 @@
 // ScalingDecision: computes a backend's desired server count from its load. Pure: one sample per second in, a count
 // out.
 //
-// It scales up as soon as the mean load over `window` needs more servers. It scales down only to the largest count
+// The count rises as soon as the mean load over `window` needs more servers. It falls only to the largest count
 // needed at any time during `coolDown`, assuming that each server takes only `fill` of its share. So a short lull
 // changes nothing, and the count doesn't flap. Scaling down is a single step, because that count was enough for the
 // whole period. Any two changes are at least `upCoolDown` apart, so that new servers have time to start.

@@ -59,7 +59,7 @@ struct ScoutLink: ~Copyable {
     private var mayPing = false
     /// The parts that still have to be sent.
     private var stale: Parts = []
-    /// The scout is new, and hasn't received its predecessor's results yet.
+    /// The scout process has just started. Its first work includes the last known check and DNS results.
     private var isNew = false
 
     // The scout's work.
@@ -81,14 +81,14 @@ struct ScoutLink: ~Copyable {
     private var news: [CertificateOrders.News] = []
     private var ends: [String] = []
 
-    /// What is known of the servers that are checked, by their ids.
+    /// The latest health check result of each server, by id.
     private(set) var views: Prober.Views = [:]
     private(set) var leftOut = Quarantine.kept()
 
     /// - Parameters:
     ///   - node: this node's index among `nodeCount`.
     ///   - token: the reactor token for the scout's socket.
-    ///   - program: this program itself, unless a test says otherwise.
+    ///   - program: this binary, unless a test says otherwise.
     init(node: Int, of nodeCount: Int, token: Token, program: String = "/proc/self/exe") {
         self.node = node
         self.nodeCount = nodeCount
@@ -125,7 +125,7 @@ struct ScoutLink: ~Copyable {
 
     // MARK: checks
 
-    /// Check exactly these servers from now on. One that stays (same id and address) keeps its verdict.
+    /// Check exactly these servers from now on. One that stays (same id and address) keeps its health.
     mutating func setTargets(_ wanted: [ProbeTarget]) {
         if wanted == targets { return }
         targets = wanted
@@ -150,7 +150,7 @@ struct ScoutLink: ~Copyable {
     /// nil for a server that wasn't checked yet.
     func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
 
-    /// Verdicts that changed since the last call, in order.
+    /// Servers whose health changed since the last call, in order.
     mutating func takeChanges() -> [ProbeChange] {
         defer { changes = [] }
         return changes
@@ -184,7 +184,7 @@ struct ScoutLink: ~Copyable {
 
     // MARK: orders
 
-    /// Order certificates, if this node leads.
+    /// Order certificates, if this node is the leader.
     /// - Parameter documents: all that the cluster has agreed on.
     mutating func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
         if duty == self.duty, !duty.leads || documents == self.documents && gossipKeys == self.gossipKeys { return }
@@ -324,7 +324,7 @@ struct ScoutLink: ~Copyable {
     private mutating func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
         ends.append(text)
         if let child {
-            // It leaves a zombie for a second (`clinux_reap_strays`).
+            // The process stays a zombie for a second (`clinux_reap_strays`).
             if isGone { System.close(child.process.descriptor) } else { Subprocess.destroy(child.process) }
             System.close(child.faultFile)
         }

@@ -1,4 +1,4 @@
-// ScoutProcess: the process `triad scout`. It talks to servers, name servers and certificate authorities, so that their
+// ScoutProcess: the process `triad scout`. It talks to servers, name servers and CAs, so that their
 // responses can't crash the main process. It is the shell around Prober, NameWatch and ScoutOrders: a reactor, a clock,
 // and the stream to the main process.
 //

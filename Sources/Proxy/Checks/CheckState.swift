@@ -1,19 +1,19 @@
-// CheckState: schedules the health checks of one server and derives its health (the verdict). Pure: no socket, no
+// CheckState: schedules the health checks of one server and derives its health (`verdict`). Pure: no socket, no
 // clock.
 //
 //   event                          state            effect
 //   tick, start time reached       waiting→running  start
-//   finished(passed), drains       running→waiting  decided, when the verdict changes
+//   finished(passed), drains       running→waiting  decided, when the health changes
 //   tick, timeout passed           running→waiting  abandon; counts as a failure
 //   gaveUp                         running→waiting  nothing counts: the probe failed on this node, not at the server
 //   suspect                        waiting          the next start comes at once (but see `suspicionGap`)
 //
-// The first result decides. After that, `rise` consecutive passes or `fall` consecutive failures change the verdict.
+// The first result decides. After that, `rise` consecutive passes or `fall` consecutive failures change the health.
 // One result is enough to start or end a drain, because the server requests it explicitly.
 //
 // Probes start on a fixed grid of `interval`, offset by `phase`, which spreads the probes of many servers and of
 // several nodes. Two cases leave the grid, so that a dead server is detected much sooner than by regular polling: a
-// result that contradicts the verdict is rechecked after a quarter of the interval, and a suspected server (a forwarded
+// result that contradicts the health is rechecked after a quarter of the interval, and a suspected server (a forwarded
 // connection failed) after `suspicionPace`.
 // Times are nanoseconds of CLOCK_BOOTTIME.
 
@@ -24,7 +24,7 @@ public enum CheckVerdict: String, Sendable {
     case drain
 }
 
-/// How often a server is probed and how many results in a row change the verdict.
+/// How often a server is probed and how many results in a row change the health.
 public struct CheckPacing: Sendable, Equatable {
     public let intervalNs: UInt64
     public let timeoutNs: UInt64
@@ -56,7 +56,7 @@ public struct CheckState: Sendable {
         case start
         /// The running probe timed out and has been counted as failed: close it.
         case abandon
-        /// The verdict changed to this.
+        /// The server's health changed to this.
         case decided(CheckVerdict)
     }
 
@@ -76,7 +76,7 @@ public struct CheckState: Sendable {
     private let phaseNs: UInt64
     private var phase: Phase
     private var lastStartNs: UInt64 = 0
-    /// Consecutive results that equal `streakOf` and contradict the verdict.
+    /// Consecutive results that equal `streakOf` and contradict the current health.
     private var streak = 0
     private var streakOf = CheckVerdict.unknown
     private var suspected = false
@@ -85,7 +85,7 @@ public struct CheckState: Sendable {
     /// - Parameters:
     ///   - phaseNs: the offset of the grid of start times, modulo the interval.
     ///   - firstNs: when the first probe starts, off the grid.
-    ///   - verdict: the earlier verdict, if this check continues another one.
+    ///   - verdict: the earlier health, if this check continues another one.
     public init(pacing: CheckPacing, phaseNs: UInt64, firstNs: UInt64, verdict: CheckVerdict = .unknown) {
         self.pacing = pacing
         self.verdict = verdict

@@ -1,7 +1,7 @@
 // Probe: one running health check of a server: its socket, request and response. `Prober` starts it and interprets its
 // outcome.
 //
-//   connecting ─▶ (tcp: over) ─▶ TLS, if wanted ─▶ asking ─▶ reading the answer ─▶ over
+//   connecting ─▶ (tcp: over) ─▶ TLS, if wanted ─▶ sending ─▶ reading the response ─▶ over
 //
 // An ICMP echo has its own socket: sent ─▶ answered. One turn of the event loop reads only part of a long response, so
 // that no server delays the thread's other work.

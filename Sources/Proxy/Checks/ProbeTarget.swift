@@ -78,7 +78,7 @@ public struct ProbeTarget: Sendable, Equatable {
     }
 }
 
-/// A server's verdict changed.
+/// A server's health changed.
 public struct ProbeChange: Sendable, Equatable {
     public let id: String
     /// Never `unknown`.

@@ -79,7 +79,7 @@ public struct Prober: ~Copyable {
         return start.deadlineNs < next?.deadlineNs ?? .max ? start : next
     }
 
-    /// Replaces the set of targets. A target with an unchanged ID and address keeps its verdict.
+    /// Replaces the set of targets. A target with an unchanged ID and address keeps its health.
     /// - Parameter known: another prober's state for targets that are new to this one.
     public mutating func setTargets(_ wanted: [ProbeTarget], known: Views = [:], now: UInt64) {
         waiting.removeAll()
@@ -195,7 +195,7 @@ public struct Prober: ~Copyable {
         }
     }
 
-    /// Verdicts that changed since the last call, in order.
+    /// Servers whose health changed since the last call, in order.
     public mutating func takeChanges() -> [ProbeChange] {
         defer { changes.removeAll() }
         return changes

@@ -1,11 +1,11 @@
-// BodyFramer+Sifting: normalizes a body for forwarding, in place in its receive buffer. Pure except for the buffer.
+// BodyFramer+Sifting: rewrites an HTTP body's framing inside the receive buffer before the body is forwarded. No I/O.
 //
-// Bytes that the peer must not get are removed. A bare LF needs an added CR, and a buffer may hold thousands of them.
-// So from the first bare LF on, the body is re-chunked with one chunk per buffer:
+// Bytes that the peer must not get are removed. Chunk lines that end in a bare LF need a CR, but the buffer has no room
+// to insert thousands of them. So from the first bare LF on, the body is re-chunked with one chunk per buffer:
 //
 //   asTheyCame ─▶ announced   the size of a chunk was forwarded: it goes on to its end
 //              ─▶ own         each buffer's content is a chunk
-//              ─▶ ended       the last chunk was forwarded: only the empty line is missing; trailers are left out
+//              ─▶ ended       the last chunk was forwarded: only the empty line is missing; trailers are dropped
 
 extension BodyFramer {
     enum Chunks: UInt8 { case asTheyCame, announced, own, ended }

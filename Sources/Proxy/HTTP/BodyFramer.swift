@@ -40,7 +40,7 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         case broken
     }
 
-    /// What comes next in a chunked body.
+    /// The next expected part of a chunked body.
     enum ChunkState: UInt8 {
         case size, sizeOrEnd, extensionStart, chunkExtension, sizeLF, data, dataCR, dataLF
         case trailerStart, trailerName, trailerValue, trailerLF, finalLF

@@ -201,7 +201,7 @@ enum Rewrite {
         writer.append(pool, path)
     }
 
-    /// What happens to the client's connection after a response.
+    /// Whether the client's connection stays open after a response.
     enum Persistence {
         /// Stays open, which HTTP/1.1 needs no header for.
         case stays

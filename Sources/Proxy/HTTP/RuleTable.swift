@@ -100,7 +100,7 @@ struct RuleTable {
         var path: PathEdit?
         /// The rule that requires authentication first; later rules weren't evaluated. -1: none.
         var asking = -1
-        /// The rule that chose the backend or the answer; -1: none did.
+        /// The rule that chose the backend or a local response; -1: none did.
         var decider: Int32 = -1
         /// The rule that chose the backend looks at paths.
         var isByPath = false

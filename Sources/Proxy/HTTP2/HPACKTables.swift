@@ -123,7 +123,7 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         for number in (1...Self.knownCount).reversed() {
             let name = name(number)
             var place = Self.hash(name.count, name[0], name[name.count - 1])
-            // Of entries with the same name, the lowest index wins.
+            // If entries have the same name, the lowest index wins.
             while names[place] != 0, !name.elementsEqual(self.name(Int(names[place]))) { place = (place + 1) & 255 }
             names[place] = UInt8(number)
         }

@@ -1,6 +1,6 @@
 // SourceHash: a client's key in the source table: a keyed hash of its address or network. Pure.
 //
-// It uses SipHash with a random key from startup, so an attacker can't find addresses that collide in the table. IPv6
+// The hash is SipHash with a random key from startup, so an attacker can't find addresses that collide. IPv6
 // clients are counted by network, because each can choose addresses from at least a /64.
 
 struct SourceHash: Sendable {

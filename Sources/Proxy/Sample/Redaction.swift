@@ -15,7 +15,7 @@ struct Redaction {
     private static let bareNameBytesMax = 12
 
     private(set) var writer: HeadWriter
-    /// Some field was left out for lack of room.
+    /// Some field was omitted for lack of room.
     private(set) var isTruncated = false
     private let from: BufferRange
 

@@ -161,9 +161,9 @@ public struct TLSSession: BitwiseCopyable {
         state.pointee.isEstablished = true
         state.pointee.hasMore = true
         state.pointee.client?.takeUnretainedValue().keepRenewed(self)
-        // Only a ticket remains to be sent. If the request has already arrived, it goes out with the first response.
-        // Otherwise it goes at once, because it carries the TCP ACK that a client using Nagle's algorithm waits for
-        // before sending its request.
+        // The handshake is complete except for the session ticket. If the request has already arrived, send the
+        // ticket with the first response. Otherwise send it now: its packet carries the TCP ACK that a client using
+        // Nagle's algorithm waits for before it sends its request.
         countTickets()
         sendSealed(more: SSL_has_pending(ssl) == 1 || !state.pointee.early.isEmpty)
         return .complete

@@ -20,7 +20,7 @@ extension Worker {
             if exchanges[slot].responseDone { return finishExchange(slot) }
             let link = exchanges[slot].link
             guard link.isThere, links[link].isConnected else { return }
-            // Bytes behind an interim response may be the next head already.
+            // Parse buffered bytes before reading more: the next response's headers may have arrived with a 1xx.
             if exchanges[slot].responseScan.isBehind(exchanges[slot].response.count) {
                 guard parseResponse(slot) else { return }
                 // Interim responses are dropped for an HTTP/1.0 client. Parse all of them first, since the buffer may

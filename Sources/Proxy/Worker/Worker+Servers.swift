@@ -10,7 +10,7 @@ import Glibc
 extension Worker {
     // MARK: choosing
 
-    /// Sends the exchange's request to a server of its backend, or answers it when there is none.
+    /// Sends the exchange's request to a server of its backend, or responds itself when there is none.
     mutating func findServer(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
         // New requests don't overtake queued ones. Retries do, and so do clients with a bound link.

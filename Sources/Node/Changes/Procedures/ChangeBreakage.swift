@@ -1,5 +1,5 @@
-// ChangeBreakage: deliberate faults of the state machines, by which Tests/NodeTests/ChangeSimulation shows that it
-// finds such faults.
+// ChangeBreakage: deliberate bugs in the state machines, by which Tests/NodeTests/ChangeSimulation shows that it
+// finds such bugs.
 //
 // They can be switched on only where TRIAD_BREAKAGES is defined (debug builds).
 

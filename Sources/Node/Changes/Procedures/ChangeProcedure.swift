@@ -24,11 +24,11 @@ enum ProcedureEvent: Sendable {
 }
 
 enum ProcedureEffect: Sendable {
-    /// Leads to `response`. The node may be this one.
+    /// The result is `response`. The node may be this one.
     case request(node: String, PeerRequest)
-    /// Stores the proposed configuration and its files. Leads to `proposed`.
+    /// Stores the proposed configuration and its files. The result is `proposed`.
     case propose(ChangeOrder, RevisionLog)
-    /// Works out the next revision and the plan. Leads to `drafted`.
+    /// Works out the next revision and the plan. The result is `drafted`.
     case draft(ChangeOrder, Proposal, [String: Examination], RevisionLog)
     /// Replaces the agreed log, if it still has this version.
     case write(RevisionLog, version: UInt64)
@@ -44,7 +44,7 @@ struct ChangeDraft: Sendable {
     var plan: Plan?
 }
 
-/// What the state machines know of their node and the cluster.
+/// The state machines' view of their node and the cluster.
 struct ChangeView: Sendable {
     var node = ""
     var boot: UInt64 = 0

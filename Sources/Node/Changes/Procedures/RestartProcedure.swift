@@ -23,7 +23,7 @@ struct RestartProcedure: ChangeProcedure {
         case canary(CanaryRun)
     }
 
-    /// What the status shows while the canary runs.
+    /// The pending change that the status shows while the canary runs.
     private var pending: PendingChange
     private var isAnnounced = false
     private let node: String
@@ -97,7 +97,7 @@ struct RestartProcedure: ChangeProcedure {
         if case .response(_, .standing, let result) = event {
             wakeAt = now.advanced(by: Timeout.poll)
             if case .success(.standing(let standing)) = result {
-                // A fault that keeps all nodes from serving isn't held against this one.
+                // A problem that keeps all nodes from serving isn't held against this one.
                 problem = view.canServe && !standing.problem.isEmpty ? standing.problem : "it hasn't caught up"
                 if standing.problem.isEmpty || !view.canServe, standing.index >= view.index {
                     (phase, version, wakeAt) = (.settling, standing.version, now.advanced(by: Timeout.settling))
