@@ -1,4 +1,4 @@
-// CanaryAnalysis: whether the canary node's clients see a regression from the owner's at the same time, and whether there
+// CanaryAnalysis: whether the canary node has a regression compared with the VIP's owner, and whether there
 // is enough traffic to tell. Pure.
 
 import NodeBase

@@ -6,7 +6,7 @@
 //     moving ───────────────▶ draining ──────────────▶ done: exit if stopping
 //       the successor is        this node serves the connections it has, and says
 //       elected; this node      `Connection: close` on each response; over when none
-//       yields the VIP           is left, or `timeouts.drain` has passed
+//       yields the VIP          is left, or `timeouts.drain` has passed
 //
 //   without:
 //     draining ─────────────▶ moving ──────────────▶ done: take requests again, or exit

@@ -18,7 +18,7 @@ struct Overview {
     var losses: [LossMeter]
     /// The problems that were already logged.
     var problems = ProblemWatch()
-    /// Why no server of a backend responds to clients, by the last second's metrics.
+    /// Why no server of a backend serves clients, by the last second's metrics.
     var unserved: String?
     /// This node's outages, and a frontend that most clients can't connect to. Both are sent to the other nodes.
     var outages: [String] = []

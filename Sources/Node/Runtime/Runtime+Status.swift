@@ -39,7 +39,7 @@ extension Runtime {
             hasServers: servers.backends.contains { !$0.isEmpty }, outage: unserved)
     }
 
-    /// Why no server of a backend responds to clients. Servers that fail every request show in the metrics a second later.
+    /// Why no server of a backend serves clients. Servers that fail every request show in the metrics a second later.
     private var unserved: String? {
         servers.outage(used: configuration.backendsInUse, held: Set(published.held.byBackend.keys)) ?? overview.unserved
     }
