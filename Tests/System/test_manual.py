@@ -41,7 +41,7 @@ def follow(machine: Machine, script: str, expected: list[str]) -> str:
     folder = "".join(re.findall(r"^cd .*\n", script, re.MULTILINE))
     request = folder + script.splitlines()[-1]
     if expected:
-        wait(f"{expected} from {request}", lambda: re.findall(r"API #\d", machine.sh(request).out) == expected)
+        wait(f"{expected} from {request}", lambda: re.findall(r'\{"message".*', machine.sh(request).out) == expected)
     return output
 
 
