@@ -103,8 +103,8 @@ def test_check_names_missing_permissions(cluster, owner):
     (owner.folder / ".aws").mkdir()
     owner.write(".aws/credentials", "[default]\n" + CREDENTIALS["aws"].lower())
     owner.write("aws.env", "AWS_EC2_METADATA_DISABLED=true\n")
-    wrong_server = {"ROBOT_SERVER_IP": "192.0.2.7"}
-    owner.run(*check, **environment(owner) | wrong_server).expect("locate credentials", "no server in this account", code=1)
+    wrong_server = {"ROBOT_SERVER_IP": node.address}
+    owner.run(*check, **environment(owner) | wrong_server).expect("locate credentials", "not this server's main address", code=1)
 
 
 def test_scripts_find_the_right_address_and_report_errors(cluster):
@@ -114,13 +114,23 @@ def test_scripts_find_the_right_address_and_report_errors(cluster):
     script(n1, "aws", "take", "100.64.0.100").expect()
     script(n1, "aws", "where", "100.64.0.100").expect("here")
     script(n1, "aws", "where", "10.80.0.100", TRIAD_CHECK="1").expect("not in the subnet", code=1)
+    clouds(cluster, subnet="10.80.0.0/24", ipv6_subnet="", blocked=True)
+    unmovable = {"10.80.0.2": "reserves", "10.80.0.255": "reserves", n2.address: "primary", "2001:db8::1": "no such range"}
+    for vip, cause in unmovable.items():
+        script(n1, "aws", "where", vip, TRIAD_CHECK="1").expect(cause, code=1)
+
+    script(n2, "hetzner", "where", "198.51.100.20").expect("has blocked", code=1)
+    script(n2, "hetzner", "take", "198.51.100.20").expect("action_failed", code=1)
+    for typo in ("A= hidden", "hidden", "A=x$hidden", "A=x&hidden", "A='hidden", "A=hidden\r"):
+        n2.write("hetzner.env", f"# A comment\n{typo}\n")
+        assert "hidden" not in script(n2, "hetzner", "where", "198.51.100.20").expect("hetzner.env, line 2", code=1)
 
     # The VIP is on a second interface.
     for node in nodes:
         cluster.plug(node, "eth1")
     ports = [port(node, "10.9.0.100") for node in nodes] + [port(n1, "10.9.0.0/24", "eth1"), port(n2, "10.9.0.10", "eth1")]
     clouds(cluster, ports=ports)
-    remedy = "openstack port set --allowed-address ip-address=10.9.0.100 n2-eth1"
+    remedy = "a port doesn't allow the VIP, so run: openstack port set --allowed-address ip-address=10.9.0.100 n2-eth1"
     second = {"TRIAD_INTERFACE": "eth1", "OS_AUTH_URL": URL}
     script(n1, "openstack", "where", "10.9.0.100", **second).expect(f"here {remedy}; the node {n3.address} has no port")
     script(n2, "openstack", "where", "10.9.0.100", **second).expect(f"nowhere {remedy}")

@@ -41,17 +41,38 @@ containing() {
 # Whether one of the addresses or networks in the lines of $1 contains the address $2.
 contains() { [ -n "$(printf '%s\n' "$1" | containing "$2")" ]; }
 
+# Prints the response from the URL $1. The other arguments go to curl.
+request() {
+    url=$1 && shift
+    said=$(curl -sSf --connect-timeout 5 "$@" "$url" 2>&1) || fail "$url: $(echo "$said" | grep '^curl')"
+    printf '%s\n' "$said" | tr -d '\r'
+}
+
+# Fails unless $2, the response from the API at $1, is JSON.
+needs_json() { [ -n "$(printf '%s' "$2" | jq 'objects, arrays' 2>/dev/null)" ] || fail "$1 didn't respond with JSON: check the URL and any proxy"; }
+
 # Fails with the error in a response of Hetzner's APIs. curl has already reported all other errors.
 fail_with_response() {
-    printf '%s' "$1" | jq -r '.error // empty | "\(.code): \(.message)"' >&2 2>/dev/null || true
+    printf '%s' "$1" | jq -r '.error // .action.error // empty | "\(.code): \(.message)"' >&2 2>/dev/null || true
     exit 1
 }
 
+reject_credentials() {
+    line=$(grep -nvE "^ *(#.*|(export )?[A-Za-z0-9_]+=('[^']*'|[[:alnum:]_./:+=@-]*) *)?\$" "$TRIAD_CREDENTIALS" | sed 's/:.*//;q')
+    fail "can't load $TRIAD_CREDENTIALS${line:+, line $line}: write NAME='value', without spaces around =, and with Unix line endings"
+}
+
 if [ -r "$TRIAD_CREDENTIALS" ]; then
+    ! grep -q "$(printf '\r')" "$TRIAD_CREDENTIALS" || reject_credentials
+    # Discard the shell's own errors, because they quote the secret, and errors appear in the status.
+    exec 3>&2
+    trap 'reject_credentials 2>&3' EXIT
     set -a
     # shellcheck disable=SC1090
-    . "$TRIAD_CREDENTIALS"
+    . "$TRIAD_CREDENTIALS" >/dev/null 2>&1
     set +a
+    trap - EXIT
+    exec 3>&-
 elif [ -e "$TRIAD_CREDENTIALS" ] && [ -n "${TRIAD_CHECK:-}" ]; then
     fail "the service can't read $TRIAD_CREDENTIALS: chown $(id -un): $TRIAD_CREDENTIALS"
 fi

@@ -78,6 +78,7 @@ class Cloud:
         self.ports: list[dict[str, Any]] = []
         # The subnet in AWS' metadata, the EC2 actions that the role lacks, and the actions that were called.
         self.subnet = "10.80.0.0/24"
+        self.ipv6_subnet = "2001:db8::/64"
         self.denied: list[str] = []
         self.actions: list[str] = []
         # By platform.
@@ -86,6 +87,8 @@ class Cloud:
         self.held: list[str] = []
         self.waiting = 0
         self.reads_only = False
+        # Hetzner Cloud: the floating IP is blocked, and assigning it fails after the request was accepted.
+        self.blocked = False
         self.elastic = ""
 
     def build(self) -> None:
@@ -136,6 +139,7 @@ class Cloud:
             return 200, REGION
         card, kind = self.cards[node], path.rpartition("/")[2]
         facts = {"interface-id": card.id, "vpc-id": card.subnet.vpc_id, "subnet-ipv4-cidr-block": self.subnet}
+        facts["subnet-ipv6-cidr-blocks"] = self.ipv6_subnet
         if kind == "ipv6s":
             # The metadata spell out groups of zeros, unlike the API.
             groups = [ipaddress.ip_address(one).exploded.split(":") for one in card.ipv6_addresses]
@@ -152,6 +156,8 @@ class Cloud:
             target = self.nodes[json.loads(body)["server"] - 1]
 
             def assign() -> Answer:
+                if self.blocked:
+                    return 201, {"action": {"status": "error", "error": {"code": "action_failed", "message": "Action failed"}}}
                 self.lead(FLOATING, target)
                 return 201, {"action": {"id": 13, "command": "assign_floating_ip", "status": "running", "error": None}}
 
@@ -162,6 +168,7 @@ class Cloud:
             "name": "web",
             "ip": FLOATING,
             "type": "ipv4",
+            "blocked": self.blocked,
             "server": self.nodes.index(self.holders[FLOATING]) + 1,
         }
         if method == "GET" and parse_qs(query).get("page") != ["2"]:
