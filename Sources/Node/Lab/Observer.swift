@@ -15,7 +15,7 @@ package enum Observer {
         summary: "log which hosts answer ARP or NDP probes for an address (used by the demo and tests)",
         positionals: [.init(name: "ADDRESS")],
         options: [
-            .value("sets the interface to probe on", "NAME", "the link", required: true),
+            .value("interface", "NAME", "set the interface to probe on", required: true),
             .value(
                 "log", "FILE", "write the replies to FILE, in the format described in AnswerTracker.swift",
                 required: true),
