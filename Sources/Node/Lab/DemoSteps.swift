@@ -19,7 +19,7 @@ final class DemoSteps {
     private let isColoured = isatty(STDOUT_FILENO) == 1
     private var number = 0
     /// Requests that failed in each step, by its number.
-    private var failures: [(step: Int, count: Int)] = []
+    private var failures: [(step: Int, requests: [LoadResult])] = []
     /// The steps in which the VIP moved.
     private var moves: [Int] = []
     private let isRoot: Bool
@@ -191,23 +191,31 @@ final class DemoSteps {
 
     private func end() throws {
         guard let fresh, let kept else { return }
-        let (new, old) = (try cluster.stop(fresh), try cluster.stop(kept))
-        let failed = (new + old).count { !$0.outcome.isSuccess }
+        let (new, ended) = (try cluster.stop(fresh), try cluster.stop(kept))
+        let old = ended.filter { $0.outcome != .dropped }
+        let failed = (new + old).filter { !$0.outcome.isSuccess }
         let record = try lab.ownership()
         LabSystem.say(bold("summary") + "\n")
         line(
             "requests",
             "\(new.count + old.count): \(new.count) on new connections, \(old.count) on keep-alive connections")
-        let parts = failures.filter { $0.count > 0 }.map { "\($0.count) in step \($0.step)" }
-        let between = failed - failures.reduce(0) { $0 + $1.count }
-        let list = (parts + (between > 0 ? ["\(between) between the steps"] : [])).listed
-        line("failed", "\(failed)\(list.isEmpty ? "" : ": \(list)")")
+        let parts = failures.filter { !$0.requests.isEmpty }.map { "\($0.requests.count) in step \($0.step)" }
+        let outside = failed.filter { request in !failures.contains { $0.requests.contains(request) } }
+        let list = (parts + (outside.isEmpty ? [] : ["\(outside.count) outside the steps"])).listed
+        line("failed", "\(failed.count)\(list.isEmpty ? "" : ": \(list)")")
+        if ended.count > old.count {
+            let closed = DemoWindow.counted(ended.count - old.count, "idle keep-alive connection")
+            line("reopened", "\(closed) that ended with a killed node; no request was lost there")
+        }
         line("VIP", "moved in step \(moves.map(String.init).listed)")
         LabSystem.say("\n" + bold("promises") + "\n")
         let overlaps: [BrokenPromise] =
             record.overlaps.isEmpty || cluster.options.fencing == "trust"
             ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
         promises.append(("two nodes never own the VIP at the same time", overlaps))
+        let causes = Set(outside.map(\.outcome.word)).sorted().listed
+        let unexplained: BrokenPromise = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
+        promises.append(("no request fails outside the steps", outside.isEmpty ? [] : [unexplained]))
         for (text, broken) in promises {
             let sign = broken.isEmpty ? coloured("held  ", 32) : coloured("BROKEN", 31)
             LabSystem.say("  \(sign)  \(text)\n" + broken.map { "          \($0)\n" }.joined())
@@ -248,7 +256,7 @@ final class DemoSteps {
         let movedAt = window.takenAt.map { $0 + 50_000_000 } ?? to
         let stallMs = HiccupMeter.shared.stalledMs(from: from, to: movedAt)
         if let owner = window.ownerAfter, owner != window.ownerBefore { moves.append(number) }
-        failures.append((number, (window.fresh + window.kept).count { !$0.outcome.isSuccess }))
+        failures.append((number, (window.fresh + window.kept).filter { !$0.outcome.isSuccess }))
         let broken = window.broken(step.allowance.stretched(stalledMs: stallMs))
         say(step.title)
         line("VIP", window.moves)
