@@ -50,7 +50,8 @@ let partNames = parts.map { Target.Dependency(stringLiteral: $0.name) }
 let nodePages =
     ["DESIGN.md"]
     + [
-        "Changes", "Faults", "Joining", "Names", "Platforms", "Runtime", "Scaling", "Scout", "Storage", "Canary",
+        "Changes", "Faults", "Joining", "Names", "Platforms", "Probes", "Runtime", "Scaling", "Scout", "Storage",
+        "Canary",
         "Plan",
     ].map {
         "\($0)/DESIGN.md"

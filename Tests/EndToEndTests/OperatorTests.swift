@@ -81,8 +81,10 @@ extension OperationTests {
                 try lab.wait("\(leader) sees what differs") {
                     try differences(cluster, seenBy: leader, of: other) == ["nodes"]
                 }
-                let problems = try cluster.view(leader).problems
-                #expect(problems.contains("node \(other) uses a different configuration file; what differs: nodes"))
+                try lab.wait("\(leader) reports it") {
+                    try cluster.view(leader).problems.contains(
+                        "node \(other) uses a different configuration file; what differs: nodes")
+                }
                 try reload(cluster, leader)
                 try cluster.start(dead)
             } until: {

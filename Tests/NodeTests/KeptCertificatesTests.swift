@@ -94,6 +94,6 @@ import Testing
             problems(70).first?.contains(
                 "all of the last 400 TLS handshakes failed; no certificate covers shop.example") == true)
         counted[.newTLS13] += 15
-        #expect(!problems(75).isEmpty && problems(80).isEmpty)
+        #expect(problems(75).isEmpty && problems(80).isEmpty)
     }
 }

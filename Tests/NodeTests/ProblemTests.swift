@@ -22,6 +22,7 @@ import Testing
         var server = BackendFact.Server(id: id)
         (server.minute.requests, server.minute.responses5) = (requests, failed)
         if let ms { server.minute.latency.counts[LatencyMetrics.boundsUs.firstIndex { $0 >= ms * 1000 } ?? 16] = 30 }
+        server.lately = server.minute
         return server
     }
 
@@ -136,7 +137,7 @@ import Testing
         let all = try #require(backend([server("a", 30, failed: 30), server("b", 30, failed: 28)]).first)
         #expect(all.level == .outage && all.what == "clients of backend web get errors")
         #expect(
-            all.why.hasPrefix("58 of the last 60 requests failed, with status 500 and above; the health checks pass"))
+            all.why.hasPrefix("97% of the requests failed in the last 10–20s, with status 500 and above; the health"))
         #expect(!all.why.contains("triad drain"))
         // One of two fails all it gets: that is half of the requests, now a little more and now a little less.
         for others: UInt64 in [28, 30, 32] {
@@ -151,16 +152,19 @@ import Testing
         (begins.lately.requests, begins.lately.responses5) = (200, 100)
         #expect(backend([begins]).map(\.level) == [.outage])
         var over = server("a", 60, failed: 40)
-        over.lately.requests = 9
+        (over.lately.requests, over.lately.responses5) = (9, 0)
         #expect(backend([over]) == [])
-        over.lately.responses5 = 1
-        #expect(backend([over]).map(\.level) == [.outage], "too few to tell")
+        over.lately = ServerOutcomes()
+        #expect(backend([over]) == [], "a solved problem doesn't return when the traffic stops")
+        (over.lately.requests, over.lately.responses5) = (4, 4)
+        #expect(backend([over]).map(\.level) == [.outage], "the minute confirms a few requests")
     }
 
     /// Clients come to one node, and the others say what it knows.
     @Test func whatKeepsClientsFromANodeIsSaidOnTheOthers() {
         let heard = HeardFact(
-            node: "n2", outages: ["clients refuse the certificate for a.example: it expired"], shutOut: "https")
+            node: "n2", reported: [Problem(.outage, "clients refuse the certificate for a.example: it expired")],
+            shutOut: "https")
         var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], heard: [heard])
         #expect(
             situation.problems([], CertificateFact()).map(\.text).first
@@ -170,16 +174,76 @@ import Testing
         let expired = CertificateFact.Served(
             names: ["a.example"], objection: "a.pem: it expired", concern: "a.pem: it expired")
         #expect(situation.problems([], CertificateFact(served: [expired])).count { $0.level == .outage } == 1)
-        #expect(situation.outages(CertificateFact(served: [expired])).count == 1)
-        #expect(situation.outages(CertificateFact()) == [], "the others see for themselves who is silent")
+        #expect(situation.shared(CertificateFact(served: [expired])).map(\.level) == [.outage, .notice])
+        #expect(situation.shared(CertificateFact()).count == 1, "the others see for themselves who is silent")
         // An earlier version tells less.
-        situation.heard[0].outages = []
+        situation.heard[0].reported = []
         #expect(situation.problems([], CertificateFact()).first?.what == "most clients of frontend https can't connect")
+    }
+
+    @Test func anotherNodesProblemsNameThatNode() {
+        var node = NodeFact()
+        (node.storageProblem, node.nameProblems) = ("no space", ["db.example can't be resolved: timeout"])
+        let reported = Situation(facts: [node, FileFact(problem: "a typo")]).shared(CertificateFact())
+        var own = NodeFact()
+        own.nameProblems = node.nameProblems
+        let situation = Situation(
+            facts: [own, DiskFact(data: "/d", others: ["n2"])], heard: [HeardFact(node: "n2", reported: reported)])
+        let problems = situation.problems([], CertificateFact())
+        #expect(
+            problems.map(\.what) == [
+                "db.example can't be resolved", "node n2 can't write its state",
+                "on node n2, the new configuration file was rejected, and the old one stays in use",
+            ])
+        #expect(problems.contains { $0.text.contains("(no space)") })
+    }
+
+    @Test func aLongListOfProblemsIsSentInParts() {
+        let many = (0..<40).map { Problem(.warning, "name \($0) is lost: " + String(repeating: "x", count: 400)) }
+        var heard: [Problem] = []
+        for bulletin in Bulletin.parts(of: many) {
+            #expect(bulletin.encode().count <= Envelope.payloadBytesMax)
+            if case .problems(let problems, _, 8)? = Bulletin.decode(bulletin.encode()) { heard += problems }
+        }
+        #expect(Array(heard.dropLast()) == Array(many.prefix(14)) && heard.last?.level == .notice)
+        #expect(Bulletin.parts(of: []) == [.problems([], part: 0, count: 1)])
+    }
+
+    @Test func aNodeThatHearsNobodySuspectsItsOwnNetwork() throws {
+        var alone = vip {
+            ($0.isVacant, $0.leader, $0.hasQuorum, $0.hasMajority) = (true, nil, false, false)
+            ($0.missing, $0.canForce) = (silent, true)
+        }
+        let before = try #require(alone.problems.first?.text.split(separator: "force-leader").first)
+        #expect(before.contains("check its own network first"))
+        alone.isAnswering = true
+        #expect(alone.problems.map(\.what) == ["node n1 is cut off from the cluster"])
+        #expect(alone.problems.allSatisfy { !$0.text.contains("force-leader") })
+    }
+
+    @Test func aFrontendThatRefusesNearlyEverythingIsAProblem() {
+        var (watch, counted, second) = (LastMinute(), Tally<FrontendMetric>(), UInt64(0))
+        func pass(served: Int, refused: Int) -> [String] {
+            for _ in 0..<3 {
+                counted[.responses2] += served
+                counted[.responses4] += refused
+                counted[.ruleResponses4] += refused
+                second += 1
+                watch.take(["http": counted], [:], now: Instant(nanoseconds: second * 1_000_000_000))
+            }
+            return Problem.all(watch.facts).map(\.what)
+        }
+        #expect(pass(served: 0, refused: 50) == [], "it has never served anything")
+        #expect(pass(served: 20, refused: 50) == [])
+        #expect(pass(served: 0, refused: 50) == ["frontend http refuses nearly all requests"])
+        #expect(pass(served: 10, refused: 0) == [])
+        #expect(pass(served: 0, refused: 0) == [], "a solved problem doesn't return when the traffic stops")
     }
 
     @Test func whatAnotherServerAnsweredIsNoErrorForClients() {
         var dead = server("a", 40)
         (dead.minute.errors, dead.minute.retries) = (40, 40)
+        dead.lately = dead.minute
         let problems = backend([dead, server("b", 40)])
         #expect(problems.map(\.level) == [.warning])
         #expect(problems.map(\.what) == ["backend web has servers that fail requests"])
@@ -201,7 +265,9 @@ import Testing
             problems.map(\.text) == [
                 "backend web lacks servers: a is down (connection refused); 1 of 2 is left"
             ])
-        #expect(backend([down, server("b", 9)]) { $0.isScaled = true } == [])
+        var standby = down
+        standby.isIdle = true
+        #expect(backend([standby, server("b", 9)]) == [])
         #expect(backend([down, server("b", 9)]) { $0.isUsed = false } == [])
     }
 

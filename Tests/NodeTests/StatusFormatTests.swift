@@ -198,7 +198,7 @@ import Testing
         let report = StatusReport.sample()
         let html = String(decoding: StatusPage.html(report), as: UTF8.self)
         #expect(html.contains("differs: backends, limits") && html.contains(">draining<") && html.contains("FORCED"))
-        #expect(html.contains("<dt>fencing</dt><dd>wait</dd>"))
+        #expect(html.contains(">fencing</dt><dd>wait</dd>"))
         let lines = StatusTable(width: nil).lines(report)
         #expect(
             lines.contains {
@@ -265,9 +265,9 @@ import Testing
         var report = StatusReport.sample()
         for index in 0...1 {
             report.backends[0].servers[index].work.metrics[.requests] = 500
-            report.backends[0].servers[index].work.minute.requests = 40
+            report.backends[0].servers[index].work.lately.requests = 40
         }
-        report.backends[0].servers[0].work.minute.responses5 = 30
+        report.backends[0].servers[0].work.lately.responses5 = 30
         let read = try #require(StatusReport(json: report.json()))
         let lines = StatusTable(width: nil).lines(read)
         #expect(lines.contains { $0.hasPrefix("api/api_1 ") && $0.contains(" 500 ") && $0.contains(" 75% ") })
@@ -275,7 +275,7 @@ import Testing
             lines.contains {
                 $0.hasPrefix("api ") && $0.contains(" 1 of 2 ") && $0.contains(" 1000 ") && $0.contains("38%")
             })
-        #expect(StatusPage.main(report).contains("38% failed in the last minute"))
+        #expect(StatusPage.main(report).contains("38% failed in the last 10–20s"))
     }
 
     /// A dead node sees nothing.

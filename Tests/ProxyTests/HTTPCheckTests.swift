@@ -24,6 +24,16 @@ import Testing
         #expect(fault(HTTPCheck(path: "/", expect: ranges), "", status: 404) == nil)
     }
 
+    @Test func replicasAreStandbys() {
+        func isStandby(_ path: String, _ status: Int, _ body: String = "") -> Bool? {
+            fault(HTTPCheck(path: path), body, status: status).map(ProbeView.isStandby)
+        }
+        #expect(isStandby("/primary", 503, #"{"state": "running", "role": "replica"}"#) == true)
+        #expect(isStandby("/primary", 503, #"{"state": "stopped", "role": "replica"}"#) == false)
+        #expect(isStandby("/v1/sys/health", 429) == true && isStandby("/v1/sys/health", 503) == false)
+        #expect(isStandby("/health", 503) == false && isStandby("/primary", 200) == nil)
+    }
+
     @Test func theBodyMustHoldTheText() {
         let check = HTTPCheck(path: "/", expectBody: "well")
         for body in ["well", "all is well", "wewell", "wells"] { #expect(fault(check, body) == nil, "\(body)") }

@@ -136,7 +136,7 @@ def test_a_wrong_gossip_key(cluster):
     n1, n2, n3 = cluster.nodes
     restart_with(run(cluster.binary, "keygen").out)
     named([n1, n2], "gossip from node n3 is rejected", "different gossip key", "copy one key file")
-    named([n3], "clients aren't served as far as node n3 knows", "different gossip key", "copy one key file")
+    named([n3], "node n3 is cut off from the cluster", "different gossip key", "copy one key file")
     assert not n3.reports(ERRORS)
     restart_with(cluster.key)
     all_is_well(cluster)

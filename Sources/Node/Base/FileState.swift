@@ -2,7 +2,7 @@
 
 import Glibc
 
-/// A file or directory, with its inode, size and modification time.
+/// A file or directory, with its inode, size, modification time, mode and owner.
 package struct FileState: Sendable, Equatable {
     package let path: String
     private let signs: [String]
@@ -16,7 +16,9 @@ package struct FileState: Sendable, Equatable {
     private static func signs(of path: String, depth: Int) -> [String] {
         var facts = stat()
         guard stat(path, &facts) == 0 else { return [] }
-        let own = "\(path) \(facts.st_ino) \(facts.st_size) \(facts.st_mtim.tv_sec).\(facts.st_mtim.tv_nsec)"
+        let own =
+            "\(path) \(facts.st_ino) \(facts.st_size) \(facts.st_mtim.tv_sec).\(facts.st_mtim.tv_nsec)"
+            + " \(facts.st_mode) \(facts.st_uid)"
         guard facts.st_mode & S_IFMT == S_IFDIR, depth > 0 else { return [own] }
         return [own] + (Disk.names(in: path) ?? []).sorted().flatMap { signs(of: "\(path)/\($0)", depth: depth - 1) }
     }

@@ -17,7 +17,7 @@ struct NodeFile: Sendable {
     /// The path from the command line.
     let usual: String
     let history: History
-    private let standIn: String
+    let standIn: String
     private let disk = Disk()
 
     /// - Parameter data: the node's data directory.

@@ -38,6 +38,14 @@ struct StartupCheck {
         return found
     }
 
+    /// Why the node wouldn't start with this configuration; nil if it would.
+    func obstacle(to configuration: Configuration) -> String? {
+        guard let place = configuration.index(of: node) else {
+            return "nodes: \(configuration.file) doesn't list \(node)"
+        }
+        return problems(of: configuration, at: place, FileChanges()).first(where: \.isFatal)?.text
+    }
+
     /// New frontend addresses that no client could reach. The node starts with them, and another machine may have them on purpose.
     func warnings(of fresh: Configuration, replacing used: Configuration) -> [String] {
         let known = Set(fresh.vips.map(\.host) + fresh.nodes.map(\.address) + used.frontends.compactMap(\.address))

@@ -136,6 +136,8 @@ extension Configuration {
         var weight: Int
         /// Gets requests only while no other server of its backend is usable.
         var isBackup: Bool
+        /// Being down is no problem.
+        var isSpare = false
         /// Overrides the backend's limit.
         var maxConnections: Int?
         /// The name in the server's certificate, overriding the backend's `tls.name` and `hostName`.
@@ -161,6 +163,9 @@ extension Configuration {
                 "weight", \.weight, .number(0...Limits.weightMax, "a weight"),
                 "The server's relative share of requests, from 0 to 256. With 0 it gets no new requests.")
             Key("backup", \.isBackup, .flag, "The server gets requests only while no regular server is available.")
+            Key(
+                "spare", \.isSpare, .flag,
+                "The server is started only when needed, so no problem is reported while it is down.")
             Key(
                 "maxConnections", optional: \.maxConnections, .limit,
                 "Overrides the backend's `maxConnections` for this server."

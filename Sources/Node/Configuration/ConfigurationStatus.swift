@@ -4,7 +4,7 @@ import Proxy
 
 extension Configuration {
     package struct StatusSection: Sendable, Equatable {
-        var port: UInt16 = 8084
+        package var port: UInt16 = 8084
         /// The one IP address to listen on; nil: the node's own and 127.0.0.1.
         package var address: String?
         /// The admin token. If nil, admin requests are refused.

@@ -15,6 +15,8 @@ package struct ActiveServer: Sendable, Equatable {
     /// The configured weight, which applies unless an operator overrides it.
     let ownWeight: Int
     package let isBackup: Bool
+    /// The server may be off: it is marked `spare`, or its backend has `autoscale`.
+    package let isSpare: Bool
     /// The limit for this node; 0 is unlimited.
     package let connectionsMax: Int
     package let admin: AdminState
@@ -85,6 +87,7 @@ package struct ServerList: Sendable, Equatable {
                 servers.append(
                     Self.server(
                         id, address, server.names, weight: server.weight, isBackup: server.isBackup,
+                        isSpare: server.isSpare || backend.autoscale != nil,
                         connectionsMax: server.maxConnections ?? backend.maxConnections, record))
             }
             let named = Set(servers.map(\.id))
@@ -93,7 +96,8 @@ package struct ServerList: Sendable, Equatable {
                 let names = ServerNames(host: record.origin == .name ? backend.discovery?.host : nil)
                 servers.append(
                     Self.server(
-                        record.id, address, names, weight: 1, isBackup: false, connectionsMax: backend.maxConnections,
+                        record.id, address, names, weight: 1, isBackup: false, isSpare: backend.autoscale != nil,
+                        connectionsMax: backend.maxConnections,
                         record))
             }
             return servers
@@ -107,14 +111,14 @@ package struct ServerList: Sendable, Equatable {
     }
 
     private static func server(
-        _ id: ServerID, _ address: SocketAddress, _ names: ServerNames, weight: Int, isBackup: Bool,
+        _ id: ServerID, _ address: SocketAddress, _ names: ServerNames, weight: Int, isBackup: Bool, isSpare: Bool,
         connectionsMax: Int?,
         _ record: ServerRecord?
     ) -> ActiveServer {
         ActiveServer(
             id: id, name: id.description, address: address, names: names, weight: record?.weight ?? weight,
             ownWeight: weight,
-            isBackup: isBackup, connectionsMax: connectionsMax ?? 0, admin: record?.admin ?? .ready,
+            isBackup: isBackup, isSpare: isSpare, connectionsMax: connectionsMax ?? 0, admin: record?.admin ?? .ready,
             health: record?.health ?? .unknown,
             reason: record?.reason ?? "",
             sinceMs: record?.sinceMs ?? 0)
@@ -128,7 +132,7 @@ package struct ServerList: Sendable, Equatable {
         guard let position = position(of: id) else { return nil }
         let old = backends[position.backend][position.number]
         backends[position.backend][position.number] = Self.server(
-            id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup,
+            id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup, isSpare: old.isSpare,
             connectionsMax: old.connectionsMax, record)
         let panic = Panic(backends[position.backend], threshold: thresholds[position.backend])
         defer { panics[position.backend] = panic }

@@ -5,6 +5,7 @@
 import Glibc
 import NodeBase
 import NodeConfiguration
+import NodeReport
 import Proxy
 
 enum WaitingNode {
@@ -24,6 +25,8 @@ enum WaitingNode {
         service.ready()
         service.tell("waiting to be added to the cluster")
         var (ticket, told): (UInt64, String?) = (0, nil)
+        var port = WaitingPort(configuration, host: newcomer.address)
+        defer { port?.close() }
         while true {
             let outcome = ask(configuration, Presence(newcomer, ticket: ticket), &service)
             if case .belongs(let file) = outcome.answer {
@@ -34,11 +37,16 @@ enum WaitingNode {
                 } catch { tell("the cluster's file can't be written: \(error)", &told) }
             } else if case .waits(let next, let problem) = outcome.answer {
                 ticket = next
-                tell(problem.isEmpty ? "it waits for another machine to join" : problem, &told)
+                tell(
+                    problem.isEmpty
+                        ? "it waits for another machine to join (`triad invite` on a node prints the command)"
+                        : problem, &told)
             } else {
                 tell("no node of the cluster responds: \(outcome.problem)", &told)
             }
-            usleep(pauseMs * 1_000)
+            let text =
+                "\(newcomer.id) has joined the cluster \(configuration.cluster), but isn't a member yet: \(told ?? "")"
+            if port?.respond(text, forMs: pauseMs) == nil { usleep(pauseMs * 1_000) }
         }
     }
 
@@ -59,5 +67,46 @@ enum WaitingNode {
             }
         }
         return (nil, problem)
+    }
+}
+
+/// The status port of a waiting machine. It answers requests for the status with 503 and the reason for the wait.
+private struct WaitingPort: ~Copyable {
+    private let reactor: Reactor
+    private var server: StatusServer
+
+    init?(_ configuration: Configuration, host: String) {
+        guard let reactor = try? Reactor() else { return nil }
+        var server = StatusServer(
+            listenerKind: ControlToken.statusListener, connectionKind: ControlToken.statusConnection,
+            access: configuration.statusAccess)
+        server.tls = configuration.statusTLS
+        let hosts = configuration.status.address.map { [$0] } ?? [host, "127.0.0.1"]
+        _ = server.listeners.listen(
+            at: hosts.compactMap { SocketAddress(address: $0, port: configuration.status.port) }, reactor: reactor)
+        self.server = server
+        self.reactor = reactor
+    }
+
+    /// Frees the port for the node.
+    mutating func close() { _ = server.listeners.listen(at: [], reactor: reactor) }
+
+    /// Serves requests for this long.
+    mutating func respond(_ text: String, forMs milliseconds: UInt32) {
+        let end = System.bootNanoseconds() + UInt64(milliseconds) * 1_000_000
+        while System.bootNanoseconds() < end {
+            let wake = min(end, server.deadline ?? end) -| System.bootNanoseconds()
+            let count = reactor.wait(timeoutMs: Int32(wake / 1_000_000) + 1)
+            let now = System.bootNanoseconds()
+            for index in 0..<count {
+                let (token, readiness) = reactor.event(at: index)
+                server.handle(token, readiness, now: now, reactor: reactor)
+            }
+            for view in server.takeViews(where: { _ in true }) {
+                server.respond(view, StatusResponse(503, text), now: now)
+            }
+            for (ticket, _) in server.takeAdminRequests() { server.answer(ticket, status: 503, text: text, now: now) }
+            server.tick(now: now, reactor: reactor)
+        }
     }
 }

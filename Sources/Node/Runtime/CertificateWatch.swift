@@ -51,6 +51,7 @@ extension Runtime {
     /// Reloads only the certificates, after their files changed.
     func takeFreshCertificates(now: Instant) {
         certificateWatch.clear()
+        restartWatch.certificatesChanged()
         load(.certificates, now: now)
     }
 }

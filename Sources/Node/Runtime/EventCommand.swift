@@ -34,6 +34,8 @@ final class EventCommand: Sendable {
         var metrics = EventCommandMetrics()
         /// The latest failure, until it is taken.
         var problem: String?
+        /// The event kinds whose latest run failed.
+        var failing: Set<String> = []
     }
 
     private let state = Mutex(State())
@@ -42,6 +44,11 @@ final class EventCommand: Sendable {
 
     /// Returns the latest failure once.
     func takeProblem() -> String? { state.withLock { $0.problem.take() } }
+
+    /// The event kinds whose latest run failed, since the last `forgetFailures`.
+    var failing: [String] { state.withLock { $0.failing.sorted() } }
+
+    func forgetFailures() { state.withLock { $0.failing = [] } }
 
     /// Nothing runs or waits.
     var isIdle: Bool { state.withLock { !$0.isRunning } }
@@ -106,7 +113,11 @@ final class EventCommand: Sendable {
     }
 
     private func run(_ order: Run) {
-        switch order.job.run() {
+        let end = order.job.run()
+        if let kind = order.event?.kind {
+            state.withLock { if case .done = end { $0.failing.remove(kind) } else { $0.failing.insert(kind) } }
+        }
+        switch end {
         case .done: return state.withLock { $0.metrics.done += 1 }
         case .failed(let problem): note(problem) { $0.failed += 1 }
         case .killed(let path): note("\(path) was killed: it took longer than notify.timeout") { $0.killed += 1 }

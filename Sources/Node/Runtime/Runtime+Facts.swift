@@ -11,11 +11,15 @@ extension Runtime {
     func facts(now: Instant) -> [any Fact] {
         let peers = core.peerStatus(now: now)
         let others = peers.map { fact(of: $0, now: now) }
-        var facts: [any Fact] = [
-            vipFact(peers, others, now: now), nodeFact(peers, others, now: now), driftFact(now: now),
+        var restart = restartWatch.fact
+        // A rejected reload has reported the file's errors.
+        if reloading.problem != nil { restart.fileError = nil }
+        var facts: [any Fact] = [vipFact(peers, others, now: now)] + portFacts()
+        facts += [
+            nodeFact(peers, others, now: now), driftFact(now: now),
             FileFact(
                 problem: reloading.problem, certificateProblem: reloading.certificateProblem,
-                awaitsRestart: reloading.awaitsRestart, revisionProblem: changes.follower.problem),
+                awaitsRestart: reloading.awaitsRestart, revisionProblem: changes.follower.problem), restart,
             QuarantineFact(works: scout.leftOut.works),
             NewcomerFact(names: joinServer.newcomers.present.map(\.id), problem: joinServer.newcomers.problem),
         ]
@@ -33,6 +37,7 @@ extension Runtime {
     /// The facts, plus the state that the reporter needs to find the remaining problems.
     func situation(now: Instant) -> Situation {
         var situation = Situation(facts: facts(now: now))
+        situation.checks = scout.views
         situation.held = published.held.byBackend.mapValues { $0.map(\.id) }
         situation.heard = configuration.nodes.indices.compactMap { heard(from: MemberID($0), now: now) }
         situation.isCutOff = !core.hasQuorum(now: now) && !servesClients
@@ -52,7 +57,9 @@ extension Runtime {
     /// Logs the problems that began or ended. Called once a second.
     func take(_ findings: Findings, now: Instant) {
         (overview.unserved, overview.shutOut) = (findings.unserved, findings.shutOut)
-        overview.outages = servesClients ? findings.outages : []
+        probing.verdict.note(busy: findings.busy, now: now)
+        // A standby has no clients, so what would be an outage there is a warning for the cluster.
+        share(findings.shared.map { $0.level == .outage && !servesClients ? Problem(.warning, $0.text) : $0 })
         // A node that has just started has yet to hear the others and to check servers.
         guard startedAt.duration(to: now) > PeerFact.settlingTime else { return }
         for news in overview.problems.news(findings.problems, now: now) {
@@ -86,6 +93,7 @@ extension Runtime {
         fact.disksAwaited = core.disksAwaited(now: now).map { name($0) }
         fact.candidateAwaited = core.candidateAwaited(now: now).map { name($0) }
         (fact.isForced, fact.canForce) = (core.isForced, core.forceProblem(now: now) == nil)
+        fact.isAnswering = probing.isVIPAnswering
         if let leader, isVacant {
             let events = leader == me ? log.events : overview.news.events
             fact.hindrance = events.last { $0.node == name(leader) && $0.kind == EventKind.vipFailed.rawValue }?.text
@@ -111,6 +119,7 @@ extension Runtime {
         fact.accessLogProblem = dataPlane.logProblem
         fact.echoProblem = echoProblem
         fact.nameProblems = nameProblems
+        fact.notifyFailures = command.failing
         fact.isOwner = servesClients
         return fact
     }
@@ -151,7 +160,8 @@ extension Runtime {
         var fact = PeerFact(id: node.id, address: node.address, hearing: hearing(peer, now: now))
         fact.port = configuration.nodes[me.index].gossipPort
         guard peer.isAlive else { return fact }
-        if let digest = peer.configuration, digest != UInt64(configuration.digest, radix: 16) {
+        // Nodes load a new configuration one by one, so a brief difference is normal.
+        if differs(peer), let since = overview.differsSince[member], since.duration(to: now) >= Self.differenceGrace {
             fact.differs = configuration.sectionsDiffering(from: peer.sections).map(\.rawValue)
         }
         fact.disagrees = disagrees(member)
@@ -163,18 +173,31 @@ extension Runtime {
         return fact
     }
 
-    /// The outages that a peer reports about itself.
+    private static let differenceGrace = Duration.seconds(3)
+
+    private func differs(_ peer: PeerStatus) -> Bool {
+        peer.isAlive && peer.configuration.map { $0 != UInt64(configuration.digest, radix: 16) } ?? false
+    }
+
+    /// Once a second.
+    func noteDifferences(now: Instant) {
+        for peer in core.peerStatus(now: now) {
+            overview.differsSince[peer.member] = differs(peer) ? overview.differsSince[peer.member] ?? now : nil
+        }
+    }
+
+    /// The problems that a peer reports about itself.
     private func heard(from member: MemberID, now: Instant) -> HeardFact? {
         guard let word = overview.metrics.whole(of: member.index), word.isFresh(now: now), member != me else {
             return nil
         }
         var fact = HeardFact(node: name(member))
         if let told = overview.heard[member], told.at.duration(to: now) <= ClusterMetrics.freshFor {
-            fact.outages = told.outages
+            fact.reported = told.parts.sorted { $0.key < $1.key }.flatMap(\.value)
         }
         let place = Int(clamping: word.metrics[.shutOut]) - 1
         if configuration.frontends.indices.contains(place) { fact.shutOut = configuration.frontends[place].name }
-        return fact.outages.isEmpty && fact.shutOut == nil ? nil : fact
+        return fact.reported.isEmpty && fact.shutOut == nil ? nil : fact
     }
 
     private func hearing(_ peer: PeerStatus, now: Instant) -> PeerFact.Hearing {
@@ -206,7 +229,10 @@ extension Runtime {
         let tellers = conditions.filter { member, _ in !peers.contains { $0.member == member && $0.role == .leader } }
         let areAlike = tellers.allSatisfy { $0.1.isOffLink }
         return conditions.map { member, condition in
-            var fact = FitnessFact(id: name(member), fencing: configuration.fencing, unfit: condition.unfit)
+            let linkProblem = condition.unfit.isEmpty ? nil : linkProblem(of: name(member))
+            // `PortFact` says more about blocked ports.
+            let unfit = condition.unfit.filter { $0 != "clients" || linkProblem != nil || !hasBlockedPorts(member) }
+            var fact = FitnessFact(id: name(member), fencing: configuration.fencing, unfit: unfit)
             if !configuration.vips.isEmpty {
                 // The local fence needs a moment to try the gate; until then the state is unknown.
                 let isKnown = member != me || condition.hasGate || fenceNews.gateProblem != nil
@@ -215,7 +241,7 @@ extension Runtime {
             fact.gateProblem = member == me ? fenceNews.gateProblem : nil
             fact.gateway = configuration.leadership.gateway
             fact.reachesNone = condition.reach == 0
-            fact.linkProblem = condition.unfit.isEmpty ? nil : linkProblem(of: name(member))
+            fact.linkProblem = linkProblem
             fact.isOffLink = condition.isOffLink && !areAlike && !configuration.leadershipRules.votesOnly(member)
             return fact
         }

@@ -29,11 +29,9 @@ struct ListenerNews {
 }
 
 extension Runtime {
-    /// False when some clients aren't accepted.
-    func checkListeners() -> Bool {
+    func checkListeners() {
         for (text, isFault) in listeners.news(dataPlane.deafFrontends(), reopenings: dataPlane.reopenings) {
             log.add(.listener, text, level: isFault ? .warning : .info)
         }
-        return listeners.deaf.isEmpty
     }
 }

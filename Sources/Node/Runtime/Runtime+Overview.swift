@@ -20,11 +20,14 @@ struct Overview {
     var problems = ProblemWatch()
     /// Why no server of a backend serves clients, by the last second's metrics.
     var unserved: String?
-    /// This node's outages, and a frontend that most clients can't connect to. Both are sent to the other nodes.
-    var outages: [String] = []
+    /// A frontend that most clients can't connect to. It is sent to the other nodes.
     var shutOut: String?
-    /// The other nodes' outages, with the time when they were received.
-    var heard: [MemberID: (outages: [String], at: Instant)] = [:]
+    /// The last list of problems that was sent to the other nodes wasn't empty.
+    var hasShared = false
+    /// The parts of each other node's list of problems, with the time when the last part was received.
+    var heard: [MemberID: (parts: [Int: [Problem]], at: Instant)] = [:]
+    /// Since when each other node has had a different configuration.
+    var differsSince: [MemberID: Instant] = [:]
 
     init(nodeCount: Int, now: Instant) {
         metrics = ClusterMetrics(nodeCount: nodeCount)
@@ -54,7 +57,7 @@ extension Runtime {
         whole[.wireVersion] = UInt64(WireVersion.current)
         whole[.linkFaults] = linkFaults(now: now)
         whole[.deafTo] = deafTo(now: now)
-        whole[.sharesTickets] = 1
+        (whole[.sharesTickets], whole[.readsProblems]) = (1, 1)
         whole[.canary] = canaryFlags.rawValue
         whole.processor = network.processor.fact
         whole[.shutOut] = configuration.frontends.firstIndex { $0.name == overview.shutOut }.map { UInt64($0 + 1) } ?? 0
@@ -66,18 +69,45 @@ extension Runtime {
         overview.metrics.take([whole.row], from: me.index, boot: boot, now: now)
         overview.metrics.sample(now: now)
         noteTrafficRates(now: now)
-        reporter.close(
-            ServerSecond(
-                now: now, node: me.index, boot: boot, configuration: configuration, servers: servers,
-                situation: situation(now: now), agreed: certificates.state, wallMs: System.wallMilliseconds()))
+        noteDifferences(now: now)
+        evaluateProblems(now: now)
         for member in configuration.members where member != me {
             whole[.datagramsSent] = gossip.sent[member.index]
             gossip.send(Bulletin.metrics([whole.row]).encode(), to: member)
         }
-        if !overview.outages.isEmpty { tellPeers(Bulletin.outages(overview.outages).encode()) }
         tellNews()
         shareTickets(now: now)
         tellPlaces(now: now)
+    }
+
+    /// Has the reporter add up the metrics and find the problems: once a second, and when a port is found blocked.
+    func evaluateProblems(now: Instant) {
+        reporter.close(
+            ServerSecond(
+                now: now, node: me.index, boot: boot, configuration: configuration, servers: servers,
+                situation: situation(now: now), agreed: certificates.state, wallMs: System.wallMilliseconds()))
+    }
+
+    /// Sends the problems that only this node can see. Older versions get the outages.
+    func share(_ problems: [Problem]) {
+        guard !problems.isEmpty || overview.hasShared else { return }
+        overview.hasShared = !problems.isEmpty
+        for part in Bulletin.parts(of: problems) { tellCurrentPeers(part.encode()) }
+        let outages = problems.filter { $0.level == .outage }.map(\.text)
+        for member in configuration.members where member != me && !readsProblems(member) && !outages.isEmpty {
+            gossip.send(Bulletin.outages(outages).encode(), to: member)
+        }
+    }
+
+    /// Sends a bulletin that older versions would count as undecodable to the nodes that read it.
+    func tellCurrentPeers(_ payload: [UInt8]) {
+        for member in configuration.members where member != me && readsProblems(member) {
+            gossip.send(payload, to: member)
+        }
+    }
+
+    private func readsProblems(_ member: MemberID) -> Bool {
+        overview.metrics.whole(of: member.index)?.metrics[.readsProblems] == 1
     }
 
     /// Collects the reporter's results.
@@ -116,7 +146,16 @@ extension Runtime {
                     feed(.speaks(sender, boot: boot, version: max(WireVersion.oldest, spoken)), now: now)
                 }
             case .tickets(let note): notes[sender] = note
-            case .outages(let texts): overview.heard[sender] = (texts, now)
+            case .outages(let texts): overview.heard[sender] = ([0: texts.map { Problem(.outage, $0) }], now)
+            case .problems(let problems, let part, let count):
+                var parts =
+                    overview.heard[sender].flatMap {
+                        $0.at.duration(to: now) <= ClusterMetrics.freshFor ? $0.parts : nil
+                    } ?? [:]
+                parts[part] = problems
+                overview.heard[sender] = (parts.filter { $0.key < count }, now)
+                page.isStale = true
+            case .probes(let report): take(report, from: sender, now: now)
             case .news(let items):
                 let id = configuration.nodes[sender.index].id
                 overview.news.take(items, from: sender.index, id: id, boot: boot)

@@ -156,6 +156,8 @@ extension Runtime {
         reloading.problem = nil
         noteCertificates(after.source.certificateProblem)
         certificateWatch.watch(fresh.source.files)
+        restartWatch.follow(fresh, node: configuration.nodes[me.index].id)
+        command.forgetFailures()
         var shown = after
         shown.adoptDigests(of: fresh, without: Configuration.sections(named: reloading.awaitsRestart))
         use(shown, statusTLS: prepared.statusTLS)

@@ -132,6 +132,9 @@ extension Runtime {
                 unfit: unfit(me, core.condition, now: now), word: overview.metrics.word(of: me.index, now: now),
                 version: version,
                 wireVersion: core.wireVersion(of: me)))
+        for index in nodes.indices {
+            nodes[index].isIsolated = nodes[index].alive && isIsolated(nodes[index].id, now: now)
+        }
         return nodes.sorted { $0.id < $1.id }
     }
 

@@ -32,6 +32,18 @@ extension Runtime {
         }
     }
 
+    /// Whether a node gets no gossip from any other node.
+    func isIsolated(_ id: String, now: Instant) -> Bool {
+        guard let index = configuration.index(of: id), configuration.members.count > 1 else { return false }
+        let others = configuration.members.filter { $0.index != index }
+        if index == me.index { return !others.contains { core.isAlive($0, now: now) } }
+        guard let row = overview.metrics.whole(of: index), row.isFresh(now: now) else { return false }
+        return others.allSatisfy {
+            ![0, DropReason.oldBoot.told].contains(
+                row.metrics[.deafTo] >> UInt64($0.index * PeerFact.deafnessBits) & 15)
+        }
+    }
+
     /// Logs each new gossip send error. Called once a second.
     func tellSendProblems(now: Instant) {
         let found =

@@ -16,6 +16,7 @@
 //   Runtime+Listeners.swift whether every frontend accepts clients
 //   Runtime+Links.swift    whether clients, the others and the gateway can be reached
 //   Runtime+Scaling.swift  how many servers backends should have
+//   Probes/                whether clients reach the frontends' ports at the VIPs
 //   Platforms/             has cloud platforms route the VIPs to this node
 //   Runtime+Overview.swift the metrics and events that nodes exchange
 
@@ -122,6 +123,9 @@ final class Runtime {
     var turns = TurnMeter()
     var tickets: TicketSharing
     let certificateWatch: CertificateWatch
+    let restartWatch = RestartWatch()
+    /// The probes of the frontends' ports at the VIPs.
+    var probing = Probing()
     /// The certificates that the cluster has agreed on.
     let certificates: CertificateStore
     let operations = CertificateOperations<AdminTicket>()
@@ -182,6 +186,7 @@ final class Runtime {
         watchNames()
         updateDocuments()
         followChanges(now: parts.now)
+        restartWatch.follow(configuration, node: configuration.nodes[me.index].id)
     }
 
     /// Replaces the gateway probe with one for the configured gateway.
@@ -281,11 +286,9 @@ final class Runtime {
             feed(.wallClock(System.wallMilliseconds()), now: now)
             storage.look(now: now.nanoseconds)
             clinux_reap_strays()
-            let reachesGateway = gateway?.isReachable ?? true
-            let acceptsClients = checkListeners()
+            checkListeners()
             answersClients = dataPlane.isResponsive()
-            feed(
-                .fitness(answersClients: answersClients && acceptsClients, reachesGateway: reachesGateway), now: now)
+            tellFitness(now: now)
             checkWays(now: now)
             tellOverview(now: now)
             page.isStale = true
@@ -305,10 +308,18 @@ final class Runtime {
             status.tick(now: now.nanoseconds, reactor: reactor)
         }
         gateway?.tick(now: now)
+        elapseProbes(now: now)
         service.elapse(now: now, isHealthy: answersClients)
         elapseFence(now: now)
         elapseMove(now: now)
         elapseCanaryPath(now: now)
+    }
+
+    func tellFitness(now: Instant) {
+        let isReachable = listeners.deaf.isEmpty && probing.verdict.blocked.isEmpty
+        feed(
+            .fitness(answersClients: answersClients && isReachable, reachesGateway: gateway?.isReachable ?? true),
+            now: now)
     }
 
     /// Does the work that the turn's events caused, once for all of them.
@@ -335,6 +346,7 @@ final class Runtime {
         if let next = status.deadline { deadline = min(deadline, next) }
         if let next = gateway?.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = network.vipLinks.deadline(now: now) { deadline = min(deadline, next.nanoseconds) }
+        if let next = probing.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = service.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = fence?.deadline { deadline = min(deadline, next.nanoseconds) }
         if let next = moveDeadline(now: now) { deadline = min(deadline, next.nanoseconds) }

@@ -44,7 +44,23 @@ public struct HTTPCheck: Sendable, Equatable {
     }
 
     /// The statuses for which the body is read.
-    var readsBodyOf: StatusRanges? { expectBody != nil || sameContent ? expect : nil }
+    var readsBodyOf: StatusRanges? {
+        expectBody != nil || sameContent ? expect : method == "GET" && isPatroni ? StatusRanges(503) : nil
+    }
+
+    /// The path asks Patroni's REST API whether its PostgreSQL has a certain role.
+    private var isPatroni: Bool {
+        ["/primary", "/master", "/leader", "/read-write", "/standby-leader", "/replica", "/sync", "/async"].contains(
+            path)
+    }
+
+    /// Whether an unexpected status means that the server works, but has another role.
+    private func isStandby(_ response: ResponseReader, status: Int) -> Bool {
+        if path.hasPrefix("/v1/sys/health") { return [429, 472, 473].contains(status) }  // Vault
+        // Patroni also responds with 503 when PostgreSQL is stopped. Only the body tells the two apart.
+        let has = { (text: String) in response.body.holds(Array(text.utf8)) }
+        return isPatroni && status == 503 && (!has("\"state\"") || has("\"running\""))
+    }
 
     /// - Parameters:
     ///   - address: the destination of the request.
@@ -60,7 +76,10 @@ public struct HTTPCheck: Sendable, Equatable {
 
     /// Why a complete response fails the check, apart from `sameContent`; nil if it passes.
     func fault(_ response: ResponseReader, status: Int) -> String? {
-        guard expect.contains(status) else { return "HTTP \(status), expected \(expect)" }
+        guard expect.contains(status) else {
+            return isStandby(response, status: status)
+                ? "\(ProbeView.standbyMark)HTTP \(status)" : "HTTP \(status), expected \(expect)"
+        }
         guard let expectBody, !response.body.holds(Array(expectBody.utf8)) else { return nil }
         let within = response.isCut ? " in its first \(ResponseReader.checkBodyBytesMax >> 10) KiB" : ""
         return "HTTP \(status), body lacks \"\(expectBody)\"\(within)"

@@ -108,6 +108,13 @@ public struct ProbeView: Sendable, Equatable {
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0
 
+    static let standbyMark = "standby: "
+
+    /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
+    public static func isStandby(_ reason: String) -> Bool {
+        [standbyMark, "Redis is a replica", "Redis is a master"].contains(where: reason.hasPrefix)
+    }
+
     public init(id: String, address: SocketAddress) {
         self.id = id
         self.address = address

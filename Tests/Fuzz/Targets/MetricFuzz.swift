@@ -59,7 +59,7 @@ enum MetricFuzz {
         var news = ClusterNews(nodeCount: 3)
         var losses = [LossMeter](repeating: LossMeter(), count: 3)
         var decision = ScalingDecision()
-        var heard: [String] = []
+        var heard: [Problem] = []
         var closedAt = Instant(nanoseconds: 0)
 
         init(_ configuration: Configuration, _ tickets: TicketSharing) {
@@ -99,7 +99,9 @@ enum MetricFuzz {
                 for row in whole { losses[node].note(sent: NodeRow(row)[.datagramsSent], received: 5) }
             case .tickets(let note): _ = tickets.apply(note, from: MemberID(node), leads: true, now: now)
             case .news(let items): news.take(items, from: node, id: configuration.nodes[node].id, boot: 1)
-            case .outages(let texts): heard = texts
+            case .outages(let texts): heard = texts.map { Problem(.outage, $0) }
+            case .problems(let problems, _, _): heard = problems
+            case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "ports from nowhere")
             }
             if closedAt.duration(to: now) >= .seconds(1) { close() }
         }
@@ -109,7 +111,7 @@ enum MetricFuzz {
             let draft = ReportDraft(
                 report: report, now: now, wallMs: 1_767_225_600_000, configuration: configuration, core: core,
                 servers: servers, checks: Prober(kind: 1).views,
-                situation: Situation(heard: [HeardFact(node: "b", outages: heard)]))
+                situation: Situation(heard: [HeardFact(node: "b", reported: heard)]))
             let whole = draft.complete(Metrics(), ledger.metrics, CertificateFact())
             for view in [StatusView.json, .metrics, .csv, .page] {
                 try require(view.response(whole).body.count > 100, "there is no \(view)")

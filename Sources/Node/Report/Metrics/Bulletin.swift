@@ -46,8 +46,11 @@ package enum Bulletin: Equatable, Sendable {
     case tickets(TicketNote)
     /// The latest events, oldest first. They are repeated, so that a lost datagram loses no event.
     case news([NewsItem])
-    /// The messages of the sender's current outages.
+    /// The messages of the sender's current outages, for nodes that don't read `problems`.
     case outages([String])
+    /// One of the `count` parts of the list of problems that only the sender can see.
+    case problems([Problem], part: Int, count: Int)
+    case probes(ProbeReport)
 
     enum Limit {
         static let datagramsPerSecond = 16
@@ -57,6 +60,8 @@ package enum Bulletin: Equatable, Sendable {
         static let kindBytes = 32
         static let textBytes = 300
         static let outages = 3
+        static let problemBytes = 700
+        static let problemParts = 8
         static let sealedBytes = 512
     }
 
@@ -64,6 +69,8 @@ package enum Bulletin: Equatable, Sendable {
     private static let newsByte: UInt8 = 0x81
     private static let ticketsByte: UInt8 = 0x82
     private static let outagesByte: UInt8 = 0x83
+    private static let problemsByte: UInt8 = 0x84
+    private static let probesByte: UInt8 = 0x85
 
     /// nil when the bytes aren't exactly one well-formed bulletin.
     package static func decode(_ bytes: [UInt8]) -> Bulletin? {
@@ -73,6 +80,11 @@ package enum Bulletin: Equatable, Sendable {
         if kind == metricsByte { bulletin = .metrics(reader.rows { MetricRow(from: &$0) }) }
         if kind == newsByte { bulletin = .news(reader.rows { NewsItem(from: &$0) }) }
         if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
+        if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
+        if kind == problemsByte {
+            let (part, count) = (reader.count(limit: Limit.problemParts), reader.count(limit: Limit.problemParts))
+            bulletin = .problems(reader.rows { Problem(from: &$0) }, part: part, count: count)
+        }
         if kind == ticketsByte {
             let publicKey = reader.raw(KeyExchange.keyBytes)
             bulletin = .tickets(TicketNote(publicKey: publicKey, sealed: reader.block(limit: Limit.sealedBytes)))
@@ -86,6 +98,10 @@ package enum Bulletin: Equatable, Sendable {
         case .tickets(let note):
             Self.ticketsByte.followed(by: [note.publicKey, ByteWriter.block(note.sealed)])
         case .news(let items): Self.newsByte.followed(by: items.map(\.bytes))
+        case .probes(let report): Self.probesByte.followed(by: [report.bytes])
+        case .problems(let problems, let part, let count):
+            Self.problemsByte.followed(
+                by: [[UInt8(clamping: part), UInt8(clamping: count)], problems.flatMap(\.bytes)])
         case .outages(let texts):
             Self.outagesByte.followed(
                 by: texts.prefix(Limit.outages).map { ByteWriter.text(String($0.cut(toBytes: Limit.textBytes))) })
@@ -111,6 +127,25 @@ package enum Bulletin: Equatable, Sendable {
         }
         if payload.count > 1 { payloads.append(payload) }
         return (payloads, count)
+    }
+
+    /// Splits a list of problems into datagrams. An empty list gives one datagram, which ends the earlier problems.
+    package static func parts(of problems: [Problem]) -> [Bulletin] {
+        var parts: [[Problem]] = [[]]
+        var room = Limit.bytes - 3
+        for problem in problems {
+            if problem.bytes.count > room {
+                if parts.count == Limit.problemParts - 1 {
+                    parts.append([Problem(.notice, "this node has more problems than are listed here: see its status")])
+                    break
+                }
+                parts.append([])
+                room = Limit.bytes - 3
+            }
+            parts[parts.count - 1].append(problem)
+            room &-= problem.bytes.count
+        }
+        return parts.enumerated().map { .problems($1, part: $0, count: parts.count) }
     }
 
     /// The latest items that fit one datagram; nil when there are none.
@@ -173,6 +208,21 @@ extension MetricRow {
         values = []
         let limit = name.isEmpty ? NodePlace.limit : ServerPlace.limit
         while values.count < count, !reader.failed { values.append(min(reader.ordinal(), limit(values.count))) }
+    }
+}
+
+extension Problem {
+    /// The order is the wire format. A level that only a later version knows is read as a warning.
+    private static let levels: [Level] = [.warning, .outage, .notice]
+
+    fileprivate var bytes: [UInt8] {
+        UInt8(clamping: Self.levels.firstIndex(of: level) ?? 0)
+            .followed(by: [ByteWriter.text(String(text.cut(toBytes: Bulletin.Limit.problemBytes)))])
+    }
+
+    fileprivate init(from reader: inout ByteReader) {
+        let level = Self.levels.dropFirst(Int(clamping: reader.byte())).first ?? .warning
+        self.init(level, reader.string(limit: Bulletin.Limit.problemBytes))
     }
 }
 

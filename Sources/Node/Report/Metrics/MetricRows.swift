@@ -50,6 +50,8 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
     case driftedFrom
     /// The node's part in canaries: see `CanaryFlags`.
     case canary
+    /// 1 from a node that accepts `Bulletin.problems` and `Bulletin.probes`.
+    case readsProblems
 
     package static let count = allCases.count
 

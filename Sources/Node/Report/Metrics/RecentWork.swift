@@ -48,10 +48,14 @@ struct ServerOutcomes: Sendable, Equatable {
 
     init(sum parts: some Sequence<ServerOutcomes>) { for part in parts { add(part) } }
 
-    /// The current outcomes: `lately` if it has enough requests, or has some and no failures; otherwise `minute`.
-    init(lately: ServerOutcomes, minute: ServerOutcomes) {
-        let isTelling = lately.requests >= Self.tellingMin || lately.requests > 0 && lately.failed == 0
-        self = isTelling ? lately : minute
+    /// The name of the window of `RecentWork.now`. Every error rate that people see covers this window.
+    static let windowName = "last 10–20s"
+
+    /// The error rate to compare with a threshold, given these recent outcomes. If they are few, the last minute must
+    /// confirm them. The minute alone never counts, or a solved problem would return when traffic stops.
+    func confirmedShare(by minute: ServerOutcomes, requestsMin: UInt64 = tellingMin) -> Double {
+        if requests >= requestsMin { return failedShare ?? 0 }
+        return minute.requests >= requestsMin ? min(failedShare ?? 0, minute.failedShare ?? 0) : 0
     }
 
     /// The minimum number of requests for a meaningful error rate.
@@ -81,7 +85,9 @@ struct ServerOutcomes: Sendable, Equatable {
     var failedShare: Double? { requests == 0 ? nil : Double(failed) / Double(requests) }
 
     /// At least half of the requests fail, and there are enough of them to tell.
-    var isFailing: Bool { requests >= Self.tellingMin / 2 && (failedShare ?? 0) >= 0.5 }
+    func isFailing(minute: ServerOutcomes) -> Bool {
+        confirmedShare(by: minute, requestsMin: Self.tellingMin / 2) >= 0.5
+    }
 
     /// The outcomes as clients see them: an attempt that was retried on another server doesn't count.
     var asSeenByClients: ServerOutcomes {

@@ -47,7 +47,7 @@ struct ServerLedger: Sendable {
     /// Records this node's own metrics.
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
-        lastMinute.take(own.frontends, own.backends, now: second.now)
+        lastMinute.take(own.frontends, own.backends, own.totals, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names {
             self.names = names
@@ -70,7 +70,8 @@ struct ServerLedger: Sendable {
         var situation = second.situation
         situation.facts += lastMinute.facts
         var findings = Findings(situation.problems(backends, certificates), backends)
-        (findings.outages, findings.shutOut) = (situation.outages(certificates), lastMinute.shutOut)
+        (findings.shared, findings.shutOut) = (situation.shared(certificates), lastMinute.shutOut)
+        findings.busy = lastMinute.busy
         return findings
     }
 

@@ -9,6 +9,8 @@ package struct AbsenceFact: Fact {
     /// How long the node must stay reachable before it gets the VIP back.
     var waitSeconds: Int
 
+    package let isOwn = true
+
     package init(node: String, losses: Int, waitSeconds: Int) {
         (self.node, self.losses, self.waitSeconds) = (node, losses, waitSeconds)
     }

@@ -9,6 +9,8 @@ package struct AddressFact: Fact {
     /// Each address on which the node can't listen, with the reason.
     var portProblems: [String]
 
+    package let isOwn = true
+
     package init(node: String, address: String, strangers: [String], portProblems: [String]) {
         (self.node, self.address, self.strangers, self.portProblems) = (node, address, strangers, portProblems)
     }

@@ -11,18 +11,15 @@ package struct BackendFact: Fact {
         var id: String
         /// The agreed health is "down", and no operator has drained the server or put it in maintenance.
         var isDown = false
+        /// The server is down by design: a replica in standby, or a spare.
+        var isIdle = false
         /// The result of the last health check.
         var reason = ""
         /// Outcomes on all nodes together: in the last minute, and in the last ten to twenty seconds.
         var minute = ServerOutcomes()
         var lately = ServerOutcomes()
-
-        /// The outcomes that best describe the server's current state.
-        var present: ServerOutcomes { ServerOutcomes(lately: lately, minute: minute) }
     }
 
-    /// The minimum number of requests for a meaningful error rate.
-    static let requestsMin = ServerOutcomes.tellingMin
     /// The error rates at which a problem is an outage or a warning. The outage threshold is below 50% because the
     /// rate fluctuates around 50% when one of two servers fails.
     static let failedMin = (outage: 0.4, warning: 0.1)
@@ -41,8 +38,6 @@ package struct BackendFact: Fact {
     /// Practically all requests failed in the last second or two.
     var failsEverything = false
     var panic: Panic?
-    /// The backend has `autoscale`, so some servers are expected to be off.
-    var isScaled = false
     var scalingProblem: String?
     /// Servers from before a reload that still receive the backend's requests.
     var held: [String] = []
@@ -64,16 +59,16 @@ package struct BackendFact: Fact {
                 Problem(
                     .notice, "autoscaling of backend \(name) is paused: \(scalingProblem)"))
         }
-        let down = servers.filter(\.isDown)
-        if isUsed, !isScaled, outage == nil, panic == nil, let first = down.first {
+        let down = servers.filter { $0.isDown && !$0.isIdle }
+        if isUsed, outage == nil, panic == nil, let first = down.first {
             let why = down.count == 1 && !first.reason.isEmpty ? " (\(first.reason))" : ""
             let are = down.count == 1 ? "is" : "are"
-            let left = servers.count - down.count
+            let left = servers.count { !$0.isDown }
             problems.append(
                 Problem(
                     .warning,
                     "backend \(name) lacks servers: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
-                        + "\(left) of \(servers.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
+                        + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
         }
         return problems
             + slow.map { server in
@@ -89,22 +84,26 @@ package struct BackendFact: Fact {
     private var errors: [Problem] {
         if let unserved { return [Problem(.outage, unserved)] }
         let seen = present.asSeenByClients
-        let share = seen.failedShare ?? 0
-        if seen.requests >= Self.requestsMin, share >= Self.failedMin.warning {
+        let share = seen.confirmedShare(by: ServerOutcomes(sum: servers.map(\.minute)).asSeenByClients)
+        if share >= Self.failedMin.warning {
             let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
-            let failed = "\(StatusText.part(seen.failed, of: seen.requests)) requests failed\(which)"
+            let failed =
+                "\(StatusText.share(seen.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)\(which)"
             let level: Problem.Level = share >= Self.failedMin.outage ? .outage : .warning
             return [Problem(level, Self.outage(of: name, "\(failed), \(cause)"))]
         }
         return failing.isEmpty
-            ? [] : [Problem(.warning, "backend \(name) has servers that fail requests: \(shares), \(cause)")]
+            ? []
+            : [
+                Problem(
+                    .warning,
+                    "backend \(name) has servers that fail requests: \(shares) in the \(ServerOutcomes.windowName), \(cause)"
+                )
+            ]
     }
 
     /// The current outcomes of all servers together.
-    private var present: ServerOutcomes {
-        ServerOutcomes(
-            lately: ServerOutcomes(sum: servers.map(\.lately)), minute: ServerOutcomes(sum: servers.map(\.minute)))
-    }
+    private var present: ServerOutcomes { ServerOutcomes(sum: servers.map(\.lately)) }
 
     /// Why no server responds at all; nil if one responds, with any status.
     var unserved: String? {
@@ -118,11 +117,11 @@ package struct BackendFact: Fact {
         "clients of backend \(backend) get errors: \(why)"
     }
 
-    private var failing: [Server] { servers.filter { !$0.isDown && $0.present.isFailing } }
+    private var failing: [Server] { servers.filter { !$0.isDown && $0.lately.isFailing(minute: $0.minute) } }
 
     /// The failing servers with their error rates: `a 100% and b 93%`.
     private var shares: String {
-        failing.map { "\($0.id) \(StatusText.share($0.present.failedShare ?? 0))" }.listed(atMost: Self.namedMax)
+        failing.map { "\($0.id) \(StatusText.share($0.lately.failedShare ?? 0))" }.listed(atMost: Self.namedMax)
     }
 
     /// How the requests fail, and the remedy.
@@ -142,10 +141,11 @@ package struct BackendFact: Fact {
     /// Servers that take much longer than the others of the backend, with both medians.
     var slow: [(id: String, median: String, others: String)] {
         let medians: [(id: String, seconds: Double)] = servers.compactMap { server in
+            guard server.minute.latency.count >= Self.answersMin, let recent = server.lately.latency.percentile(0.5)
+            else { return nil }
+            // As with errors, the last minute must confirm a few recent responses, and never counts alone.
             let isTelling = server.lately.latency.count >= ServerOutcomes.tellingMin
-            let latency = isTelling ? server.lately.latency : server.minute.latency
-            guard latency.count >= Self.answersMin else { return nil }
-            return latency.percentile(0.5).map { (id: server.id, seconds: $0) }
+            return (server.id, isTelling ? recent : min(recent, server.minute.latency.percentile(0.5) ?? recent))
         }
         let sorted = medians.map(\.seconds).sorted()
         guard sorted.count > 1 else { return [] }
@@ -167,13 +167,9 @@ package struct BackendFact: Fact {
 
 extension BackendFact {
     /// Builds the fact of each configured backend.
-    /// - Parameters:
-    ///   - held: by backend name, the servers from before a reload that still receive its requests.
-    ///   - scaling: by backend name, why autoscaling is paused.
-    ///   - isCutOff: as in `Situation`.
     static func all(
-        _ configuration: Configuration, _ servers: ServerList, held: [String: [String]], scaling: [String: String],
-        isCutOff: Bool, _ metrics: ClusterMetrics, now: Instant
+        _ configuration: Configuration, _ servers: ServerList, _ situation: Situation, _ metrics: ClusterMetrics,
+        now: Instant
     ) -> [BackendFact] {
         let used = configuration.backendsInUse
         return configuration.backends.indices.map { index in
@@ -183,23 +179,26 @@ extension BackendFact {
                 name: backend.name,
                 servers: zip(servers.backends[index], work).map { server, work in
                     let work = server.admin == .ready ? work : nil
+                    let reason = server.lastReason(situation.checks)
                     return Server(
                         id: server.id.server, isDown: server.health == .down && server.admin == .ready,
-                        reason: server.reason, minute: work?.minute ?? ServerOutcomes(),
+                        isIdle: server.idleness(reason: reason) != nil, reason: reason,
+                        minute: work?.minute ?? ServerOutcomes(),
                         lately: work?.now ?? ServerOutcomes())
                 })
             fact.isUsed = used.contains(index)
-            fact.held = held[backend.name] ?? []
-            let isKnown = !isCutOff || servers.backends[index].contains { $0.health != .unknown }
-            fact.outage = fact.isUsed && fact.held.isEmpty && isKnown ? servers.whyNobodyServes(index) : nil
+            fact.held = situation.held[backend.name] ?? []
+            let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }
+            fact.outage =
+                fact.isUsed && fact.held.isEmpty && isKnown
+                ? servers.whyNobodyServes(index, checks: situation.checks) : nil
             if work.contains(where: { $0?.now.errors ?? 0 > 0 }) {
                 let totals = servers.backends[index].map { metrics.metrics(of: $0.name, now: now) }
                 let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
                 fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99
             }
             fact.panic = servers.panics[index]
-            fact.isScaled = backend.autoscale != nil
-            fact.scalingProblem = scaling[backend.name]
+            fact.scalingProblem = situation.scaling[backend.name]
             return fact
         }
     }

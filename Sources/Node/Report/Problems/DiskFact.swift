@@ -15,6 +15,8 @@ package struct DiskFact: Fact {
         (self.data, self.lacksRoom, self.others, self.standstill) = (data, lacksRoom, others, standstill)
     }
 
+    package var shared: [Problem] { DiskFact(data: data, lacksRoom: lacksRoom).problems }
+
     package var problems: [Problem] {
         var problems: [Problem] = []
         if let standstill {

@@ -10,6 +10,8 @@ package struct FileFact: Fact {
     /// Why this node doesn't use the cluster's latest revision.
     var revisionProblem: String?
 
+    package let isOwn = true
+
     package init(
         problem: String? = nil, certificateProblem: String? = nil, awaitsRestart: [String] = [],
         revisionProblem: String? = nil

@@ -18,7 +18,7 @@ struct HandshakeFact: Fact {
         (.failedTLSOther, "see the log for the cause"),
     ]
     /// The minimum number of handshakes for a meaningful failure rate.
-    private static let failuresMin = 10
+    static let failuresMin = 10
     private static let namedMax = 3
 
     var frontend: String
@@ -30,9 +30,6 @@ struct HandshakeFact: Fact {
     var lost: [String] = []
 
     let isOwn = true
-
-    /// There were enough handshakes for a meaningful failure rate.
-    var isTelling: Bool { good + failed.reduce(0, +) >= Self.failuresMin }
 
     var problems: [Problem] {
         let all = failed.reduce(0, +)

@@ -1,26 +1,40 @@
-// HeardFact: outages that another node reports. Clients connect only to the VIP's owner, so only that node sees why
-// they are rejected.
+// HeardFact: problems that another node reports because only it can see them, such as its files, its disk, or the
+// clients that it rejects.
 
 package struct HeardFact: Fact {
     var node: String
-    /// The texts of that node's outages.
-    package var outages: [String]
-    /// A frontend of that node to which most clients can't connect. Older versions report only this.
+    /// The problems in that node's words.
+    package var reported: [Problem]
+    /// A frontend of that node to which most clients can't connect. The oldest versions report only this.
     package var shutOut: String?
 
-    package init(node: String, outages: [String] = [], shutOut: String? = nil) {
-        (self.node, self.outages, self.shutOut) = (node, outages, shutOut)
+    package init(node: String, reported: [Problem] = [], shutOut: String? = nil) {
+        (self.node, self.reported, self.shutOut) = (node, reported, shutOut)
     }
 
-    package var problems: [Problem] {
-        let whole = outages.map {
-            Problem(.outage, "\($0.replacing("this node", with: "node \(node)")); reported by node \(node)")
+    package var problems: [Problem] { problems(besides: []) }
+
+    /// - Parameter known: the `what` of this node's own problems. A problem that both nodes have is listed once.
+    func problems(besides known: Set<String>) -> [Problem] {
+        var all = reported
+        if let shutOut, !all.contains(where: { $0.level == .outage }) {
+            let why = "TLS handshakes with node \(node) fail; see its status for the cause"
+            all.append(Problem(.outage, "\(HandshakeFact.what(shutOut)): \(why)"))
         }
-        guard whole.isEmpty, let shutOut else { return whole }
-        return [
-            Problem(
-                .outage,
-                HandshakeFact.what(shutOut) + ": TLS handshakes with node \(node) fail; see its status for the cause")
-        ]
+        return all.map(naming).filter { !known.contains($0.what) }.map { problem in
+            // An outage is the cluster's, so its `what` is the same on all nodes. Other problems belong to one node.
+            let isOutage = problem.level == .outage
+            let words = (isOutage ? problem.text : problem.what).split { " ,;:'".contains($0) }
+            if zip(words, words.dropFirst()).contains(where: { $0 == "node" && $1 == node }) { return problem }
+            return Problem(
+                problem.level,
+                isOutage ? "\(problem.text); reported by node \(node)" : "on node \(node), \(problem.text)")
+        }
+    }
+
+    private func naming(_ problem: Problem) -> Problem {
+        let name = "node \(node)"
+        return Problem(
+            problem.level, problem.text.replacing("this node", with: name).replacing("this machine", with: name))
     }
 }

@@ -6,6 +6,8 @@ package struct NewcomerFact: Fact {
     /// Why the change that adds them failed; empty if it hasn't been attempted.
     var problem: String
 
+    package let isOwn = true
+
     package init(names: [String], problem: String) { (self.names, self.problem) = (names, problem) }
 
     package var problems: [Problem] {

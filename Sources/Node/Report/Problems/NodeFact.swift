@@ -27,6 +27,8 @@ package struct NodeFact: Fact {
     package var echoProblem: String?
     /// One message for each host name that can't be resolved.
     package var nameProblems: [String] = []
+    /// The event kinds for which the `notify` command failed.
+    package var notifyFailures: [String] = []
     /// This node serves the clients, so a problem with accepting connections is an outage.
     package var isOwner = false
 
@@ -78,6 +80,14 @@ package struct NodeFact: Fact {
         if let accessLogProblem {
             problems.append(
                 Problem(.warning, "access log lines are being lost: \(accessLogProblem)", hasEvent: true))
+        }
+        if !notifyFailures.isEmpty {
+            // The command's output may contain secrets, so only the log has it.
+            problems.append(
+                Problem(
+                    .warning,
+                    "this node's notify command failed: for the event \(notifyFailures.listed(atMost: 3)); look for `notify:` "
+                        + "in its log, fix the command, and run `triad reload` there"))
         }
         return problems
     }

@@ -50,6 +50,9 @@ package struct PeerFact: Fact {
 
     package var problems: [Problem] { hearingProblems + differences }
 
+    /// A third node can't see a broken path between these two. The end that hears nothing reports it.
+    package var shared: [Problem] { hearing == .onlyByOthers ? hearingProblems : [] }
+
     private var hearingProblems: [Problem] {
         let firewall = "look for a firewall on that node or in between (UDP port \(port))"
         let text: String

@@ -19,6 +19,10 @@ package struct PlatformFact: Fact {
         (self.vip, self.node, self.platform, self.obstacle) = (vip, node, platform, obstacle)
     }
 
+    package func isRoutedHere(forSeconds seconds: Double) -> Bool {
+        platform.map { $0.leads == .here && ($0.sinceSeconds ?? 0) >= seconds } ?? false
+    }
+
     package var problems: [Problem] {
         guard let platform else {
             guard let obstacle else { return [] }

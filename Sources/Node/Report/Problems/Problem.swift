@@ -17,12 +17,12 @@ package struct Problem: Sendable, Equatable {
         case notice
     }
 
-    var level: Level
+    package var level: Level
     package var text: String
     /// Other code logs the start and end of this problem, so `ProblemWatch` skips it.
     var hasEvent = false
 
-    init(_ level: Level, _ text: String, hasEvent: Bool = false) {
+    package init(_ level: Level, _ text: String, hasEvent: Bool = false) {
         (self.level, self.text, self.hasEvent) = (level, text, hasEvent)
     }
 
@@ -36,9 +36,11 @@ package struct Problem: Sendable, Equatable {
     var why: String { String(text.dropFirst(what.count).drop { ":; ".contains($0) }) }
 
     /// The problems of all facts, ordered by severity and then by the order of the facts.
-    static func all(_ facts: [any Fact]) -> [Problem] {
-        let found = facts.flatMap { $0.problems }
-        return Level.allCases.flatMap { level in found.filter { $0.level == level } }
+    static func all(_ facts: [any Fact]) -> [Problem] { ranked(facts.flatMap { $0.problems }) }
+
+    /// Orders problems by severity, and keeps the order within a level.
+    static func ranked(_ problems: [Problem]) -> [Problem] {
+        Level.allCases.flatMap { level in problems.filter { $0.level == level } }
     }
 }
 
@@ -46,10 +48,13 @@ package struct Problem: Sendable, Equatable {
 package protocol Fact: Sendable {
     /// Empty when all is well.
     var problems: [Problem] { get }
-    /// Only this node can know the fact, so its outages are sent to the other nodes.
+    /// Only this node can know the fact.
     var isOwn: Bool { get }
+    /// The problems that are sent to the other nodes: by default all of an own fact, and none of another.
+    var shared: [Problem] { get }
 }
 
 extension Fact {
     package var isOwn: Bool { false }
+    package var shared: [Problem] { isOwn ? problems : [] }
 }

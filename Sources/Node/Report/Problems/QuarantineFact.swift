@@ -4,6 +4,8 @@ package struct QuarantineFact: Fact {
     /// The entries of `Quarantine`, such as `check api/api_1`.
     var works: [String]
 
+    package let isOwn = true
+
     package init(works: [String]) { self.works = works }
 
     package var problems: [Problem] {

@@ -2,7 +2,7 @@
 // those about metrics, servers and certificates. Pure.
 
 import Gossip
-import Proxy
+package import Proxy
 import NodeConfiguration
 
 package struct Situation: Sendable {
@@ -16,7 +16,9 @@ package struct Situation: Sendable {
     package var late: [String] = []
     /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
     package var isCutOff = false
-    /// The outages that other nodes report.
+    /// This node's latest health checks.
+    package var checks: Prober.Views = [:]
+    /// The problems that other nodes report.
     package var heard: [HeardFact] = []
 
     package init(facts: [any Fact] = [], heard: [HeardFact] = []) { (self.facts, self.heard) = (facts, heard) }
@@ -25,23 +27,24 @@ package struct Situation: Sendable {
         _ configuration: Configuration, _ servers: ServerList, _ metrics: ClusterMetrics, now: Instant
     ) -> [BackendFact] {
         BackendFact.all(
-            configuration, servers, held: held, scaling: scaling, isCutOff: isCutOff, metrics, now: now)
+            configuration, servers, self, metrics, now: now)
     }
 
-    /// All problems, the most severe first. Another node's outage is omitted if this node reports it too.
+    /// All problems, the most severe first.
     func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
-        let own = Problem.all(facts + (backends as [any Fact]) + [certificates])
-        var known = Set(own.map(\.what))
-        let heard = heard.flatMap { $0.problems }.filter { known.insert($0.what).inserted }
-        let outages = own.prefix { $0.level == .outage }
-        return outages + heard + own.dropFirst(outages.count)
+        let facts = facts + (backends as [any Fact]) + [certificates]
+        let own = Problem.all(facts)
+        if heard.isEmpty { return own }
+        let same = Set(own.filter { $0.level == .outage }.map(\.what) + facts.flatMap(\.shared).map(\.what))
+        var known: Set<String> = []
+        let heard = heard.flatMap { $0.problems(besides: same) }.filter { known.insert($0.what).inserted }
+        // A node's own report replaces what this node infers about it, because only the report has the cause.
+        return Problem.ranked(own.filter { !known.contains($0.what) } + heard)
     }
 
-    /// The outages that only this node can see, to be sent to the other nodes.
-    func outages(_ certificates: CertificateFact) -> [String] {
-        let all: [any Fact] = facts + [certificates]
-        let problems: [Problem] = all.filter(\.isOwn).flatMap(\.problems)
-        return problems.filter { $0.level == .outage }.map(\.text)
+    /// The problems that only this node can see, to be sent to the other nodes. The most severe come first.
+    func shared(_ certificates: CertificateFact) -> [Problem] {
+        Problem.ranked((facts + [certificates]).flatMap(\.shared))
     }
 }
 
@@ -50,8 +53,10 @@ package struct Findings: Sendable, Equatable {
     package var problems: [Problem]
     /// Why no server of some backend responds; nil if every backend in use has a server that does.
     package var unserved: String?
-    /// The outages that only this node can see, to be sent to the other nodes.
-    package var outages: [String] = []
+    /// The problems that only this node can see, to be sent to the other nodes.
+    package var shared: [Problem] = []
+    /// The frontends that accepted clients in the last second, or are at a connection limit.
+    package var busy: Set<String> = []
     /// A frontend that most clients can't connect to at this node.
     package var shutOut: String?
 

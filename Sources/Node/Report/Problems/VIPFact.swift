@@ -29,6 +29,8 @@ package struct VIPFact: Fact {
     package var isForced = false
     /// This node would accept `triad force-leader` now.
     package var canForce = false
+    /// The VIP answers this node's probes, so another node owns it.
+    package var isAnswering = false
 
     package init(
         node: String, vips: [String], isVacant: Bool, leader: String? = nil, hasQuorum: Bool, hasMajority: Bool
@@ -50,6 +52,14 @@ package struct VIPFact: Fact {
             return [
                 Problem(
                     .outage, "clients aren't served: no node owns the VIP \(vips.listed): the leader \(leader) \(why)")
+            ]
+        }
+        if isAnswering, !hasMajority {
+            return first + [
+                Problem(
+                    .warning,
+                    "node \(node) is cut off from the cluster: \(reason); the VIP still answers, so another node serves clients\(remedy)"
+                )
             ]
         }
         if isServed {
@@ -96,8 +106,13 @@ package struct VIPFact: Fact {
     private var remedy: String {
         if hasMajority || addressProblem != nil { return "" }
         let remedies = missingGroups.compactMap(\.peer.remedy).map { "; \($0)" }.joined()
-        guard canForce, missing.allSatisfy({ $0.hearing == .silent }) else { return remedies }
-        return remedies
-            + ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
+        guard let port = missing.first?.port, missing.allSatisfy({ $0.hearing == .silent }) else { return remedies }
+        // One node's network fails more often than all other nodes at once.
+        let own =
+            "; this node hears no other node, so check its own network first (link, routes, firewall for UDP port \(port))"
+        let isAlone = missing.count >= nodeCount - 1
+        if isAnswering { return isAlone ? own : remedies }
+        let force = ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
+        return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? force : "")
     }
 }

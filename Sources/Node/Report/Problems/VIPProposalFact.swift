@@ -9,6 +9,8 @@ package struct VIPProposalFact: Fact {
     /// The nodes whose files list different VIPs. Empty once the files of a majority agree.
     var awaited: [String]
 
+    package let isOwn = true
+
     package init(node: String, agreed: [String], changes: [String], awaited: [String]) {
         (self.node, self.agreed, self.changes, self.awaited) = (node, agreed, changes, awaited)
     }

@@ -30,6 +30,22 @@ extension Configuration {
                 asked: others, outcome: "", backend: frontend.backendName.isEmpty ? nil : frontend.backendName)
         return (rules, rest)
     }
+
+    /// By backend index, the host names whose requests go there.
+    /// - Parameter certified: the names in each frontend's certificates. Those without a route go to its default
+    ///   backend.
+    func hosts(certified: [[String]]) -> [Int: [String]] {
+        var hosts: [Int: Set<String>] = [:]
+        for (frontend, names) in zip(frontends, certified) {
+            let routed: [(backend: Int?, hosts: [String])] =
+                frontend.routes.map { ($0.backend, [$0.sni ?? $0.host].compactMap(\.self)) }
+                + frontend.requestRules.map { ($0.backend, $0.conditions.hosts) }
+            let rest = Set(names).subtracting(routed.filter { $0.backend != nil }.flatMap(\.hosts))
+            if !frontend.backendName.isEmpty { hosts[frontend.backend, default: []].formUnion(rest) }
+            for case (let backend?, let names) in routed { hosts[backend, default: []].formUnion(names) }
+        }
+        return hosts.mapValues { $0.sorted() }
+    }
 }
 
 extension Configuration.RequestRule {

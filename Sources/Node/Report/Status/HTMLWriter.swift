@@ -58,7 +58,9 @@ struct HTMLWriter {
     mutating func table(_ label: String, _ titles: [(String, String)], _ body: (inout HTMLWriter) -> Void) {
         open("table", ["role": "table", "aria-label": label])
         raw("<thead role=\"rowgroup\"><tr role=\"row\">")
-        for (title, kind) in titles { element("th", title, ["role": "columnheader", "scope": "col", "class": kind]) }
+        for (title, kind) in titles {
+            element("th", title, ["role": "columnheader", "scope": "col", "class": kind, "title": PageTerms[title]])
+        }
         raw("</tr></thead><tbody role=\"rowgroup\">")
         body(&self)
         raw("</tbody></table>")
@@ -76,7 +78,7 @@ struct HTMLWriter {
 
     /// A highlighted badge. - Parameter kind: `up`, `down`, `odd`, or empty.
     mutating func mark(_ word: String, _ kind: String) {
-        element("span", word, ["class": kind.isEmpty ? "mark" : "mark \(kind)"])
+        element("span", word, ["class": kind.isEmpty ? "mark" : "mark \(kind)", "title": PageTerms[word]])
     }
 
     mutating func button(_ label: String, _ attributes: KeyValuePairs<String, String>) {

@@ -8,9 +8,32 @@ extension ActiveServer {
     func canServe(isPanicking: Bool) -> Bool {
         weight > 0 && (isPanicking ? isJudged : health == .up && admin == .ready)
     }
+
+    /// The result of this node's last check if that check agrees with the cluster; otherwise the agreed reason.
+    func lastReason(_ checks: Prober.Views) -> String {
+        checks[name].flatMap { "\($0.verdict)" == health.rawValue && !$0.reason.isEmpty ? $0.reason : nil } ?? reason
+    }
+
+    /// Why the server is down by design; nil if it isn't down, or has failed.
+    func idleness(reason: String) -> StatusReport.Idleness? {
+        health != .down ? nil : ProbeView.isStandby(reason) ? .standby : isSpare ? .spare : nil
+    }
+}
+
+extension StatusReport {
+    /// The ways in which a server can be down without being a problem.
+    enum Idleness: String, Sendable {
+        /// The server works, and has another role than the check asks for.
+        case standby
+        /// The server is started only when it is needed.
+        case spare
+    }
 }
 
 extension StatusReport.Server {
+    /// The health as people see it.
+    var healthText: String { idle?.rawValue ?? health }
+
     /// Like `ActiveServer.canServe`, but from a status report.
     func canServe(isPanicking: Bool) -> Bool {
         weight > 0 && admin == "ready" && (health == "up" || isPanicking && health == "down")
@@ -40,7 +63,7 @@ extension ServerList {
     }
 
     /// Why none of a backend's servers is usable, with a remedy; nil if one is.
-    func whyNobodyServes(_ backend: Int) -> String? {
+    func whyNobodyServes(_ backend: Int, checks: Prober.Views = [:]) -> String? {
         let isPanicking = panics[backend] != nil
         let servers = backends[backend]
         guard !servers.isEmpty, !servers.contains(where: { $0.canServe(isPanicking: isPanicking) }) else { return nil }
@@ -56,7 +79,8 @@ extension ServerList {
             tally("down") { $0.health == .down }, tally("not checked yet") { $0.health != .up },
             tally("with weight 0") { _ in true },
         ]
-        let said = Set(servers.lazy.filter { $0.health == .down && $0.admin == .ready }.map(\.reason)).subtracting([""])
+        let said = Set(servers.lazy.filter { $0.health == .down && $0.admin == .ready }.map { $0.lastReason(checks) })
+            .subtracting([""])
         let reasons = said.isEmpty ? "" : "; health checks report: \(said.sorted().listed(atMost: 2))"
         let idle = servers.first { $0.admin != .ready && $0.health == .up && $0.weight > 0 }
         let remedy = idle.map { "; `triad ready \($0.name)` puts one back into service" } ?? ""

@@ -5,7 +5,7 @@ enum PageFrontends {
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         let frontends = report.traffic.frontends
         guard !frontends.isEmpty else { return }
-        page.raw("<h2>Frontends</h2>")
+        page.raw("<h2 id=\"frontends\">Frontends</h2>")
         let titles = [("frontend", ""), ("requests for", ""), ("go to", ""), ("clients on this node", "n")]
         var room = StatusPage.routesMax
         var hidden = 0

@@ -18,7 +18,7 @@ enum PageRevisions {
 
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         guard let last = report.revisions.last else { return }
-        page.raw("<h2>Configuration ")
+        page.raw("<h2 id=\"configuration\">Configuration ")
         page.element("small", report.configurationFile)
         page.raw("</h2>")
         let titles = [

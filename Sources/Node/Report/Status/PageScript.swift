@@ -1,7 +1,7 @@
 // PageScript: the status page's script. Without it the page is complete and reloads every two seconds. With it the node
 // pushes a new <main> every second and after every event, and the admin buttons work.
 //
-// The script knows nothing about the page's content. It morphs the old DOM into the new one, which preserves focus,
+// Only the filter knows the page's content. The script morphs the old DOM into the new one, which preserves focus,
 // selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this
 // node, in a header that no other site can make a browser send.
 
@@ -12,9 +12,10 @@ enum PageScript {
         document.documentElement.classList.add("live");
 
         /* Updates `old` to match `fresh`: attributes, then children. Keeps as many children as possible and never moves one,
-           because a moved element loses the focus. Search results are left alone. */
+           because a moved element loses the focus. Search results and open details are left alone. */
         function morph(old, fresh) {
           if (old.id === "found") return;
+          if (old.open) fresh.setAttribute("open", "");
           for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
           for (const { name, value } of fresh.attributes)
             if (old.getAttribute(name) !== value) old.setAttribute(name, value);
@@ -47,6 +48,7 @@ enum PageScript {
           heard = performance.now();
           const fresh = new DOMParser().parseFromString(event.data, "text/html").querySelector("main");
           const held = document.activeElement;
+          filter(fresh);
           morph(document.querySelector("main"), fresh);
           /* The focused button's row moved to or from the top of the table. */
           if (!held.isConnected && held.dataset.server)
@@ -63,19 +65,38 @@ enum PageScript {
           document.title = (stale.hidden ? "" : "⚠ stale: ") + document.querySelector("main").dataset.title;
         }, 500);
 
-        /* Searches all servers, including those that the page omits. */
+        /* Hides the rows and events that lack one of the filter's words, and the backends that have no row left. */
+        const filterWords = () => (byId("find")?.value ?? "").toLowerCase().split(/\s+/).filter(Boolean);
+        function filter(main) {
+          const words = filterWords();
+          for (const row of main.querySelectorAll("#servers tbody tr, #frontends + table tbody tr, .events li")) {
+            const parts = [...row.children].filter(cell => !cell.querySelector("button")).map(cell => cell.textContent);
+            const text = `${row.id.replace(/^server-|^event-.*/, "")} ${parts.join(" ")}`.toLowerCase();
+            row.hidden = !words.every(word => text.includes(word));
+          }
+          let isEmpty = false;
+          for (const part of [...main.querySelector("#servers").children].reverse()) {
+            if (part.matches("table")) isEmpty = words.length > 0 && !part.querySelector("tbody tr:not([hidden])");
+            part.hidden = isEmpty;
+          }
+        }
+        /* Applies the filter, and lists the matching servers that the page omits. */
         document.addEventListener("input", async ({ target: find }) => {
           if (find.id !== "find") return;
-          const asked = find.value, words = asked.toLowerCase().split(/\s+/).filter(Boolean);
+          filter(document.querySelector("main"));
+          const asked = find.value, words = filterWords();
           const { backends } = words.length ? await (await fetch("status")).json() : { backends: [] };
           if (find.value !== asked) return;
           const lines = backends.flatMap(({ name, servers }) =>
-            servers.map(server => `${name}/${server.id}  ${server.address}  ${server.health}  ${server.admin}  ${server.reason}`));
+            servers.filter(server => !byId(`server-${name}/${server.id}`)).map(server =>
+              `${name}/${server.id}  ${server.address}  ${server.idle ?? server.health}  ${server.admin}  ${server.reason}`));
           const hits = lines.filter(line => words.every(word => line.toLowerCase().includes(word)));
           const shown = hits.slice(0, 50).concat(hits.length > 50 ? [`… and ${hits.length - 50} more`] : []);
-          byId("found").replaceChildren(...(words.length && !hits.length ? ["no server matches"] : shown).map(line =>
+          byId("found").replaceChildren(...shown.map(line =>
             Object.assign(document.createElement("li"), { textContent: line })));
         });
+
+        document.addEventListener("click", ({ target }) => { if (target.hash === "#details") byId("details").open = true; });
 
         /* Admin actions: a button opens a confirmation dialog, and the result goes to an ARIA live region. */
         const dialog = byId("ask"), form = dialog.querySelector("form");

@@ -16,7 +16,11 @@ enum PageStyle {
         a{color:var(--accent)}.soft{color:var(--soft)}
         .skip{position:absolute;left:-99rem}.skip:focus{left:1rem;top:.5rem}
         header{display:flex;flex-wrap:wrap;gap:.3rem 1rem;align-items:baseline;justify-content:space-between}
-        header p{margin:0}
+        header p{margin:0}.brand{color:var(--accent)}.brand::before{content:"▲ " / ""}[hidden]{display:none!important}
+        nav{display:flex;flex-wrap:wrap;gap:.1rem 1rem;flex:1 1 auto;margin-left:1rem}nav a{text-decoration:none;padding:.15rem 0}
+        nav a:hover{text-decoration:underline}th[title],dt[title]{text-decoration:underline dotted;text-underline-offset:.2em}
+        th[title],dt[title],.mark[title]{cursor:help}.hop .host{color:var(--ink);overflow:hidden;text-overflow:ellipsis;white-space:nowrap}
+        details{margin-top:1.7rem}summary{font-weight:650;cursor:pointer}details table{margin-top:.7rem}
         .lead{margin:.9rem 0 0;padding:.9rem 1.1rem;border-radius:.7rem;font-size:1.15rem;background:var(--upbg);
         border-left:.4rem solid var(--up)}
         .lead.bad{background:var(--badbg);border-color:var(--bad)}.lead.odd{background:var(--oddbg);border-color:var(--odd)}
@@ -115,10 +119,10 @@ enum PageStyle {
         .way li{flex-wrap:wrap;padding:.22rem 0 .22rem .9rem}.way li::before,.way li:first-child::before{top:-.2rem;bottom:0}
         .way li:last-child::before{bottom:auto;height:1.25rem}.way li:only-child::before{display:block}
         .way li::after{content:"";position:absolute;left:0;top:1.05rem;width:.8rem;border-top:2px solid var(--wire)}
-        .way li>ul{flex-basis:100%}.flow{order:1;width:auto;display:flex;gap:.4rem;padding-left:.8rem}.flow i{display:none}
+        .way li>ul{flex:1 1 100%;min-width:0;max-width:calc(100% - .7rem)}.flow{order:1;width:auto;display:flex;gap:.4rem;padding-left:.8rem}.flow i{display:none}
         .way li>ul{order:2}.hop{display:flex;flex-wrap:wrap;flex:0 1 auto;min-width:0;gap:0 .5rem;align-items:baseline;width:auto!important;padding:.1rem .55rem}.way .more{padding-left:.9rem}
         .nodes{display:contents}.nodes::before{display:none}.others{order:2;flex-basis:100%;display:flex;flex-wrap:wrap;gap:0 .4rem;padding-left:1.4rem}}
-        @media(max-width:640px){.facts{grid-template-columns:1fr 1fr}main{display:flex;flex-direction:column}main>*{order:2;min-width:0}main>header,main>.lead,main>.way{order:0}
+        @media(max-width:640px){nav{order:1;flex-basis:100%;margin:0;font-size:.85rem;gap:0 .7rem;flex-wrap:nowrap;overflow-x:auto}.facts{grid-template-columns:1fr 1fr}main{display:flex;flex-direction:column}main>*{order:2;min-width:0}main>header,main>.lead,main>.way{order:0}
         main>.problems{order:1}.way:has(.bad,.ill) :is(.spare,.well){display:none}
         .way .ill:not(:has(~.ill))::before{bottom:auto;height:1.25rem}
         #servers tbody tr:not(.bad):not(.odd){padding:.3rem .8rem}

@@ -7,11 +7,10 @@ enum PageTables {
     // MARK: - Nodes
 
     static func writeNodes(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<h2>Nodes</h2>")
+        page.raw("<h2 id=\"nodes\">Nodes</h2>")
         let titles = [
             ("node", ""), ("state", ""), ("last seen", "n"), ("round trip", "n"), ("gossip loss", "n"),
-            ("state index", "n"),
-            ("digest", ""), ("version", ""), ("configuration", ""), ("requests/s", "n"), ("clients", "n"),
+            ("version", ""), ("configuration", ""), ("requests/s", "n"), ("clients", "n"),
             ("stats age", "n"),
             ("", "acts"),
         ]
@@ -22,7 +21,7 @@ enum PageTables {
 
     private static func writeNode(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
         let isSelf = node.id == report.node
-        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": node.alive ? "" : "bad"])
+        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": node.alive && !node.isIsolated ? "" : "bad"])
         page.open("th", ["role": "rowheader", "scope": "row"])
         if let url = node.url, !isSelf {
             page.element("a", node.id, ["href": url])
@@ -31,7 +30,10 @@ enum PageTables {
         }
         page.close("th")
         page.cell("state") { page in
-            page.mark(node.alive ? "alive" : "unreachable", node.alive ? "up" : "down")
+            page.mark(
+                node.isIsolated ? "isolated" : node.alive ? "alive" : "unreachable",
+                node.alive && !node.isIsolated ? "up" : "down")
+            if node.votesOnly { page.mark("witness", "") }
             if node.alive, node.role != "follower" { page.mark(node.role, "") }
             if node.draining { page.mark("draining", "odd") }
             if node.gate == false { page.mark("no gate", "odd") }
@@ -40,8 +42,6 @@ enum PageTables {
         page.cell("last seen", isSelf ? "–" : node.lastHeardMs.map { "\(StatusText.age($0)) ago" } ?? "never", "n")
         page.cell("round trip", isSelf ? "–" : node.rttMs.map { StatusText.latency($0 / 1000) } ?? "–", "n")
         page.cell("gossip loss", node.loss.map(StatusText.share) ?? "–", (node.loss ?? 0) > 0.02 ? "n odd" : "n")
-        page.cell("state index", String(node.index), node.alive && node.index != report.state.index ? "n odd" : "n")
-        writeDigest(node, report, to: &page)
         // The wire version is shown only if it differs from the cluster's.
         let wire = node.wireVersion.flatMap { $0 == report.state.wireVersion ? nil : ", wire \($0)" } ?? ""
         page.cell("version", (node.version ?? "–") + wire, node.version == report.version ? "" : "odd")
@@ -52,7 +52,7 @@ enum PageTables {
         let age = node.word.map { StatusText.span(Double($0.ageMs) / 1000) + " old" } ?? "none yet"
         page.cell("stats age", age, (node.word?.ageMs ?? .max) > 3000 ? "n bad" : "n")
         page.cell("", "acts") { page in
-            guard node.alive, node.id != report.leader, node.unfit.isEmpty, !node.votesOnly else {
+            guard node.alive, !node.isIsolated, node.id != report.leader, node.unfit.isEmpty, !node.votesOnly else {
                 return
             }
             page.raw("<span class=\"act\">")
@@ -64,6 +64,20 @@ enum PageTables {
             page.raw("</span>")
         }
         page.close("tr")
+    }
+
+    /// Each node's position in the replicated log.
+    static func writeStates(_ report: StatusReport, to page: inout HTMLWriter) {
+        page.table("Agreed state of each node", [("node", ""), ("state index", ""), ("digest", "")]) { page in
+            for node in report.nodes {
+                page.raw("<tr role=\"row\">")
+                page.element("th", node.id, ["role": "rowheader", "scope": "row"])
+                page.cell(
+                    "state index", String(node.index), node.alive && node.index != report.state.index ? "odd" : "")
+                writeDigest(node, report, to: &page)
+                page.close("tr")
+            }
+        }
     }
 
     private static func writeDigest(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
@@ -89,7 +103,9 @@ enum PageTables {
         page.open("h2", ["id": "backend-\(backend.name)"])
         page.text("Backend \(backend.name)")
         let cookie = backend.stickCookie.map { ", cookie \($0)" } ?? ""
-        let failed = backend.minute.failedShare.map { ", \(StatusText.share($0)) failed in the last minute" } ?? ""
+        let failed =
+            backend.lately.failedShare.map { ", \(StatusText.share($0)) failed in the \(ServerOutcomes.windowName)" }
+            ?? ""
         let count = StatusText.count(backend.servers.count, "server")
         page.element("small", " \(count), \(backend.balance)\(cookie)\(Self.rules(backend))\(failed)")
         if backend.panic { page.mark("panic: health checks are ignored", "down") }
@@ -123,7 +139,7 @@ enum PageTables {
     private static func writeServer(
         _ server: StatusReport.Server, of backend: String, isLast: Bool, canChange: Bool, to page: inout HTMLWriter
     ) {
-        let kind = server.mark == "bad" || server.health == "down" ? "bad" : server.isOdd ? "odd" : ""
+        let kind = server.mark == "bad" || server.isFailed ? "bad" : server.isOdd ? "odd" : ""
         page.open("tr", ["id": "server-\(backend)/\(server.id)", "role": "row", "class": kind])
         page.open("th", ["role": "rowheader", "scope": "row"])
         page.text(server.id)
@@ -146,7 +162,7 @@ enum PageTables {
             page.text(StatusText.short(work[.requests]))
             if work[.retries] > 0 { page.element("small", "\(StatusText.short(work[.retries])) retried") }
         }
-        let failed = work.minute.failedShare
+        let failed = work.lately.failedShare
         page.cell("failed", "n \((failed ?? 0) >= 0.5 ? "bad" : (failed ?? 0) > 0 ? "odd" : "")") { page in
             page.text(failed.map(StatusText.share) ?? "–")
             let all = work[.errors] + work[.responses5]
@@ -161,7 +177,7 @@ enum PageTables {
     private static func writeHealth(_ server: StatusReport.Server, to page: inout HTMLWriter) {
         func tone(_ health: String) -> String { ["up", "down"].contains(health) ? health : "odd" }
         page.cell("health") { page in
-            page.mark(server.health, tone(server.health))
+            page.mark(server.healthText, server.idle == nil ? tone(server.health) : "")
             page.element("span", "for \(StatusText.shortSpan(server.sinceSeconds))", ["class": "soft"])
             if let share = server.shareText { page.element("small", share, ["class": server.isAside ? "odd" : ""]) }
             for view in server.views where server.isSeenDifferently && view.health != "unknown" {
@@ -240,7 +256,7 @@ enum PageTables {
     }
 
     static func writeEvents(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<h2>Events <small>latest first, UTC</small></h2><ol class=\"events\">")
+        page.raw("<h2 id=\"events\">Events <small>latest first, UTC</small></h2><ol class=\"events\">")
         // The script matches lines by id, so events of one kind in the same millisecond need distinct ids.
         var alike: [String: Int] = [:]
         for moment in moments(report).prefix(StatusPage.eventsMax) {
@@ -287,15 +303,18 @@ extension StatusReport.Server {
     /// The nodes disagree about the server's health.
     var isSeenDifferently: Bool { Set(views.map(\.health)).subtracting(["unknown"]).count > 1 }
 
+    /// The server is down, and not by design.
+    var isFailed: Bool { health == "down" && idle == nil }
+
     /// The server needs attention, even if it isn't down.
     fileprivate var isOdd: Bool {
-        health != "up" || isSeenDifferently || admin != "ready" || isAside || isSlow
+        health != "up" && idle == nil || isSeenDifferently || admin != "ready" || isAside || isSlow
     }
 }
 
 extension StatusReport.Backend {
     /// Servers that are down come first. The rest keep their order, so that a row doesn't jump after an admin action.
     fileprivate var worstFirst: [StatusReport.Server] {
-        servers.filter { $0.health == "down" } + servers.filter { $0.health != "down" }
+        servers.filter(\.isFailed) + servers.filter { !$0.isFailed }
     }
 }

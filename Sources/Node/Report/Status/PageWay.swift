@@ -8,6 +8,7 @@ enum PageWay {
     /// Limits of the diagram. The tables show the rest.
     private static let backendsMax = 8
     private static let serversMax = 6
+    private static let hostsMax = 2
 
     /// The traffic on one edge.
     private struct Flow {
@@ -21,7 +22,6 @@ enum PageWay {
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         page.raw("<section class=\"way\" aria-label=\"Request flow\">")
         hop("Clients", "\(report.work[.connections]) connected", "", to: &page)
-        let total = Flow(perSecond: report.work.requestsPerSecond, failed: report.work.failedShare(seconds: 16))
         if report.vips.isEmpty {
             list(report.nodes, to: &page) { node, page in
                 writeNode(node, report, isOwner: node.alive, to: &page)
@@ -31,12 +31,13 @@ enum PageWay {
             page.raw("<ul><li>")
             let platforms = report.vips.compactMap(\.platform)
             let strayed = platforms.first { $0.leads != .here }
-            let isCut = owner == nil || strayed != nil
-            write(Flow(perSecond: total.perSecond, failed: total.failed, isCut: isCut), to: &page)
+            let isBlocked = report.problems.contains { $0.level == .outage && $0.what.hasPrefix(PortFact.blocked) }
+            let isCut = owner == nil || strayed != nil || isBlocked
+            write(Flow(perSecond: report.work.requestsPerSecond, isCut: isCut), to: &page)
             let state =
                 owner == nil
                 ? " owner: \(report.vips[0].missingOwner(hasQuorum: report.quorum))"
-                : (strayed ?? platforms.first).map { ", \($0.text)" } ?? ""
+                : isBlocked ? ", a port is blocked" : (strayed ?? platforms.first).map { ", \($0.text)" } ?? ""
             hop(report.vips.map(\.host).listed(atMost: 2), "VIP\(state)", isCut ? "bad" : "", to: &page)
             // Without an owner, the backends are drawn behind the leader, or else behind this node.
             let shown = owner ?? report.leader ?? report.node
@@ -58,11 +59,14 @@ enum PageWay {
     }
 
     private static func hop(
-        _ name: String, _ more: String, _ kind: String, _ target: String = "", to page: inout HTMLWriter
+        _ name: String, _ more: String, _ kind: String, _ target: String = "", hosts: [String] = [],
+        to page: inout HTMLWriter
     ) {
         let tag = target.isEmpty ? "div" : "a"
-        page.open(tag, ["class": "hop \(kind)", "href": target.isEmpty ? "" : "#\(target)"])
+        page.open(tag, ["class": "hop \(kind)", "href": target.isEmpty ? "" : "#\(target)", "title": PageTerms[more]])
         page.element("b", name)
+        for host in hosts.prefix(hostsMax) { page.element("small", host, ["class": "host", "title": host]) }
+        if hosts.count > hostsMax { page.element("small", "and \(hosts.count - hostsMax) more") }
         if !more.isEmpty { page.element("small", more) }
         page.close(tag)
     }
@@ -75,7 +79,9 @@ enum PageWay {
         page.open("span", ["class": "flow \(kind) \(width)"])
         page.element("span", flow.perSecond < 0.05 ? "" : "\(StatusPage.rate(flow.perSecond))/s")
         page.raw("<i></i>")
-        page.element("span", failed >= 0.001 ? "\(StatusText.share(failed)) fail" : "", ["class": "failed"])
+        page.element(
+            "span", failed >= 0.001 ? "\(StatusText.share(failed)) fail" : "",
+            ["class": "failed", "title": PageTerms["failed"]])
         page.close("span")
     }
 
@@ -88,13 +94,13 @@ enum PageWay {
     ) {
         let word = (node.word?.ageMs ?? .max) > 3000 ? nil : node.word
         page.open("li", ["id": "way-\(node.id)"])
-        var flow = Flow(perSecond: word?.requestsPerSecond ?? 0, isCut: !isOwner)
-        if isOwner, others != nil { flow.failed = report.work.failedShare(seconds: 16) }
-        write(flow, to: &page)
+        write(Flow(perSecond: word?.requestsPerSecond ?? 0, isCut: !isOwner), to: &page)
         page.raw("<div class=\"nodes\">")
         write(node, others == nil ? "serving" : isOwner ? "owns the VIP" : nil, isOwner ? "owner" : "", to: &page)
         page.raw("<div class=\"others\">")
-        for other in others ?? [] { write(other, nil, other.alive && other.unfit.isEmpty ? "spare" : "", to: &page) }
+        for other in others ?? [] {
+            write(other, nil, other.alive && !other.isIsolated && other.unfit.isEmpty ? "spare" : "", to: &page)
+        }
         page.raw("</div></div>")
         if others != nil || node.id == report.node { writeBackends(report, isReached: isOwner, to: &page) }
         page.close("li")
@@ -104,8 +110,9 @@ enum PageWay {
     private static func write(
         _ node: StatusReport.Peer, _ state: String?, _ kind: String, to page: inout HTMLWriter
     ) {
-        let mark = !node.alive ? "bad" : node.unfit.isEmpty ? "" : "odd"
-        let what = !node.alive ? "unreachable" : state ?? (node.unfit.isEmpty ? "standby" : "unfit")
+        let mark = !node.alive || node.isIsolated ? "bad" : node.unfit.isEmpty ? "" : "odd"
+        let role = node.isIsolated ? "isolated" : !node.unfit.isEmpty ? "unfit" : node.votesOnly ? "witness" : "standby"
+        let what = node.alive ? state ?? role : "unreachable"
         hop(node.id, what, "\(mark) \(kind)", "node-\(node.id)", to: &page)
     }
 
@@ -120,9 +127,10 @@ enum PageWay {
             page.open("li", ["id": "way-backend-\(backend.name)", "class": kind.isEmpty ? "well" : "ill"])
             let rate = backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
             write(Flow(perSecond: rate, failed: backend.lately.failedShare, isCut: !isReached), to: &page)
+            let needed = backend.servers.count { $0.idle == nil }
             let serving =
-                backend.serving == backend.servers.count ? "" : "\(backend.serving) of \(backend.servers.count) usable"
-            hop(backend.name, serving, kind, "backend-\(backend.name)", to: &page)
+                backend.serving >= needed && needed > 0 ? "" : "\(backend.serving) of \(backend.servers.count) usable"
+            hop(backend.name, serving, kind, "backend-\(backend.name)", hosts: backend.hosts, to: &page)
             writeServers(backend, isReached: isReached, to: &page)
             page.close("li")
         }
@@ -144,13 +152,15 @@ enum PageWay {
             let isCut = !isReached || !server.canServe(isPanicking: backend.panic)
             let work = server.work
             write(Flow(perSecond: work.requestsPerSecond, failed: work.lately.failedShare, isCut: isCut), to: &page)
-            hop(server.id, state(of: server), kind, "server-\(backend.name)/\(server.id)", to: &page)
+            hop(
+                server.id, state(of: server), server.idle == nil ? kind : "spare",
+                "server-\(backend.name)/\(server.id)", to: &page)
             page.close("li")
         }
         if sorted.count > serversMax {
             let rest = sorted.dropFirst(serversMax)
             let areWell = rest.allSatisfy { $0.kind.isEmpty }
-            page.element("li", "and \(rest.count) more\(areWell ? ", all healthy" : "")", ["class": "more soft"])
+            page.element("li", "and \(rest.count) more\(areWell ? ", none failing" : "")", ["class": "more soft"])
         }
         page.raw("</ul>")
     }
@@ -158,7 +168,7 @@ enum PageWay {
     /// A short label for the server. Its table row has the details.
     private static func state(of server: StatusReport.Server) -> String {
         if server.admin != "ready" { return server.admin }
-        if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.health }
+        if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.healthText }
         if server.isAside { return "set aside" }
         guard let median = server.work.p50Seconds else { return "up" }
         return (server.isSlow ? "slow: " : "") + StatusText.latency(median)
@@ -168,8 +178,8 @@ enum PageWay {
 /// `mark` is the CSS class for the diagram and the tables: `bad`, `odd` (a warning), or empty.
 extension StatusReport.Server {
     var mark: String {
-        if admin != "ready" { return "" }
-        if health == "down" || ServerOutcomes(lately: work.lately, minute: work.minute).isFailing { return "bad" }
+        if admin != "ready" || idle != nil { return "" }
+        if health == "down" || work.lately.isFailing(minute: work.minute) { return "bad" }
         return health != "up" || isSlow || isAside ? "odd" : ""
     }
 }
@@ -184,9 +194,7 @@ extension StatusReport {
 
 extension StatusReport.Backend {
     var mark: String {
-        let present = ServerOutcomes(lately: lately, minute: minute)
-        let isFailing =
-            present.requests >= BackendFact.requestsMin && (present.failedShare ?? 0) >= BackendFact.failedMin.outage
+        let isFailing = lately.confirmedShare(by: minute) >= BackendFact.failedMin.outage
         if isFailing || !servers.isEmpty && serving == 0 { return "bad" }
         return servers.contains { !$0.mark.isEmpty } ? "odd" : ""
     }

@@ -58,6 +58,8 @@ package struct ReportDraft: Sendable {
         let voters = Set(configuration.nodes.lazy.filter(\.votesOnly).map(\.id))
         for index in whole.nodes.indices { whole.nodes[index].votesOnly = voters.contains(whole.nodes[index].id) }
         whole.traffic = traffic(metrics)
+        let certified = whole.traffic.frontends.map { $0.certifiedNames ?? [] }
+        for (index, hosts) in configuration.hosts(certified: certified) { whole.backends[index].hosts = hosts }
         whole.certificates = configuration.servedCertificates
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
         let facts = situation.backends(configuration, servers, work, now: now)
@@ -84,6 +86,7 @@ package struct ReportDraft: Sendable {
             maxConnections: server.connectionsMax, reason: reason(of: server, check), sinceSeconds: since, views: views,
             metrics: metrics, checkSeconds: check.flatMap { $0.checkedNs > 0 ? Double($0.latencyNs) / 1e9 : nil },
             work: work)
+        shown.idle = server.idleness(reason: server.lastReason(checks))
         if server.health == .up, server.sinceMs > 0, backend.slowStartMs > 0 {
             shown.slowStart = StatusReport.SlowStart(upSeconds: since, spanMs: backend.slowStartMs)
         }
@@ -94,15 +97,15 @@ package struct ReportDraft: Sendable {
         return shown
     }
 
-    /// The reason for the agreed health, plus this node's own if its check disagrees. Without an agreed health, the
-    /// reason why this node has no result yet.
+    /// The result of this node's last check, after the reason for the agreed health if the two disagree. Without an
+    /// agreed health, the reason why this node has no result yet.
     private func reason(of server: ActiveServer, _ check: ProbeView?) -> String {
         guard let check, !check.reason.isEmpty else {
             return server.reason.isEmpty ? "not checked yet" : server.reason
         }
         if server.reason.isEmpty { return check.verdict == .unknown ? check.reason : "not checked yet" }
         let isOther = check.verdict != .unknown && "\(check.verdict)" != server.health.rawValue
-        return isOther ? "\(server.reason); here: \(check.reason)" : server.reason
+        return isOther ? "\(server.reason); here: \(check.reason)" : server.lastReason(checks)
     }
 
     private func traffic(_ metrics: Metrics) -> StatusReport.Traffic {

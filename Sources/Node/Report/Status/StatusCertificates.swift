@@ -70,7 +70,7 @@ enum StatusCertificates {
 
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         guard !report.certificates.isEmpty else { return }
-        page.raw("<h2>Certificates</h2>")
+        page.raw("<h2 id=\"certificates\">Certificates</h2>")
         page.table("Certificates", [("names", ""), ("key", ""), ("expires", ""), ("file", "")]) { page in
             let now = Int(System.wallMilliseconds() / 1_000)
             for certificate in report.certificates.sorted(by: { $0.validUntil < $1.validUntil }) {

@@ -13,7 +13,7 @@ package enum StatusCommand {
         details: [
             "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… if the status needs a password. The default port is 8084.",
             "Lines that begin with `!` are problems, the most severe first. Server metrics are totals over all nodes.",
-            "FAILED is the percentage of the last minute's requests that got status 500 and above, or no response.",
+            "FAILED is the percentage of the requests in the \(ServerOutcomes.windowName) that got status 500 and above, or no response.",
             "VIEWS shows each node's own health check result, in node order: + up, - down, ~ drain, ? unknown.",
         ],
         run: { (arguments) throws(UsageProblem) in

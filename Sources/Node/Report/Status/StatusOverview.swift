@@ -59,6 +59,20 @@ extension StatusReport {
     }
 }
 
+extension StatusReport {
+    /// The error rate of all recent requests. It is the sum of the backends' rates, so that one incident has one
+    /// number.
+    /// Requests that reached no server count only in the nodes' totals, which are used if there are no other errors.
+    var failedShare: Double? {
+        let sum = ServerOutcomes(sum: backends.map(\.lately))
+        let isWhole = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
+        return isWhole ? sum.failedShare : work.failedShare(seconds: 10)
+    }
+
+    /// The cluster has no second node that could take over.
+    var lacksRedundancy: Bool { nodes.count { !$0.votesOnly } == 1 }
+}
+
 extension StatusReport.PeerSample {
     /// The fields, named as in `traffic`. Each rate follows its counter.
     private static let counted: [Metric<Self>] =
@@ -97,7 +111,8 @@ extension StatusReport.ServerWork {
             for (name, value) in [("p50Ms", p50Seconds), ("p99Ms", p99Seconds)] {
                 writer.field(name, value.map { $0 * 1000 }, decimals: 3)
             }
-            minute.write(to: &writer)
+            minute.write("lastMinute", to: &writer)
+            lately.write("recent", to: &writer)
         }
         writer.object("byNode") { writer in
             for word in byNode { writer.object(word.node) { word.write(to: &$0) } }
@@ -106,8 +121,8 @@ extension StatusReport.ServerWork {
 }
 
 extension ServerOutcomes {
-    fileprivate func write(to writer: inout JSONWriter) {
-        writer.object("lastMinute") { writer in
+    fileprivate func write(_ name: String, to writer: inout JSONWriter) {
+        writer.object(name) { writer in
             writer.field("requests", requests)
             writer.field("retries", retries)
             writer.field("errors", errors)

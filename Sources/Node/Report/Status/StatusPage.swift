@@ -11,8 +11,8 @@ enum StatusPage {
     static let serversMax = 200
     static let eventsMax = 60
     static let routesMax = 100
-    /// The search box appears above this number of servers. Below it, the browser's own search is enough.
-    private static let findFrom = 20
+    /// The filter appears above this number of servers, rules and routes. Below it, the browser's own search is enough.
+    private static let findFrom = 10
 
     /// The header that allows only the page's own script and style.
     static let policy: String = {
@@ -48,7 +48,8 @@ enum StatusPage {
         PageRevisions.writeChange(report, to: &page)
         PageWay.write(report, to: &page)
         writeFacts(report, to: &page)
-        if report.backends.reduce(0, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
+        let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }
+        if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
         page.raw("<div id=\"servers\" tabindex=\"-1\">")
         var room = serversMax
         for backend in report.worstFirst {
@@ -58,10 +59,10 @@ enum StatusPage {
         page.raw("</div>")
         PageFrontends.write(report, to: &page)
         PageTables.writeNodes(report, to: &page)
-        writeAgreement(report, to: &page)
         StatusCertificates.write(report, to: &page)
-        PageRevisions.write(report, to: &page)
         PageTables.writeEvents(report, to: &page)
+        PageRevisions.write(report, to: &page)
+        writeAgreement(report, to: &page)
         page.raw("<footer>")
         page.text("Triad \(report.version), this node up \(StatusText.span(report.uptimeSeconds)); ")
         page.raw("<a href=\"status\">JSON</a>, <a href=\"metrics\">metrics</a>, <a href=\"stats;csv\">CSV</a>")
@@ -69,9 +70,9 @@ enum StatusPage {
         return page.html
     }
 
-    /// The search box. It also finds servers that the page omits.
+    /// The filter for the tables and the events. It also finds servers that the page omits.
     private static let find =
-        "<section id=\"finder\" class=\"act\"><label>Find servers: name, address, state or reason "
+        "<section id=\"finder\" class=\"act\"><label>Filter by name, host, address, state or reason "
         + "<input id=\"find\" type=\"search\"></label><ul id=\"found\" aria-live=\"polite\"></ul></section>"
 
     /// The confirmation dialog for admin actions.
@@ -85,17 +86,24 @@ enum StatusPage {
 
     private static func title(_ report: StatusReport) -> String {
         guard let first = report.worst else {
-            return "✓ \(report.cluster): \(report.leader.map { "leader \($0)" } ?? "")"
+            return "✓ \(report.cluster): \(report.leader.map { "leader \($0)" } ?? "") – Triad"
         }
-        return "\(first.level == .outage ? "✗" : "⚠") \(report.cluster): \(first.what)"
+        return "\(first.level == .outage ? "✗" : "⚠") \(report.cluster): \(first.what) – Triad"
     }
 
     // MARK: - The summary at the top
 
     private static func writeHead(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<header>")
-        page.element("h1", report.cluster)
-        page.raw("<p class=\"soft\">seen from <b>")
+        page.raw("<header><h1><span class=\"brand\">Triad</span> ")
+        page.text(report.cluster)
+        page.raw("</h1><nav aria-label=\"Sections\">")
+        let sections = [
+            ("Servers", true), ("Frontends", !report.traffic.frontends.isEmpty), ("Nodes", true),
+            ("Certificates", !report.certificates.isEmpty), ("Events", true),
+            ("Configuration", !report.revisions.isEmpty), ("Details", true),
+        ]
+        for (name, isShown) in sections where isShown { page.element("a", name, ["href": "#\(name.lowercased())"]) }
+        page.raw("</nav><p class=\"soft\">seen from <b>")
         page.text(report.node)
         page.raw("</b> (")
         page.text(report.role)
@@ -143,9 +151,13 @@ enum StatusPage {
             parts.append("no leader")
         }
         if !report.quorum { parts.append("no quorum") }
+        if report.lacksRedundancy { parts.append("no redundancy: no other node can take over") }
         let servers = report.backends.flatMap(\.servers)
         let serving = report.backends.reduce(0) { $0 + $1.serving }
-        return (parts + ["\(serving) of \(StatusText.count(servers.count, "server")) usable"]).joined(separator: "; ")
+        let idle = [.standby, .spare].map { (kind: StatusReport.Idleness) in (kind, servers.count { $0.idle == kind }) }
+        let resting = idle.filter { $0.1 > 0 }.map { ", \($0.1) \($0.0.rawValue)" }.joined()
+        parts.append("\(serving) of \(StatusText.count(servers.count, "server")) usable\(resting)")
+        return parts.joined(separator: "; ")
     }
 
     private static func writeFacts(_ report: StatusReport, to page: inout HTMLWriter) {
@@ -155,8 +167,9 @@ enum StatusPage {
         fact("requests/s, all nodes", rate(work.requestsPerSecond), to: &page) {
             $0.spark(work.trace, "Requests per second")
         }
-        let failed = work.failedShare(seconds: 60) ?? 0
-        fact("failed, last minute", StatusText.share(failed), bad: failed >= 0.01, to: &page) {
+        let failed = report.failedShare ?? 0
+        fact("failed, \(ServerOutcomes.windowName)", StatusText.share(failed), bad: failed >= 0.01, to: &page) {
+            $0.element("small", "of the requests to all backends")
             guard work[.errors] + work[.retries] > 0 else { return }
             $0.element(
                 "small",
@@ -176,13 +189,15 @@ enum StatusPage {
 
     /// The lease, the agreed state and the fencing mode.
     private static func writeAgreement(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<dl class=\"facts\">")
+        page.raw("<details id=\"details\"><summary>Details: lease, agreed state, fencing</summary><dl class=\"facts\">")
         writeLease(report, to: &page)
         fact("agreed state", String(report.state.index), to: &page) {
             $0.element("small", "digest \(report.state.digest.prefix(8)), term \(report.term)")
         }
         if let fencing = report.fencing { fact("fencing", fencing, to: &page) }
         page.raw("</dl>")
+        PageTables.writeStates(report, to: &page)
+        page.raw("</details>")
     }
 
     /// How close the lease came to expiring in the last second, as the leader reports it.
@@ -203,7 +218,7 @@ enum StatusPage {
         _ more: (inout HTMLWriter) -> Void = { _ in }
     ) {
         page.raw("<div>")
-        page.element("dt", name)
+        page.element("dt", name, ["title": PageTerms[name]])
         page.open("dd", ["class": bad ? "bad" : ""])
         page.text(value)
         more(&page)

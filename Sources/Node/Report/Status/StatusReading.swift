@@ -87,6 +87,7 @@ extension StatusReport.Peer {
             gate: json["gate"].isMissing ? nil : json["gate"].flag,
             unfit: json["unfit"].elements.compactMap(\.text), version: json["version"].text,
             wireVersion: json["wireVersion"].isMissing ? nil : Int(clamping: json["wireVersion"].count))
+        (votesOnly, isIsolated) = (json["votesOnly"].flag, json["isolated"].flag)
     }
 }
 
@@ -100,6 +101,8 @@ extension StatusReport.Server {
         var work = StatusReport.ServerWork()
         work.metrics = ServerRow(sums: MetricTables.server, in: json["cluster"])
         work.minute = ServerOutcomes(json["cluster"]["lastMinute"])
+        // Older versions report only the last minute.
+        work.lately = json["cluster"]["recent"].isMissing ? work.minute : ServerOutcomes(json["cluster"]["recent"])
         work.requestsPerSecond = json["cluster"]["requestsPerSecond"].number
         var metrics = ServerMetrics()
         for (name, metric) in Self.counted { metrics.counted[metric] = Int(clamping: json[name].count) }
@@ -110,7 +113,7 @@ extension StatusReport.Server {
             views: json["views"].members.map { .init(node: $0.key, health: JSONValue($0.value).text ?? "") },
             metrics: metrics, slowStart: StatusReport.SlowStart(json["slowStart"]),
             setAsideBy: json["setAsideBy"].isMissing ? nil : json["setAsideBy"].elements.compactMap(\.text), work: work,
-            isSlow: json["slow"].flag)
+            isSlow: json["slow"].flag, idle: json["idle"].text.flatMap(StatusReport.Idleness.init))
     }
 }
 

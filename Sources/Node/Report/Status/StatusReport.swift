@@ -162,6 +162,8 @@ package struct StatusReport: Sendable, Equatable {
         var wireVersion: Int?
         /// The node never owns the VIP.
         var votesOnly = false
+        /// The node gets no gossip from any other node, so it can't take over.
+        package var isIsolated = false
 
         package init(
             id: String, url: String? = nil, alive: Bool, lastHeardMs: Int? = nil, rttMs: Double? = nil, role: String,
@@ -193,6 +195,8 @@ package struct StatusReport: Sendable, Equatable {
         var outlier: Outlier?
         /// nil: autoscaling is off.
         package var autoscale: Autoscale?
+        /// The host names whose requests go here.
+        var hosts: [String] = []
 
         package init(
             name: String, balance: String = "roundrobin", stickCookie: String? = nil, servers: [Server],
@@ -232,6 +236,8 @@ package struct StatusReport: Sendable, Equatable {
         package var work = ServerWork()
         /// The server responds much more slowly than the others in its backend.
         var isSlow = false
+        /// Why the server is down by design; nil if it isn't.
+        var idle: Idleness?
     }
 
     package struct View: Sendable, Equatable {
@@ -472,6 +478,8 @@ extension StatusReport.Peer {
             writer.field("version", version)
             writer.field("wireVersion", wireVersion)
             writer.field("url", url)
+            writer.field("votesOnly", votesOnly)
+            writer.field("isolated", isIsolated)
         }
     }
 }
@@ -512,6 +520,7 @@ extension StatusReport.Server {
             if let checkSeconds { writer.field("checkMs", checkSeconds * 1000, decimals: 3) }
             work.write(to: &writer)
             writer.field("slow", isSlow)
+            writer.field("idle", idle?.rawValue)
         }
     }
 }

@@ -60,7 +60,8 @@ struct StatusTable {
         let room = max(0, height - used - 2)
         let all = report.backends.flatMap(\.servers)
         let isWell = all.map {
-            $0.health == "up" && $0.admin == "ready" && !$0.isSeenDifferently && !$0.isAside && !$0.isSlow
+            ($0.health == "up" || $0.idle != nil) && $0.admin == "ready" && !$0.isSeenDifferently && !$0.isAside
+                && !$0.isSlow
         }
         let shown = (all.indices.filter { !isWell[$0] } + all.indices.filter { isWell[$0] }).prefix(room)
         let hidden = all.indices.filter { !shown.contains($0) }
@@ -118,6 +119,7 @@ struct StatusTable {
     private func heading(_ report: StatusReport) -> [[Cell]] {
         var first = [Cell(report.cluster, .strong), Cell("seen from \(report.node):")]
         if report.worst == nil { first.append(Cell("all is well,", .good)) }
+        if report.lacksRedundancy { first.append(Cell("no redundancy,", .odd)) }
         if let leader = report.leader {
             first.append(Cell("leader \(leader),"))
         } else {
@@ -185,7 +187,10 @@ struct StatusTable {
         let differs = node.configDiffers.isEmpty ? "differs" : "differs: \(node.configDiffers.joined(separator: ", "))"
         return [
             Cell(isSelf ? "\(node.id) *" : node.id),
-            !node.alive ? Cell("unreachable", .bad) : node.draining ? Cell("draining", .odd) : Cell("alive", .good),
+            !node.alive
+                ? Cell("unreachable", .bad)
+                : node.isIsolated
+                    ? Cell("isolated", .bad) : node.draining ? Cell("draining", .odd) : Cell("alive", .good),
             Cell(node.role, node.role == "leader" ? .strong : .none),
             Cell(isSelf ? "-" : node.lastHeardMs.map(StatusText.age) ?? "never"),
             Cell(isSelf ? "-" : node.rttMs.map { StatusText.latency($0 / 1000) } ?? "-"),
@@ -206,9 +211,10 @@ struct StatusTable {
         for backend in report.backends {
             if withSums, backend.servers.count > 1 { rows.append(sums(backend)) }
             for server in backend.servers {
-                let mark: Mark = server.health == "up" ? .good : server.health == "down" ? .bad : .odd
+                let mark: Mark =
+                    server.idle != nil ? .none : server.health == "up" ? .good : server.health == "down" ? .bad : .odd
                 rows.append([
-                    Cell("\(backend.name)/\(server.id)"), Cell(server.address), Cell(server.health, mark),
+                    Cell("\(backend.name)/\(server.id)"), Cell(server.address), Cell(server.healthText, mark),
                     Cell(StatusText.shortSpan(server.sinceSeconds)),
                     Cell(
                         server.isBackup ? "\(server.admin), backup" : server.admin,
@@ -216,7 +222,7 @@ struct StatusTable {
                     views(server), Cell(String(server.work[.sessions])),
                     Cell(StatusText.short(server.work[.requests])),
                     Cell(StatusText.short(server.work[.errors]), server.work[.errors] > 0 ? .odd : .none),
-                    failed(server.work.minute),
+                    failed(server.work.lately),
                     Cell(lastCheck(server), server.isAside || server.isSlow ? .odd : .faint),
                 ])
             }
@@ -232,13 +238,13 @@ struct StatusTable {
         let count = Cell("\(serving) of \(backend.servers.count)", serving == 0 ? .bad : .none)
         return [
             Cell(backend.name, .strong), Cell(""), count, Cell(""), Cell(""), Cell(""), Cell(""),
-            Cell(sum(.sessions)), Cell(sum(.requests)), Cell(sum(.errors)), failed(backend.minute), Cell(""),
+            Cell(sum(.sessions)), Cell(sum(.requests)), Cell(sum(.errors)), failed(backend.lately), Cell(""),
         ]
     }
 
-    /// The error rate of the last minute.
-    private func failed(_ minute: ServerOutcomes) -> Cell {
-        guard let share = minute.failedShare else { return Cell("-") }
+    /// The error rate of recent requests.
+    private func failed(_ recent: ServerOutcomes) -> Cell {
+        guard let share = recent.failedShare else { return Cell("-") }
         return Cell(StatusText.share(share), share >= 0.5 ? .bad : share > 0 ? .odd : .none)
     }
 

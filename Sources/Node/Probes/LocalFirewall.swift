@@ -1,5 +1,5 @@
 // LocalFirewall: finds this node's ports that the local firewall blocks, and the command that opens them, for `triad
-// check`.
+// check` and for the status.
 //
 // There is no warning if the machine isn't one of the configured nodes, or if the rules can't be read (which needs
 // root).
@@ -7,10 +7,10 @@
 import Glibc
 import Proxy
 import NodeBase
-import NodeConfiguration
+package import NodeConfiguration
 import NodeFence
 
-enum LocalFirewall {
+package enum LocalFirewall {
     /// A port that other machines must reach, and its purpose.
     struct NeededPort: Equatable {
         var purpose: String
@@ -18,7 +18,7 @@ enum LocalFirewall {
     }
 
     /// - Parameter place: this machine's node index and the interface with its address; nil if it isn't a node.
-    static func problems(
+    package static func problems(
         of configuration: Configuration, at place: (node: Int, interface: String)?
     ) -> [ConfigurationProblem] {
         guard let (node, interface) = place, let rules = rules() else { return [] }
@@ -28,7 +28,7 @@ enum LocalFirewall {
     }
 
     /// Which node this machine is, and the interface that has its address.
-    static func place(in configuration: Configuration) -> (node: Int, interface: String)? {
+    package static func place(in configuration: Configuration) -> (node: Int, interface: String)? {
         do throws(SystemError) {
             var watch = try AddressWatch()
             for entry in try watch.look() where !entry.address.isLoopback {
@@ -43,7 +43,7 @@ enum LocalFirewall {
     }
 
     /// The output of `nft list ruleset`; nil if the command fails or times out.
-    private static func rules() -> String? {
+    static func rules() -> String? {
         let said = Subprocess.output(of: "nft", ["list", "ruleset"], patienceMs: 2_000)
         return said?.end == .exited(0) ? said?.text : nil
     }
