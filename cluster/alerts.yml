@@ -37,7 +37,8 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "clients of {{ $labels.backend }} get errors: none of its servers can serve" }
       - alert: TriadServerDown
-        expr: max by (job, backend, server) (triad_server_up) == 0
+        # Standby replicas and spare servers are down by design.
+        expr: max by (job, backend, server) (triad_server_up) == 0 unless max by (job, backend, server) (triad_server_idle) == 1
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} is down" }
@@ -210,6 +211,11 @@ groups:
         expr: increase(triad_notify_commands_total{result!="done"}[15m]) > 0 or increase(triad_notify_dropped_events_total[15m]) > 0
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }}: the notify command failed, was killed or missed events" }
+      - alert: TriadCannotRestart
+        expr: max by (job, instance) (triad_problem_info{what="this node couldn't restart as it is now"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} wouldn't start again after a restart: `triad status` names the file" }
       - alert: TriadProblems
         expr: triad_problems > 0
         for: 15m

@@ -254,3 +254,28 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, address: 10.0.0.100/32, to: elsewhere, severity: critical }
             exp_annotations: { summary: "clients don't reach 10.0.0.100/32: the cloud doesn't route it to its owner" }
+  - name: a replica stands by, a server is down, and a node's certificate is damaged
+    interval: 15s
+    input_series:
+      - series: triad_server_up{job="triad", instance="n1", backend="db", server="replica"}
+        values: 0x40
+      - series: triad_server_idle{job="triad", instance="n1", backend="db", server="replica"}
+        values: 1x40
+      - series: triad_server_up{job="triad", instance="n1", backend="db", server="dead"}
+        values: 0x40
+      - series: triad_server_idle{job="triad", instance="n1", backend="db", server="dead"}
+        values: 0x40
+      - series: triad_problem_info{job="triad", instance="n2", level="warning", what="this node couldn't restart as it is now"}
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TriadServerDown
+        exp_alerts:
+          - exp_labels: { job: triad, backend: db, server: dead, severity: warning }
+            exp_annotations: { summary: db/dead is down }
+      - { eval_time: 4m, alertname: TriadCannotRestart, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: TriadCannotRestart
+        exp_alerts:
+          - exp_labels: { job: triad, instance: n2, severity: warning }
+            exp_annotations: { summary: "n2 wouldn't start again after a restart: `triad status` names the file" }
