@@ -35,6 +35,7 @@ def found(cluster):
     wait("the site", cluster.serves)
     with cluster.no_request_fails():
         n2.triad(*init.out.split()[1:]).expect("is node n2", "waits for another machine")
+        wait("n2 to say that it waits", lambda: "waits for another machine" in n2.triad("status").text)
         assert "waits" not in n3.triad("join", "-", stdin=init.out).expect("is node n3")
         cluster.wait_until_healthy()
         wait("one file", lambda: len({(node.root / "etc/triad/triad.json5").read_text() for node in cluster.nodes}) == 1)
