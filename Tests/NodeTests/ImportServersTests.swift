@@ -116,7 +116,7 @@ struct ImportServersTests: ImportSuite {
     @Test func ownAddressesAreAskedAbout() throws {
         let result = try convert(backend("server a 127.0.0.1:9000 check"))
         #expect(result.text?.contains("DECIDE: each node would connect to itself at 127.0.0.1") == true)
-        #expect(result.notes.contains { "\($0)".contains("use the machine's address") })
+        #expect(result.notes.contains { "\($0)".contains("write the server's network address") })
     }
 
     // MARK: Checks

@@ -87,7 +87,8 @@ import Testing
         #expect(
             names(node) == [
                 "id", "alive", "lastHeardMs", "rttMs", "role", "index", "configDigest", "configDiffers", "draining",
-                "gate", "unfit", "figures", "loss", "disagrees", "version", "wireVersion", "url",
+                "gate", "unfit", "figures", "loss", "disagrees", "version", "wireVersion", "url", "votesOnly",
+                "isolated",
             ])
         #expect(root["nodes"].elements[1]["configDiffers"].elements.map(\.text) == ["backends", "limits"])
         #expect(node["lastHeardMs"].isMissing)

@@ -33,7 +33,7 @@ import Testing
         var check = ServiceCheck(.text)
         (check.send, check.receive) = ("PING\r\n", "PONG")
         let (said, end) = talk(check, ["+PO", "NG\r\n"])
-        #expect(said == ["PING\r\n"] && end == .passed("answered as expected"))
+        #expect(said == ["PING\r\n"] && end == .passed("responded as expected"))
         #expect(talk(check, ["-ERR\r\n", nil]).end == .failed("the response doesn't contain \"PONG\""))
         check.send = nil
         #expect(talk(check, ["PONG"]).said.isEmpty)
