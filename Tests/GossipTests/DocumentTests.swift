@@ -55,7 +55,8 @@ import Testing
                     index: 1, term: 1, request: nil,
                     command: .stage(DocumentPiece(name: "d\(number)", upload: 1, offset: 0, bytes: [1]))))
         }
-        #expect(apply(staged([1], upload: 1), to: &table) == [.refused("the cluster can't store more than 600 documents (certificates and revisions)")])
+        let why = "the cluster can't store more than 600 documents (certificates and revisions)"
+        #expect(apply(staged([1], upload: 1), to: &table) == [.refused(why)])
     }
 
     @Test("a follower writes one, and all nodes have it after a restart") func agreed() throws {

@@ -142,6 +142,8 @@ private func want(_ desired: Int) -> Event {
         world.run(.milliseconds(300))
         #expect((0..<3).allSatisfy { world.scaled(at: $0) == nil })
         #expect(
-            world.answers.contains { $0.request == request && $0.outcome == .refused("only the leader can make this change") })
+            world.answers.contains {
+                $0.request == request && $0.outcome == .refused("only the leader can make this change")
+            })
     }
 }

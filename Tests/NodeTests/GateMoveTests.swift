@@ -276,7 +276,8 @@ struct GateMoveTests {
         let node = bench.nodes[0]
         _ = bench.inside(node, "ip route add 10.88.0.13/32 via 10.88.0.12")
         node.link?.forward(to: FlowRoute(MemberID(2)))
-        let told = "connections to \(GateBench.vip)/32 will break when the VIP moves: 10.88.0.13 isn't a neighbour on eth0"
+        let told =
+            "connections to \(GateBench.vip)/32 will break when the VIP moves: 10.88.0.13 isn't a neighbour on eth0"
         #expect(bench.awaits { _ in node.has(.warning(told)) }, "\(node.answers)")
         #expect(!bench.inside(node, "nft list ruleset").contains("10.88.0.13"))
         node.link?.forward(to: FlowRoute(MemberID(1)))
