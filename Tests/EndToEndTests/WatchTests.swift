@@ -32,7 +32,7 @@ extension OperationTests {
         #expect(terminal.output.contains("\u{1b}[32m"), "no colour")
         // Some of the lab's servers never run.
         let lines = terminal.screen.text.split(separator: "\n")
-        #expect(lines[0].hasPrefix("! backend api lacks servers"))
+        #expect(lines[0].hasPrefix("! backend api is degraded"))
         #expect(lines.prefix(4).contains { $0.hasPrefix("lab seen from n1") }, "\(lines.prefix(4))")
 
         // Smaller: at once, and it says what has no room.

@@ -81,7 +81,7 @@ import Testing
         for port: UInt16 in 60_000..<60_100 { report.results[host.at(port)] = .refused }
         report.wanted = Array(report.results.keys)
         #expect(Bulletin.probes(report).encode().count <= Envelope.payloadBytesMax)
-        (report.results, report.wanted) = ([vip: .silent, host: .answers], [own])
+        (report.results, report.wanted, report.isReset) = ([vip: .silent, host: .answers], [own], true)
         #expect(Bulletin.decode(Bulletin.probes(report).encode()) == .probes(report))
     }
 

@@ -263,7 +263,7 @@ import Testing
         let problems = backend([down, server("b", 9)])
         #expect(
             problems.map(\.text) == [
-                "backend web lacks servers: a is down (connection refused); 1 of 2 is left"
+                "backend web is degraded: a is down (connection refused); 1 of 2 is left"
             ])
         var standby = down
         standby.isIdle = true

@@ -35,8 +35,13 @@ def problems(node):
     return [text for text in node.status().get("problems", ["no status"]) if "CPU time" not in text and "is slow" not in text]
 
 
-def all_is_well(cluster):
-    wait("no problems", lambda: not any(problems(node) for node in cluster.nodes))
+def all_is_well(cluster, never=None):
+    def is_well():
+        found = [text for node in cluster.nodes for text in problems(node)]
+        assert not never or never not in str(found)
+        return not found
+
+    wait("no problems", is_well)
 
 
 def reported(nodes, name, *texts):
@@ -121,14 +126,40 @@ def test_a_firewall_on_the_owner_moves_the_vip(cluster):
     }.items():
         with blocked_owner(cluster, name, "firewall blocks TCP 80", "nft insert rule") as owner:
             firewall(owner, rules)
+        owner.triad("handover", "--to", owner.name).expect("can't take over", code=1)
         open_firewall(owner)
-    all_is_well(cluster)
+    all_is_well(cluster, never="can't answer clients")
+
+
+def test_a_restart_accepts_a_port_that_was_closed_to_the_nodes(cluster):
+    cluster.start_api()
+    cluster.start()
+    until_probed(cluster)
+    for node in cluster.nodes:
+        firewall(node, "tcp dport 80 ip saddr != 10.80.0.50 drop")
+    wait("each node to be tried", lambda: all(one["unfit"] for one in node.status()["nodes"]))
+    node.triad("restart").expect()
+    stays_well(cluster, "after the restart", 4)
+    assert cluster.serves()
+
+
+def test_a_crashed_leader_is_neither_shown_as_leader_nor_blamed_on_a_firewall(cluster):
+    def is_gone():
+        status = survivor.status()
+        assert "firewall" not in str(status["problems"]) and [one["role"] for one in status["nodes"]].count("leader") <= 1
+        return not all(one["alive"] for one in status["nodes"])
+
+    cluster.start_api()
+    cluster.start()
+    survivor = cluster.standbys()[0]
+    cluster.owner().process.kill()
+    wait("the leader to be unreachable", is_gone)
 
 
 def test_faults_without_a_known_cause_move_the_vip(cluster):
     def until_own_address_fails():
         """Only then does its recovery prove the repair."""
-        wait("probes of its own address", lambda: owner.reports("its own address"))
+        wait("probes of its own address", lambda: owner.reports("own address"))
 
     cluster.start_api()
     cluster.start()
@@ -386,6 +417,6 @@ def test_healthy_servers_on_a_single_node(cluster, tmp_path):
 
     # A replica that has stopped is a problem again, and the problem follows the last check.
     (tmp_path / "patroni1").write_text('503 {"state": "stopped"}')
-    wait("the stopped replica", lambda: node.reports("backend patroni lacks servers", "HTTP 503"))
+    wait("the stopped replica", lambda: node.reports("backend patroni is degraded", "HTTP 503"))
     (tmp_path / "patroni1").write_text("404")
-    wait("the last check", lambda: node.reports("backend patroni lacks servers", "HTTP 404"))
+    wait("the last check", lambda: node.reports("backend patroni is degraded", "HTTP 404"))

@@ -6,6 +6,8 @@ public struct PeerStatus: Equatable, Sendable {
     public let isAlive: Bool
     /// Time since the last message directly from the peer.
     public let lastHeard: Duration?
+    /// Time since the last sign of life, which may have come through another member.
+    public let lastAlive: Duration?
     public let roundTrip: Duration?
     /// From the peer's last summary; nil before the first one.
     public let role: Role?
@@ -41,7 +43,8 @@ extension Member {
             let peer = peers[member.index]
             return PeerStatus(
                 member: member, isAlive: isAlive(member, now: now),
-                lastHeard: peer.heardAt?.duration(to: now), roundTrip: peer.roundTrip, role: peer.summary?.role,
+                lastHeard: peer.heardAt?.duration(to: now), lastAlive: peer.aliveAt?.duration(to: now),
+                roundTrip: peer.roundTrip, role: peer.summary?.role,
                 applied: peer.summary?.applied, configuration: peer.summary?.configuration,
                 sections: peer.summary?.sections ?? [], condition: shownCondition(of: member),
                 isDraining: peer.flows.drainedTerm > 0 && !peer.flows.isExpected)

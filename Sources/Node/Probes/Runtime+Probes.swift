@@ -23,6 +23,10 @@ struct Probing {
     var subject: (owner: MemberID?, term: UInt64) = (nil, 0)
     var sent = ProbeReport()
     var heard: [MemberID: (report: ProbeReport, at: Instant)] = [:]
+    /// When each node, including this one, was last known to have blocked ports.
+    var blockedAt: [MemberID: Instant] = [:]
+    /// Reports are ignored until then, because they may predate a reset.
+    var resetUntil = Instant(nanoseconds: 0)
     var nextTick = Instant(nanoseconds: 0)
     /// When the targets are next chosen and the report is repeated.
     var nextSecond = Instant(nanoseconds: 0)
@@ -68,18 +72,39 @@ extension Runtime {
         }
         judgePorts(now: now)
         reportProbes(isRepeat: isSecond)
+        if !probing.verdict.blocked.isEmpty { probing.blockedAt[me] = now }
+        for (member, heard) in probing.heard where !heard.report.wanted.isEmpty { probing.blockedAt[member] = now }
     }
 
     func take(_ report: ProbeReport, from sender: MemberID, now: Instant) {
+        if report.isReset { return resetProbes(now: now) }
+        guard now >= probing.resetUntil else { return }
         if report.wanted != probing.heard[sender]?.report.wanted ?? [] { probing.nextSecond = now }
         probing.heard[sender] = report.isEmpty ? nil : (report, now)
     }
 
     func portFacts() -> [any Fact] { probing.verdict.facts + [ProberFact(problem: probing.problem)] }
 
-    /// Whether blocked ports are the reason why this member is unfit.
-    func hasBlockedPorts(_ member: MemberID) -> Bool {
-        !(member == me ? probing.verdict.blocked : probing.heard[member]?.report.wanted ?? []).isEmpty
+    /// Whether blocked ports are the reason why this member is unfit. Its fitness is gossiped a little after a repair.
+    func hasBlockedPorts(_ member: MemberID, now: Instant, within span: Duration = .seconds(3)) -> Bool {
+        probing.blockedAt[member].map { $0.duration(to: now) < span } ?? false
+    }
+
+    /// Makes all nodes forget the ports that they have reached, if a port is in doubt. In a rolling restart, the nodes
+    /// that still remember a port would otherwise report it to those that have restarted.
+    func resetProbesEverywhere(now: Instant) {
+        guard !probing.heard.isEmpty || !probing.sent.isEmpty else { return }
+        var report = ProbeReport(term: core.term)
+        report.isReset = true
+        tellCurrentPeers(Bulletin.probes(report).encode())
+        resetProbes(now: now)
+    }
+
+    private func resetProbes(now: Instant) {
+        (probing.probes, probing.verdict, probing.heard) = (PortProbes(), PortVerdict(), [:])
+        (probing.nextSecond, probing.resetUntil) = (now, now.advanced(by: .seconds(1)))
+        probing.firewall.forget()
+        tellFitness(now: now)
     }
 
     // MARK: Probing

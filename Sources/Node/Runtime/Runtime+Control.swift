@@ -189,6 +189,12 @@ extension Runtime {
         if let target, !core.isAlive(target, now: now) {
             return refuse(409, "\(configuration.nodes[target.index].id) can't take over: it is unreachable")
         }
+        if let target, hasBlockedPorts(target, now: now, within: PortProbes.tick * 2),
+            !hasBlockedPorts(leader, now: now)
+        {
+            let why = "clients couldn't reach a frontend's port there; `triad status` shows the remedy"
+            return refuse(409, "\(configuration.nodes[target.index].id) can't take over: \(why)")
+        }
         if core.role == .leader, let problem = core.handoverProblem(to: target, now: now) {
             return refuse(409, problem)
         }
@@ -206,6 +212,7 @@ extension Runtime {
     func beginRestart(now: Instant) {
         guard exitCode == nil, moves.current?.thenExit != true else { return }
         isRestarting = true
+        resetProbesEverywhere(now: now)
         beginMove(to: nil, thenExit: true, now: now)
     }
 

@@ -218,7 +218,9 @@ extension Runtime {
             if code == DropReason.oldBoot.told { return .good }
             if code > 0 { return .deaf(DropReason(rawValue: Int(code) - 1)) }
         }
-        return peer.lastHeard.map { $0 < PeerFact.hearingPause } ?? false ? .good : .onlyByOthers
+        if let heard = peer.lastHeard, heard < PeerFact.hearingPause { return .good }
+        // With long timeouts, a node that has crashed still counts as alive, but the others don't hear it either.
+        return peer.lastAlive.map { $0 < PeerFact.hearingPause / 2 } ?? false ? .onlyByOthers : .silent
     }
 
     /// Each live node's fitness to own the VIP, including this node's.
@@ -231,7 +233,9 @@ extension Runtime {
         return conditions.map { member, condition in
             let linkProblem = condition.unfit.isEmpty ? nil : linkProblem(of: name(member))
             // `PortFact` says more about blocked ports.
-            let unfit = condition.unfit.filter { $0 != "clients" || linkProblem != nil || !hasBlockedPorts(member) }
+            let unfit = condition.unfit.filter {
+                $0 != "clients" || linkProblem != nil || !hasBlockedPorts(member, now: now)
+            }
             var fact = FitnessFact(id: name(member), fencing: configuration.fencing, unfit: unfit)
             if !configuration.vips.isEmpty {
                 // The local fence needs a moment to try the gate; until then the state is unknown.

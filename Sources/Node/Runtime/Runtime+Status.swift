@@ -109,12 +109,15 @@ extension Runtime {
     private func shown(_ role: Role) -> String { role == .preCandidate ? Role.follower.rawValue : role.rawValue }
 
     private func nodes(now: Instant) -> [StatusReport.Peer] {
+        let leader = core.knownLeader(now: now)
         var nodes = core.peerStatus(now: now).map { peer in
-            StatusReport.Peer(
+            // A crashed leader is replaced before it counts as unreachable.
+            let isReplaced = peer.role == .leader && leader != nil && leader != peer.member
+            return StatusReport.Peer(
                 id: name(peer.member), url: url(of: peer.member), alive: peer.isAlive,
                 lastHeardMs: peer.lastHeard.map { Int($0.milliseconds) },
                 rttMs: peer.roundTrip?.milliseconds,
-                role: peer.isAlive ? peer.role.map { shown($0) } ?? "unknown" : "unknown",
+                role: peer.isAlive && !isReplaced ? peer.role.map { shown($0) } ?? "unknown" : "unknown",
                 index: peer.applied ?? 0, configDigest: peer.configuration.map { hex($0) } ?? "",
                 configDiffers: configuration.sectionsDiffering(from: peer.sections).map(\.rawValue),
                 draining: peer.isDraining, gate: gate(peer.condition),

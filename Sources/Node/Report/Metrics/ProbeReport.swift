@@ -16,6 +16,9 @@ package struct ProbeReport: Equatable, Sendable {
     /// them.
     package var wanted: [SocketAddress] = []
 
+    /// The sender is restarting, and asks the others to forget their results too.
+    package var isReset = false
+
     package init(term: UInt64 = 0) { self.term = term }
 
     package var isEmpty: Bool { results.isEmpty && wanted.isEmpty }
@@ -28,6 +31,7 @@ package struct ProbeReport: Equatable, Sendable {
     var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 128)
         writer.varint(term)
+        writer.flag(isReset)
         writer.varint(min(wanted.count, Self.limit.wanted))
         for address in wanted.prefix(Self.limit.wanted) { writer.address(address) }
         // Sorted, so that all nodes send the same ports if not all fit.
@@ -44,6 +48,7 @@ package struct ProbeReport: Equatable, Sendable {
 
     init(from reader: inout ByteReader) {
         term = reader.varint()
+        isReset = reader.flag()
         wanted = (0..<reader.count(limit: Self.limit.wanted)).map { _ in reader.address() }
         while reader.remaining > 0, !reader.failed {
             let address = reader.address()

@@ -67,7 +67,7 @@ package struct BackendFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "backend \(name) lacks servers: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
+                    "backend \(name) is degraded: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
                         + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
         }
         return problems

@@ -25,7 +25,8 @@ package struct FileFact: Fact {
         if let problem {
             problems.append(
                 Problem(
-                    .warning, "the new configuration file was rejected, and the old one stays in use: \(problem)",
+                    .warning,
+                    "the new configuration file was rejected, and the old one stays in use: \(problem); fix it and reload",
                     hasEvent: true))
         }
         if let certificateProblem {

@@ -68,7 +68,7 @@ package struct NodeFact: Fact {
             problems.append(
                 Problem(
                     .notice,
-                    "this node's disk lacks the agreed state: the node takes no part in elections until a leader has brought it up to date"
+                    "this node has no copy of the cluster state yet: it takes no part in elections until a leader has brought it up to date"
                 ))
         }
         problems += fenceProblems.map { Problem(.warning, $0) }
@@ -86,7 +86,7 @@ package struct NodeFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "this node's notify command failed: for the event \(notifyFailures.listed(atMost: 3)); look for `notify:` "
+                    "this node's notify command failed: it ran for \(notifyFailures.listed(atMost: 3)); look for `notify:` "
                         + "in its log, fix the command, and run `triad reload` there"))
         }
         return problems

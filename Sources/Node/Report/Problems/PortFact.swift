@@ -50,7 +50,8 @@ package struct PortFact: Fact, Equatable {
                 "\(Self.blocked) \(frontend) at \(address): \(cause ?? "\(failure); \(search); \(intended)")"
             case .suspect:
                 "node \(node) is unfit to own the VIP, because clients couldn't reach \(port) there: "
-                    + (cause ?? "\(probers.isEmpty ? "" : "\(failure) at its own address too; ")\(search); \(recovery)")
+                    + (cause
+                        ?? "\(probers.isEmpty ? "" : "\(failure) at \(node)'s own address too; ")\(search); \(recovery)")
             case .partial:
                 "some nodes can't reach \(port): \(failure), but other nodes' probes succeed; check the firewall of node "
                     + "\(node), and the firewall and routes of \(probers.listed)"

@@ -97,13 +97,14 @@ package struct ReportDraft: Sendable {
         return shown
     }
 
-    /// The result of this node's last check, after the reason for the agreed health if the two disagree. Without an
-    /// agreed health, the reason why this node has no result yet.
+    /// The result of this node's last check, after the reason for the agreed health if the two disagree.
     private func reason(of server: ActiveServer, _ check: ProbeView?) -> String {
         guard let check, !check.reason.isEmpty else {
             return server.reason.isEmpty ? "not checked yet" : server.reason
         }
-        if server.reason.isEmpty { return check.verdict == .unknown ? check.reason : "not checked yet" }
+        if server.reason.isEmpty {
+            return check.verdict == .unknown ? check.reason : "no agreed result yet; here: \(check.reason)"
+        }
         let isOther = check.verdict != .unknown && "\(check.verdict)" != server.health.rawValue
         return isOther ? "\(server.reason); here: \(check.reason)" : server.lastReason(checks)
     }
