@@ -93,7 +93,7 @@ def routed_owner(cluster):
 def test_check_names_missing_permissions(cluster, owner):
     node = cluster.standbys()[0]
     check = [cluster.binary, "check", "--platform", node.file]
-    assert node.run(*check, **environment(node)).expect().count("the platform routes it") == 4
+    assert node.run(*check, **environment(node)).expect().count("route leads it") == 4
     clouds(cluster, ports=[port(one, "10.244.0.0/16") for one in cluster.nodes], reads_only=True)
     remedy = f"openstack port set --allowed-address ip-address=10.80.0.101 {owner}-eth0"
     # The owner needs the permissions too, for the way back.

@@ -53,8 +53,9 @@ package enum PlatformCheck {
             if let launcher { program.launcher = launcher + program.environment.map { "--setenv=\($0)" } }
             switch program.ask(.look, within: AddressCourse.Limit.call) {
             case .leads(let place, let remark):
+                // Scripts look for "leads it here".
                 Console.out(
-                    "\(vip.host): \(program.path) reports that the platform routes it \(place.report().place)")
+                    "\(vip.host): \(program.path) reports that the platform's route leads it \(place.report().place)")
                 if !remark.isEmpty {
                     Console.error("\(vip.host): \(remark)")
                     isWell = false

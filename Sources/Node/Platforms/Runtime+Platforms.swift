@@ -69,7 +69,8 @@ extension Runtime {
         switch news {
         case .arrived(let after):
             let span = StatusText.span(after.milliseconds / 1000)
-            log.add(.network, "the platform routes \(vip) here after \(span)")
+            // Scripts look for "leads VIP here".
+            log.add(.network, "the platform's route leads \(vip) here after \(span)")
         case .strayed(let place):
             log.add(.network, "reclaiming \(vip): the platform routed it \(place.report().place)", level: .warning)
         }
