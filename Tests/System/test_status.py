@@ -420,3 +420,5 @@ def test_healthy_servers_on_a_single_node(cluster, tmp_path):
     wait("the stopped replica", lambda: node.reports("backend patroni is degraded", "HTTP 503"))
     (tmp_path / "patroni1").write_text("404")
     wait("the last check", lambda: node.reports("backend patroni is degraded", "HTTP 404"))
+    (tmp_path / "vault0").write_text("500")
+    wait("an outage that tells standbys from failed servers", lambda: node.reports("(1 standby or spare, 1 down)"))

@@ -40,7 +40,8 @@ package struct PortFact: Fact, Equatable {
         let port = "frontend \(frontend) at \(address)"
         let failure = "probes from \(probers.listed) \(isRefused ? "are refused" : "get no answer")"
         let cause = firewall?.replacing("this machine", with: "node \(node)")
-        let search = "check the firewall, NAT rules and routes of node \(node), and the network in front of it"
+        let search =
+            "check the firewall, NAT rules and routes of node \(node), the network in front of it, and whether another machine has the VIP"
         let intended = "if the port was closed to the nodes on purpose, `triad restart` ends this report"
         let recovery =
             "it is fit again when the port is seen to open, after 5m in which another node serves it, or after a restart"

@@ -76,6 +76,7 @@ extension ServerList {
         let why = [
             tally("in maintenance") { $0.admin == .maint },
             tally("drained") { $0.admin == .drain || $0.health == .drain },
+            tally("standby or spare") { $0.idleness(reason: $0.lastReason(checks)) != nil },
             tally("down") { $0.health == .down }, tally("not checked yet") { $0.health != .up },
             tally("with weight 0") { _ in true },
         ]
