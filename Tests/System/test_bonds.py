@@ -43,7 +43,7 @@ def configure(cluster, own_link, links):
 
 @pytest.mark.parametrize("link", VIPS)
 def test_a_vip_on_a_bond(cluster, link):
-    if cluster.host("probe").run("sh", "-c", "ip link add b type bond && ip link add link b name v type vlan id 20").code:
+    if cluster.host("probe").run("sh", "-c", "ip link add b0 type bond && ip link add link b0 name v0 type vlan id 20").code:
         pytest.skip("needs the kernel modules bonding and 8021q")
     n3 = cluster.add(Node(cluster, "n3"), "10.80.0.13")
     n1, n2, _ = cluster.nodes = [bonded_node(cluster, 1, "none"), bonded_node(cluster, 2, "active"), n3]
