@@ -12,6 +12,8 @@ private final class Voter {
     private(set) var member: Member
     private var now = Instant(nanoseconds: 1_000_000_000)
     private let count: Int
+    /// The records that the runtime would have saved.
+    private(set) var records: [Promises] = []
 
     init(of count: Int = 3) {
         self.count = count
@@ -26,12 +28,18 @@ private final class Voter {
 
     func pass(_ span: Duration) { now = now.advanced(by: span) }
 
+    func restartAfterCrash() {
+        let recovered = RecoveredState(term: member.term, votesFromTerm: 0)
+        member = Member(member.configuration, recovered: recovered, boot: 2, seed: 1, now: now, kept: records.last)
+    }
+
     /// What it says in answer.
     @discardableResult
     func hear(_ message: Message, from peer: Int) -> [Message] {
         var sent: [Message] = []
         func collect(_ event: Event) {
             member.step(event, now: now)
+            if records.last?.covers(member) != true { records.append(member.promises) }
             while let effect = member.nextEffect() {
                 switch effect {
                 case .persist(_, let ticket): collect(.persisted(ticket: ticket))
@@ -116,6 +124,20 @@ private final class Voter {
         #expect(!voter.votes(for: 2, term: 3))
         voter.pass(.milliseconds(50))
         #expect(voter.votes(for: 2, term: 3))
+    }
+
+    @Test(arguments: 1...40) func aCrashKeepsThePromiseOfTheLastRound(rounds: Int) {
+        let voter = Voter()
+        for _ in 0..<rounds {
+            voter.pass(.milliseconds(30))
+            #expect(voter.answers(leader: 1, term: 1))
+        }
+        #expect(voter.records.count <= 1 + rounds / 10)
+        voter.restartAfterCrash()
+        voter.pass(.milliseconds(199))
+        #expect(!voter.votes(for: 2, term: 2))
+        voter.pass(.milliseconds(1))
+        #expect(voter.votes(for: 2, term: 2))
     }
 
     /// Says nothing; a leader sends a round on it.

@@ -285,7 +285,7 @@ final class ClusterWorld {
         rosterBefore = nodes[node].roster
         nodes[node].member?.step(event, now: clock)
         if let down = nodes[node].faultDown { return fault(node, down: down) }
-        nodes[node].kept = nodes[node].member?.promises
+        keepPromises(node)
         while let effect = nodes[node].member?.nextEffect() { carryOut(effect, node) }
         checkStep(node)
         postSelections(node)
@@ -462,11 +462,16 @@ final class ClusterWorld {
     private func fault(_ node: Int, down: UInt64) {
         let isKept = random.happens(500)
         tell("n\(node) meets a fault" + (isKept ? ", and has kept its last promise" : ""))
-        if isKept { nodes[node].kept = nodes[node].member?.promises }
+        if isKept { keepPromises(node) }
         endMain(node)
         fenceLosesMain(node)
         nodes[node].returns = true
         after(.nanoseconds(Int64(down))) { $0.start(node) }
+    }
+
+    private func keepPromises(_ node: Int) {
+        guard let member = nodes[node].member, nodes[node].kept?.covers(member) != true else { return }
+        nodes[node].kept = member.promises
     }
 
     private func endMain(_ node: Int) {

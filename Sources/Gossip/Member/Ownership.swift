@@ -34,6 +34,8 @@ struct AnswerRecord: Sendable {
         var bond: LeaseTerms
         var at: Instant
 
+        func dated(_ at: Instant) -> Answer { Answer(leader: leader, term: term, isGated: isGated, bond: bond, at: at) }
+
         /// When the answer can be discarded. This is 25% later than any new leader waits, to allow for clock drift.
         fileprivate var endsAt: Instant {
             at.advanced(by: .nanoseconds(max(bond.lease + Timing.addressLifetime, bond.promise).nanoseconds / 4 * 5))
@@ -46,7 +48,9 @@ struct AnswerRecord: Sendable {
     ///   - bond: the lease terms to assume for a forgotten answer.
     ///   - kept: the answers preserved from the previous run; nil if they were lost.
     init(start: Instant, bond: LeaseTerms, kept: [Answer]? = nil) {
-        answers = kept ?? [Answer(leader: nil, term: 0, isGated: false, bond: bond, at: start)]
+        answers =
+            kept?.map { $0.dated(min($0.at, start)) }
+            ?? [Answer(leader: nil, term: 0, isGated: false, bond: bond, at: start)]
     }
 
     mutating func note(leader: MemberID, term: UInt64, isGated: Bool, bond: LeaseTerms, at now: Instant) {

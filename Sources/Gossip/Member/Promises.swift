@@ -3,8 +3,13 @@
 //
 // The runtime saves them in memory *before* it carries out a step's effects, so no acknowledgement is ever lost. The
 // times are on the machine's monotonic clock and mean nothing after a reboot.
+//
+// Acknowledgements are postdated, so that one record covers those of the next heartbeats too. A later time only binds
+// the member for longer, and the next run caps the times at its own start.
 
 public struct Promises: Equatable, Sendable {
+    private static let postdating = Duration.milliseconds(500)
+
     /// The members' names by index, to detect that they have been renumbered.
     private let members: [String]
     private let me: MemberID
@@ -16,9 +21,15 @@ public struct Promises: Equatable, Sendable {
     init(_ member: borrowing Member) {
         members = member.configuration.roster.names
         me = member.me
-        answers = member.answers.answers
+        answers = member.answers.answers.map { $0.dated($0.at.advanced(by: Self.postdating)) }
         released = member.released
         lastLedTerm = member.lastLedTerm
+    }
+
+    /// Whether this record accounts for everything that the member has promised by now.
+    public func covers(_ member: borrowing Member) -> Bool {
+        isOf(member.configuration) && released == member.released && lastLedTerm == member.lastLedTerm
+            && answers.elementsEqual(member.answers.answers) { $0.at >= $1.at && $0.dated($1.at) == $1 }
     }
 
     func isOf(_ configuration: ClusterConfiguration) -> Bool {
@@ -63,6 +74,6 @@ public struct Promises: Equatable, Sendable {
 }
 
 extension Member {
-    /// The caller must save this whenever it changes, before it carries out any effect of the same step.
+    /// Unless the last record `covers` the member, the caller must save this before it carries out any effect of the step.
     public var promises: Promises { Promises(self) }
 }

@@ -11,9 +11,10 @@ struct PromiseMemory {
     private var last: Promises?
     private var number = Self.latest()?.number ?? 0
 
-    /// Call before sending any message that these promises cover.
-    mutating func keep(_ promises: Promises) {
-        guard promises != last else { return }
+    /// Call after each step of the core, before sending any of its messages.
+    mutating func keep(promisesOf member: borrowing Member) {
+        if last?.covers(member) == true { return }
+        let promises = member.promises
         last = promises
         number += 1
         var writer = ByteWriter()

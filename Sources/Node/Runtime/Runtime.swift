@@ -407,7 +407,7 @@ final class Runtime {
         if let left = peek({ $0.leaseRemaining(now: now) }) { overview.tenure.noteLease(left) }
         core.step(event, now: now)
         // Save the promises before anything is sent: they must survive a crash of this process.
-        promises.keep(peek { $0.promises })
+        peek { promises.keep(promisesOf: $0) }
         while let effect = core.nextEffect() { carryOut(effect, now: now) }
         noteRole()
     }
