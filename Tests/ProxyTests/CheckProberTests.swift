@@ -140,6 +140,14 @@ private let tcp = ProbeSettings(
 private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 @Suite struct CheckProberTests {
+    @Test("probes are spread over the interval in small groups", arguments: [5, 100, 1_250]) func groups(count: Int) {
+        let phases = (0..<count).map { Prober.phaseNs(of: "web/s\($0)", among: count, intervalNs: 1_000_000_000) }
+        let groups = Dictionary(grouping: phases, by: \.self)
+        #expect(groups.count <= count / 8 + 1)
+        #expect(groups.values.allSatisfy { $0.count <= 24 })
+        #expect(phases.allSatisfy { $0 < 1_000_000_000 && $0.isMultiple(of: 5_000_000) })
+    }
+
     /// The first change that a server of this behaviour brings.
     private func first(_ behaviour: Behaviour, _ settings: ProbeSettings) throws -> ProbeChange {
         var stage = try Stage()

@@ -14,8 +14,14 @@ public struct Prober: ~Copyable {
     /// The maximum number of concurrent probes; the others wait. Each uses a descriptor of the dedicated checking
     /// process.
     static func probesMax(descriptors: Int) -> Int { min(2_048, max(32, descriptors / 16)) }
-    /// Probe starts are aligned to multiples of this time, so that one wakeup starts several probes.
-    private static let phaseNs: UInt64 = 5_000_000
+
+    /// A target's offset within its interval. Targets share offsets, so that one wakeup starts several probes: there is one
+    /// offset for about eight targets, and all are multiples of 5 ms.
+    static func phaseNs(of id: String, among count: Int, intervalNs: UInt64) -> UInt64 {
+        let (phases, alignmentNs) = (UInt64(count / 8 + 1), UInt64(5_000_000))
+        return intervalNs / phases * (hash(id) % phases) / alignmentNs * alignmentNs
+    }
+
     fileprivate struct Target {
         var target: ProbeTarget
         var check: CheckState
@@ -105,7 +111,7 @@ public struct Prober: ~Copyable {
             }
             let pacing = target.settings.pacing
             let phase =
-                (Self.hash(target.id) % pacing.intervalNs) / Self.phaseNs * Self.phaseNs
+                Self.phaseNs(of: target.id, among: wanted.count, intervalNs: pacing.intervalNs)
                 + pacing.intervalNs / 1024 * share
             var view = ProbeView(id: target.id, address: target.address)
             if let last = known[target.id], last.address == target.address { view = last }
