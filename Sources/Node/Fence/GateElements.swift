@@ -15,6 +15,8 @@ struct GateElements: ~Copyable {
     private let table: String
     /// The families, besides netdev, whose table has the set `owns`.
     private var owning: [GateFamily] = []
+    /// The VIPs' protocols. Each element adds to the cost of every renewal.
+    private var protocols: [[UInt8]] = []
 
     init(table: String, vips: [FenceAddress]) throws(SystemError) {
         socket = try Netlink.socket(Netlink.netfilter)
@@ -27,9 +29,10 @@ struct GateElements: ~Copyable {
     /// Identifies this type's changes in the kernel's notifications.
     var port: UInt32 { clinux_netlink_port(socket) }
 
-    /// Updates `owning` for a new list of VIPs.
+    /// Call when the list of VIPs changes.
     mutating func use(_ vips: [FenceAddress]) {
         owning = [GateFamily.arp, .ip6].filter { family in vips.contains { $0.address.isIPv6 == (family == .ip6) } }
+        protocols = owning.map { $0 == .arp ? EtherType.ip : EtherType.ip6 }
     }
 
     /// Fills or empties the sets `owns` and `serves`. New elements expire after `milliseconds`.
@@ -43,8 +46,8 @@ struct GateElements: ~Copyable {
         for family in owning {
             replace("owns", family, with: [family == .arp ? EtherType.arp : EtherType.ip6], if: owns)
         }
-        replace("owns", .netdev, with: [EtherType.ip, EtherType.ip6], if: owns)
-        replace("serves", .netdev, with: [EtherType.ip, EtherType.ip6], if: serves)
+        replace("owns", .netdev, with: protocols, if: owns)
+        replace("serves", .netdev, with: protocols, if: serves)
         return batch.send(on: socket)
     }
 
@@ -53,14 +56,17 @@ struct GateElements: ~Copyable {
     func refresh(_ flows: ArraySlice<Flow>) -> String? {
         var batch = ElementBatch(table: table)
         for (isIPv6, flows) in Dictionary(grouping: flows, by: \.local.isIPv6) {
-            let keys = flows.map { flow in
-                [flow.remote, flow.local].flatMap { $0.hostBytes + [UInt8($0.port >> 8), UInt8($0.port & 0xff), 0, 0] }
-            }
+            let keys = flows.map { Self.key($0.remote) + Self.key($0.local) }
             for change in [ElementBatch.Change.add, .delete, .add] {
                 batch.change(change, keys, in: GateTable.flowSet(isIPv6), family: GateFamily.netdev.rawValue)
             }
         }
         return batch.send(on: socket)
+    }
+
+    private static func key(_ address: SocketAddress) -> [UInt8] {
+        let port: [UInt8] = [UInt8(address.port >> 8), UInt8(address.port & 0xff), 0, 0]
+        return address.hostBytes + port
     }
 
     /// The families that have a table with the gate's name, including tables left by earlier runs.

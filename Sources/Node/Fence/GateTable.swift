@@ -1,7 +1,7 @@
 // GateTable: builds the `nft` commands for the gate, the nftables tables that guard the VIPs. One line per operation.
 //
 // There are three tables with the same name, because no single nftables family sees all traffic before Linux 5.16.
-//  - netdev, ingress: a node *serves* the VIPs (accepts their packets) while the set `serves` contains `ip` and `ip6`.
+//  - netdev, ingress: a node *serves* the VIPs (accepts their packets) while the set `serves` contains their protocol.
 //  - arp and ip6, output: a node *owns* the VIPs (answers ARP and NDP) while the set `owns` contains the family's
 //    element.
 //  - netdev, ingress: packets that the kernel would forward to or from a server (`kernelMark`) pass only while it owns them.

@@ -131,9 +131,11 @@ extension Runtime {
     }
 
     func takeBulletins(now: Instant) {
+        let bulletins = gossip.takeBulletins()
+        if bulletins.isEmpty { return }
         // Each ticket note costs a key exchange, and a node's last one supersedes the others.
         var notes: [MemberID: TicketNote] = [:]
-        for (bulletin, sender, boot) in gossip.takeBulletins() where sender != me {
+        for (bulletin, sender, boot) in bulletins where sender != me {
             if case .mirror = bulletin {} else { schedule.noteChange() }
             switch bulletin {
             case .mirror(let payload): kernel.forwarder?.receive(payload, from: sender, boot: boot)
