@@ -38,11 +38,7 @@ def forwards(node, interface="eth0"):
 
 @pytest.mark.long
 def test_flows_survive_every_move_in_both_families(cluster, net):
-    for number, host in enumerate([cluster.client, *net.hosts.values(), *cluster.nodes], 1):
-        host.ip(f"address add fd80::{number}/64 dev eth0 nodad")
-    for node in cluster.nodes:
-        # Before Linux 6.17 the operator must do this.
-        node.run("sh", "-c", "cd /proc/sys/net/ipv6/conf/all; [ -e force_forwarding ] || echo 1 >forwarding").expect()
+    net.enable_ipv6()
     backend = net.backend()
     backend["servers"] += [{"id": "a6", "address": f"[fd80::2]:{PORT}"}, {"id": "b6", "address": f"[fd80::3]:{PORT}"}]
     net.start(vip=[{"address": address, "interface": "eth0"} for address in (f"{VIP}/32", f"{VIP6}/128")], backends=[backend])

@@ -37,8 +37,7 @@ def test_a_handover_beside_another_programs_blocklist(cluster):
 @pytest.mark.parametrize("count", [30_000, pytest.param(990_000, marks=pytest.mark.slow)])
 def test_a_kernel_frontend_with_a_long_list(cluster, count):
     net = Forwarding(cluster)
-    for number, host in enumerate([cluster.client, *net.hosts.values(), *cluster.nodes], 1):
-        host.ip(f"address add fd80::{number}/64 dev eth0 nodad")
+    net.enable_ipv6()
     cluster.client.ip(*(f"address add 10.80.0.{number}/24 dev eth0" for number in (60, 63, 64, 70)))
     # Disjoint networks of every prefix length but the shortest.
     lengths = [f"{ipaddress.IPv4Address(192 << 24 | 1 << 32 - prefix)}/{prefix}" for prefix in range(4, 33)]
@@ -49,8 +48,6 @@ def test_a_kernel_frontend_with_a_long_list(cluster, count):
     frontend = net.frontend("tcp", rules=[{"fromFile": str(listed), "notFromFile": str(spared), "reject": True}])
     backend = net.backend()
     backend["servers"].append({"id": "a6", "address": f"[fd80::2]:{frontend['port']}"})
-    for node in cluster.nodes:
-        node.run("sh", "-c", "cd /proc/sys/net/ipv6/conf/all; [ -e force_forwarding ] || echo 1 >forwarding").expect()
     vips = [{"address": address, "interface": "eth0"} for address in (f"{VIP}/32", f"{VIP6}/128")]
     net.start(vip=vips, frontends=[frontend], backends=[backend])
     owner = cluster.owner()

@@ -50,6 +50,14 @@ class Forwarding:
         for server in self.servers.values():
             server.wait_for("listening")
 
+    def enable_ipv6(self) -> None:
+        """Gives the client fd80::1, the servers fd80::2 and fd80::3, and the nodes the next addresses."""
+        for number, host in enumerate([self.cluster.client, *self.hosts.values(), *self.cluster.nodes], 1):
+            host.ip(f"address add fd80::{number}/64 dev eth0 nodad")
+        for node in self.cluster.nodes:
+            # Before Linux 6.17 the operator must do this.
+            node.run("sh", "-c", "cd /proc/sys/net/ipv6/conf/all; [ -e force_forwarding ] || echo 1 >forwarding").expect()
+
     @staticmethod
     def frontend(mode: str, **keys: object) -> Config:
         return {"name": mode, "port": PORT, "mode": mode, "forward": "kernel", "backend": "echo"} | keys
