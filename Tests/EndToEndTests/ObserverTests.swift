@@ -82,7 +82,10 @@ import Testing
         let asked = frames.request(number: 64 + 5)
         #expect(asked.count == 42 && asked.prefix(6).allSatisfy { $0 == 0xff } && asked[21] == 1)
         // As a host answers: operation 2, its own address, then who asked.
-        let answer = Self.me + Self.one + asked[12..<20] + [0, 2] + Self.one + asked[38..<42] + asked[22..<32]
+        let parts: [ArraySlice<UInt8>] = [
+            Self.me[...], Self.one[...], asked[12..<20], [0, 2], Self.one[...], asked[38..<42], asked[22..<32],
+        ]
+        let answer = Array(parts.joined())
         #expect(frames.read(answer[...]) == .answer(station: "02:77:00:00:00:0b", slot: 5))
         #expect(frames.read(asked[...]) == nil)
         #expect(frames.read(answer.dropLast()) == nil)

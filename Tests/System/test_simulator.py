@@ -4,7 +4,7 @@ import pytest
 
 from harness.network import run
 
-pytestmark = pytest.mark.busy
+pytestmark = pytest.mark.simulation
 
 
 @pytest.fixture
