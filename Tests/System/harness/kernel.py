@@ -126,7 +126,7 @@ class Forwarding:
             former.process.stop(signal.SIGTERM if fault == "restart" else signal.SIGKILL)
         else:
             send(pids, signal.SIGSTOP)
-        wait("another owner", lambda: any(vip["heldHere"] for node in others for vip in node.status()["vips"]))
+        wait("another owner", lambda: any(vip["heldHere"] for node in others for vip in node.status().get("vips", [])))
         if fault == "freeze":
             send(pids, signal.SIGCONT)
             wait(f"{former} to follow", lambda: former.status().get("role") == "follower")

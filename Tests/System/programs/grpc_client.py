@@ -30,6 +30,7 @@ class Caller:
         self.servers: Counter[str] = Counter()
         self.calls = self.wrong = 0
         self.whole: list[bool] = []
+        self.last_error = ""
 
     def every_kind(self) -> None:
         """Unary, both directions of streams, a deadline that passes."""
@@ -52,12 +53,15 @@ class Caller:
             numbers = []
         self.whole.append(numbers == list(range(NUMBERS)))
 
-    def call(self) -> bool:
+    def call(self, wait_for_ready: bool = False) -> bool:
         """False when it failed."""
         self.calls += 1
         try:
-            server, _, text = self.unary(b"hello", timeout=2).partition(b" ")
-        except grpc.RpcError:
+            server, _, text = self.unary(b"hello", timeout=2, wait_for_ready=wait_for_ready).partition(b" ")
+        except grpc.RpcError as error:
+            if error.details() != self.last_error:
+                print(f"call {self.calls} failed: {error.details()}", flush=True)
+            self.last_error = error.details()
             return False
         self.wrong += text != b"hello"
         self.servers[server.decode()] += 1
@@ -87,7 +91,8 @@ def main() -> None:
     answered = time.monotonic()
     outage = 0.0
     while True:
-        if caller.call():
+        # Only a pending call makes gRPC read a new connection. Calls that fail fast would let every handshake time out.
+        if caller.call(wait_for_ready=True):
             outage = max(outage, time.monotonic() - answered)
             answered = time.monotonic()
             if is_over.is_set():
