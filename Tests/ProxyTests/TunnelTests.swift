@@ -45,6 +45,24 @@ extension Wire {
         }
     }
 
+    /// Repeated, because the worker may also read the lease and the table one by one.
+    @Test(arguments: 0..<20) func aSessionSurvivesTheFirstSelectionOfItsServer(round: Int) throws {
+        let server = try TestServer { wire, _, _ in
+            while true { try wire.send(wire.readLine() + "\r\n") }
+        }
+        let plane = try plane([server.route])
+        let wire = try plane.connect()
+        try wire.send("before\r\n")
+        #expect(try wire.readLine() == "before")
+        var selected = server.route
+        selected.selection = .selected
+        plane.plane.renew(SessionLease(endMs: System.bootNanoseconds() / 1_000_000 + 600_000, number: 1))
+        plane.publish([selected])
+        #expect(eventually { plane.plane.acknowledgedLease == 1 })
+        try wire.send("after\r\n")
+        #expect(try wire.readLine() == "after")
+    }
+
     @Test("the server may speak first, and both sides in turn") func serverFirst() throws {
         let server = try TestServer { wire, _, _ in
             try wire.send("220 ready\r\n")

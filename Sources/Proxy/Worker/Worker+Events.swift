@@ -220,6 +220,7 @@ extension Worker {
         isDraining = mail.draining
         challenges = mail.challenges
         if begins { leaveSessions() }
+        installFirst(mail.sessionLease)
         for entry in mail.leaving { installLeaving(entry) }
         if let settings = mail.settings { install(settings) }
         if mail.refreshesLists { tables.rebuild(&frontends, buffers) }

@@ -30,6 +30,12 @@ extension Worker {
         return entry
     }
 
+    /// Starts a lease before the mail's tables are installed. A busy worker reads the first lease and the first selection
+    /// together, and would otherwise reset the sessions on the selected server.
+    mutating func installFirst(_ lease: SessionLease) {
+        if !hasSessionLease { setSessionLease(endMs: lease.endMs) }
+    }
+
     /// Installs the lease of a mail, after its tables.
     mutating func install(_ lease: SessionLease) {
         setSessionLease(endMs: lease.endMs)
