@@ -445,11 +445,11 @@ extension [FenceState.Effect] {
         // What is to go goes first, and nothing happens to the first one.
         #expect(stage.tell(.looked(present: [true, true, false], strays: [])).lines == [.remove(vip: 1)])
         var effects = stage.tell(.vanished(vip: 1))
-        #expect(effects.lines == [.put(vip: 2)] && !effects.contains(.forget(vip: 1)))
+        #expect(effects.lines == [.put(vip: 2)] && !effects.contains(.forget(vips: [1])))
         effects = stage.tell(.appeared(vip: 2))
         #expect(effects.reports == [.held(term: 1)])
         // Its place is free when nobody speaks of it any more.
-        #expect(stage.tell(.tick) == [.forget(vip: 1)])
+        #expect(stage.tell(.tick) == [.forget(vips: [1])])
         #expect(stage.drop().lines == [.remove(vip: 0), .remove(vip: 1)])
     }
 

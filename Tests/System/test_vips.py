@@ -82,18 +82,27 @@ def test_vips_move_to_a_node_that_just_started_without_any(cluster, tmp_path):
         arrives(cluster, SECOND, second, "eth0")
 
 
-def test_the_maximum_of_vips_with_routes_is_added_and_removed(cluster):
-    """Together they are larger than one log entry."""
+@pytest.mark.parametrize("has_machine_alone", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_the_maximum_of_vips_with_routes_is_added_and_removed(cluster, has_machine_alone):
+    """Together they are larger than one log entry. Beside other tests, the owner's lease may lapse for a moment."""
     owner = cluster.owner()
-    many = {VIP: "eth0"} | {f"10.80.3.{number}": "eth0" for number in range(1, 16)}
+    many = {VIP: "eth0"} | {f"10.80.3.{number}": "eth0" for number in range(1, 64)}
+
+    def held():
+        addresses = owner.run("ip", "-o", "-4", "address").out
+        return [vip for vip in many if f" {vip}/" in addresses]
+
     with cluster.no_request_fails():
         for node in cluster.nodes:
             node.reload(vip=section(many, routes=[{"to": "10.80.0.0/16"}])).expect()
-        for vip in many:
-            arrives(cluster, vip, owner, "eth0")
+        wait("all VIPs", lambda: held() == list(many))
+        arrives(cluster, "10.80.3.63", owner, "eth0")
         for node in cluster.nodes:
             node.reload().expect()
-        wait("one VIP", lambda: [vip for vip in many if where(cluster, vip)] == [VIP])
+        wait("one VIP", lambda: held() == [VIP])
+        wait("the gate to follow", lambda: "10.80.3." not in owner.run("nft", "list", "ruleset").out)
+    if has_machine_alone:
+        assert "vip-released" not in owner.process.output
 
 
 def test_the_last_vip_is_removed_and_a_first_one_added(cluster):

@@ -20,22 +20,28 @@ package struct ConflictWatch: ~Copyable {
     /// ARP), so its claims are ignored.
     package static let unused = ["192.0.2.254", "2001:db8::fffe"].compactMap { SocketAddress(address: $0, port: 0) }
 
-    private let vips: [FenceAddress]
-    private var listeners: [Int32] = []
+    private var vips: [FenceAddress] = []
+    /// A packet socket for each IP version (true for IPv6). They stay open when the VIPs change, because closing one blocks
+    /// for 10 ms or more.
+    private var listeners: [Bool: Int32] = [:]
     /// By VIP: the Ethernet address of another machine that claimed it since `takeClaim`.
-    private var claims: [[UInt8]?]
+    private var claims: [[UInt8]?] = []
     private var proxies: Set<[UInt8]> = []
 
     /// Without CAP_NET_RAW no conflict is detected. FencePreflight warns about that at startup.
-    init(_ vips: [FenceAddress]) {
+    init(_ vips: [FenceAddress]) { use(vips) }
+
+    deinit { for listener in listeners.values { System.close(listener) } }
+
+    /// Watches these VIPs from now on.
+    mutating func use(_ vips: [FenceAddress]) {
         self.vips = vips
         claims = Array(repeating: nil, count: vips.count)
-        for isIPv6 in [false, true] {
-            let own = vips.map(\.address).filter { $0.isIPv6 == isIPv6 }
-            guard !own.isEmpty else { continue }
-            let addresses = [own, Self.unused.filter { $0.isIPv6 == isIPv6 }].joined()
-            let listener = clinux_packet_listener(0, isIPv6 ? 0x86dd : 0x0806)
+        proxies = []
+        for isIPv6 in Set(vips.map(\.address.isIPv6)).union(listeners.keys) {
+            let listener = listeners.removeValue(forKey: isIPv6) ?? clinux_packet_listener(0, isIPv6 ? 0x86dd : 0x0806)
             guard listener >= 0 else { continue }
+            let addresses = (vips.map(\.address) + Self.unused).filter { $0.isIPv6 == isIPv6 }
             let program =
                 addresses.flatMap { PacketFilter.match($0.words, at: isIPv6 ? 48 : 14) } + [PacketFilter.refuse]
             guard clinux_attach_filter(listener, program, UInt16(clamping: program.count)) == 0 else {
@@ -43,15 +49,13 @@ package struct ConflictWatch: ~Copyable {
                 continue
             }
             try? System.setOption(listener, SOL_SOCKET, SO_RCVBUF, Self.bufferBytes)
-            listeners.append(listener)
+            listeners[isIPv6] = listener
         }
     }
 
-    deinit { for listener in listeners { System.close(listener) } }
-
     /// The Ethernet address of another machine that claimed this VIP on its interface since the last call.
     mutating func takeClaim(_ vip: Int) -> [UInt8]? {
-        for listener in listeners { hear(listener) }
+        for listener in listeners.values { hear(listener) }
         defer { claims[vip] = nil }
         return claims[vip].flatMap { proxies.contains($0) ? nil : $0 }
     }

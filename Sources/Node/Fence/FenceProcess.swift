@@ -261,7 +261,7 @@ package struct FenceProcess: ~Copyable {
             case .announce(let vip, let isSettled): announce(vip, isSettled)
             case .report(let answer): report(answer)
             case .endLocalClients(let vip, let hasLeft): localClients.look(settings.vips[vip].address, hasLeft: hasLeft)
-            case .forget(let vip): forget(vip)
+            case .forget(let vips): forget(vips)
             case .release: tellPeers()
             case .exit: exiting = true
             }
@@ -434,20 +434,22 @@ package struct FenceProcess: ~Copyable {
         inquire(awaited)
     }
 
-    private mutating func forget(_ vip: Int) {
-        let former = settings.vips.remove(at: vip)
-        clearRoutes(of: former)
-        let left = { (slots: [Int]) in slots.filter { $0 != vip }.map { $0 > vip ? $0 - 1 : $0 } }
-        newVIPs = left(newVIPs)
-        if let impossible = taken?.impossible { taken?.impossible = left(impossible) }
+    /// - Parameter vips: in descending order.
+    private mutating func forget(_ vips: [Int]) {
+        for vip in vips {
+            clearRoutes(of: settings.vips.remove(at: vip))
+            let left = { (slots: [Int]) in slots.filter { $0 != vip }.map { $0 > vip ? $0 - 1 : $0 } }
+            newVIPs = left(newVIPs)
+            if let impossible = taken?.impossible { taken?.impossible = left(impossible) }
+        }
         adoptVIPs()
     }
 
     /// Resets all state that is indexed by VIP.
     private mutating func adoptVIPs() {
-        indices = settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
+        indices = Gate.indices(of: settings)
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
-        conflicts = ConflictWatch(settings.vips)
+        conflicts.use(settings.vips)
         gate.use(settings.vips)
         step(.gate(.outdated))
     }

@@ -119,8 +119,8 @@ extension FenceState {
         case report(FenceAnswer)
         /// Close local programs' connections to a VIP, which broke because the VIP left or arrived.
         case endLocalClients(vip: Int, hasLeft: Bool)
-        /// The VIP's slot is removed, and the indices of later VIPs decrease by one.
-        case forget(vip: Int)
+        /// These slots are removed, the last one first. Each removal decreases the indices of later VIPs by one.
+        case forget(vips: [Int])
         /// Tell the peers that the lease is released.
         case release
         case exit

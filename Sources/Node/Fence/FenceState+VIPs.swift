@@ -41,12 +41,14 @@ extension FenceState {
     /// that FenceProcess renumbers its VIPs before it handles another event.
     mutating func forget() {
         guard isLastWord, inFlight.isEmpty, !looking else { return }
-        for vip in slots.indices.reversed()
-        where !slots[vip].isNamed && !slots[vip].present && !strays.contains(where: { $0.vip == vip }) {
+        let gone = slots.indices.reversed().filter { vip in
+            !slots[vip].isNamed && !slots[vip].present && !strays.contains { $0.vip == vip }
+        }
+        for vip in gone {
             slots.remove(at: vip)
             for index in strays.indices where strays[index].vip > vip { strays[index].vip -= 1 }
-            effects.append(.forget(vip: vip))
         }
+        if !gone.isEmpty { effects.append(.forget(vips: gone)) }
     }
 
     /// Records an obstacle as a failure that persists while the node is idle. Otherwise the node would be elected again

@@ -115,8 +115,15 @@ struct Gate: ~Copyable {
         }
     }
 
-    private static func indices(of settings: FenceSettings) -> [UInt32] {
-        settings.vips.map { Subprocess.interface($0.interface).map { UInt32($0.index) } ?? 0 }
+    /// The index of each VIP's interface, or 0 if it is missing.
+    static func indices(of settings: FenceSettings) -> [UInt32] {
+        let found = byInterface(settings) { Subprocess.interface($0).map { UInt32($0.index) } ?? 0 }
+        return settings.vips.map { found[$0.interface] ?? 0 }
+    }
+
+    /// Many VIPs may share an interface, and the fence has no time to ask the kernel for each.
+    private static func byInterface<Value>(_ settings: FenceSettings, _ ask: (String) -> Value) -> [String: Value] {
+        Dictionary(uniqueKeysWithValues: Set(settings.vips.map(\.interface)).map { ($0, ask($0)) })
     }
 
     // MARK: commands
@@ -194,12 +201,12 @@ struct Gate: ~Copyable {
         indices = Self.indices(of: settings)
         elements?.use(settings.vips)
         let entries = (try? addresses.look()) ?? []
-        let interfaces = Set(settings.vips.map(\.interface)).sorted()
+        let files = Self.byInterface(settings) { Disk.names(in: "/sys/class/net/\($0)") ?? [] }
         for slot in table.guarded.indices {
             table.guarded[slot].linkLocal =
                 entries.first { $0.interfaceIndex == indices[slot] && $0.address.isLinkLocal }?.address
-            let about = Disk.names(in: "/sys/class/net/\(table.guarded[slot].vip.interface)") ?? []
-            table.guarded[slot].below = interfaces.filter { about.contains("lower_\($0)") }
+            let about = files[table.guarded[slot].vip.interface] ?? []
+            table.guarded[slot].below = files.keys.sorted().filter { about.contains("lower_\($0)") }
         }
     }
 
