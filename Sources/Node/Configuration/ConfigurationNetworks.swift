@@ -7,7 +7,10 @@ extension ConfigurationReader {
     mutating func networks(_ setting: Setting, _ what: String) -> [Network]? {
         guard let elements = setting.elements(what, &report) else { return nil }
         if elements.count > Bound.networks {
-            report.add(setting, "\(elements.count) networks; at most \(Bound.networks)")
+            report.add(
+                setting,
+                "\(elements.count) networks; at most \(Bound.networks): combine them into larger networks "
+                    + "(a rule can read a longer list with fromFile)")
         }
         return elements.compactMap { network($0) }
     }

@@ -156,7 +156,11 @@ extension ConfigurationReader {
         var elements = [setting]
         if case .array = setting.value.content {
             elements = setting.elements("a VIP or a list of VIPs", &report) ?? []
-            if elements.count > Bound.vips { report.add(setting, "\(elements.count) VIPs; at most \(Bound.vips)") }
+            if elements.count > Bound.vips {
+                report.add(
+                    setting,
+                    "\(elements.count) VIPs; at most \(Bound.vips): let sites share a VIP, or run a second cluster")
+            }
         }
         var fencing: Configuration.Fencing?
         for element in elements.prefix(Bound.vips) {
@@ -212,6 +216,11 @@ extension ConfigurationReader {
             }
             prefix = number
         }
+        if address.isIPv6, address.high == 0, address.low >> 32 == 0xffff {
+            let plain = SocketAddress(high: address.low << 32, low: 0, port: 0, isIPv6: false)
+            report.add(setting, "\"\(text)\" is an IPv4-mapped address; write \"\(plain.host)/32\"")
+            return nil
+        }
         if let kind = address.unusableKind ?? (address.isLoopback ? "a loopback" : nil) {
             report.add(setting, "\"\(text)\" is \(kind) address; the VIP must be one that clients can reach")
             return nil
@@ -244,7 +253,8 @@ extension ConfigurationReader {
         let example = "a list of routes: routes: [{ to: \"default\", via: \"10.0.0.1\" }]"
         guard let elements = setting.elements(example, &report) else { return [] }
         if elements.count > Bound.vipRoutes {
-            report.add(setting, "\(elements.count) routes; at most \(Bound.vipRoutes)")
+            report.add(
+                setting, "\(elements.count) routes; at most \(Bound.vipRoutes): combine them into larger networks")
             return []
         }
         return elements.compactMap { vipRoute($0, of: vip) }

@@ -16,8 +16,8 @@ package struct VIPProposalFact: Fact {
     }
 
     package var problems: [Problem] {
-        let what = changes.isEmpty ? "in a different order" : changes.joined(separator: ", ")
-        let kept = agreed.isEmpty ? "without a VIP" : "with \(agreed.listed)"
+        let what = changes.isEmpty ? "in a different order" : changes.listed(atMost: 4)
+        let kept = agreed.isEmpty ? "without a VIP" : "with \(agreed.listed(atMost: 4))"
         let way =
             awaited.isEmpty
             ? "until the change is committed, which needs working disks on a majority of the nodes"
