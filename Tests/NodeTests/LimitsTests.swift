@@ -32,6 +32,7 @@ import Testing
     private static let sizes: [String: Int] = [
         "size of the file": JSON5.Limit.bytes, "VIPs and their routes, as JSON": Limits.documentBytesMax,
         "text in the rules of a frontend": RequestRule.textsBytesMax, "one text in a rule": RequestRule.textBytesMax,
+        "a path in a route or rule": Configuration.Route.pathBytesMax,
         "response headers that the rules of a frontend add": RequestRule.responseBytesMax,
         "size of the files sent with `triad apply`": History.bytesMax,
         "one shared certificate, with chain and key": Limits.documentBytesMax,

@@ -39,10 +39,12 @@ extension Configuration {
             return isName && !name.isEmpty && name.utf8.count <= 253 && !name.hasPrefix(".") && !name.hasSuffix(".")
         }
 
+        static let pathBytesMax = 1_024
+
         /// Whether the text is a valid path prefix (RFC 3986, 3.3).
         package static func isPath(_ text: String) -> Bool {
             let isPath = text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !"?#\"<>\\^`{|}".utf8.contains($0) }
-            return text.hasPrefix("/") && isPath && text.utf8.count <= 1_024
+            return text.hasPrefix("/") && isPath && text.utf8.count <= pathBytesMax
         }
 
         private func coversHost(_ other: String?) -> Bool {
@@ -187,7 +189,7 @@ extension ConfigurationReader {
             report.add(
                 setting,
                 "\(setting.shown) isn't a path prefix: it must start with \"/\", be URL-encoded, "
-                    + "have no query and be at most 1024 bytes long")
+                    + "have no query and be at most \(Configuration.Route.pathBytesMax) bytes long")
             return nil
         }
         // Route paths have no wildcards, and real paths don't end a segment with `*`.

@@ -41,7 +41,7 @@ package struct ConflictWatch: ~Copyable {
         for isIPv6 in Set(vips.map(\.address.isIPv6)).union(listeners.keys) {
             let listener = listeners.removeValue(forKey: isIPv6) ?? clinux_packet_listener(0, isIPv6 ? 0x86dd : 0x0806)
             guard listener >= 0 else { continue }
-            let addresses = (vips.map(\.address) + Self.unused).filter { $0.isIPv6 == isIPv6 }
+            let addresses = [vips.map(\.address), Self.unused].joined().filter { $0.isIPv6 == isIPv6 }
             let program =
                 addresses.flatMap { PacketFilter.match($0.words, at: isIPv6 ? 48 : 14) } + [PacketFilter.refuse]
             guard clinux_attach_filter(listener, program, UInt16(clamping: program.count)) == 0 else {
