@@ -87,19 +87,14 @@ def test_the_maximum_of_vips_with_routes_is_added_and_removed(cluster, has_machi
     """Together they are larger than one log entry. Beside other tests, the owner's lease may lapse for a moment."""
     owner = cluster.owner()
     many = {VIP: "eth0"} | {f"10.80.3.{number}": "eth0" for number in range(1, 64)}
-
-    def held():
-        addresses = owner.run("ip", "-o", "-4", "address").out
-        return [vip for vip in many if f" {vip}/" in addresses]
-
     with cluster.no_request_fails():
         for node in cluster.nodes:
             node.reload(vip=section(many, routes=[{"to": "10.80.0.0/16"}])).expect()
-        wait("all VIPs", lambda: held() == list(many))
-        arrives(cluster, "10.80.3.63", owner, "eth0")
+        for vip in many:
+            arrives(cluster, vip, owner, "eth0")
         for node in cluster.nodes:
             node.reload().expect()
-        wait("one VIP", lambda: held() == [VIP])
+        wait("one VIP", lambda: [vip for vip in many if where(cluster, vip)] == [VIP])
         wait("the gate to follow", lambda: "10.80.3." not in owner.run("nft", "list", "ruleset").out)
     if has_machine_alone:
         assert "vip-released" not in owner.process.output
