@@ -94,6 +94,7 @@ struct LogFormat {
             put(record.version)
             put("\",\"status\":")
             if record.status > 0 { put(Int(record.status)) } else { put("null") }
+            if record.isWrongPassword { put(",\"wrongPassword\":true") }
         }
         if record.cipher != 0 {
             put(record.isTLS12 ? ",\"tls\":{\"version\":\"TLSv1.2\"" : ",\"tls\":{\"version\":\"TLSv1.3\"")

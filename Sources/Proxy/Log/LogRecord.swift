@@ -85,6 +85,8 @@ struct LogRecord: BitwiseCopyable {
     var isVersion2 = false
     /// The target was truncated, or its query was omitted.
     var isCut = false
+    /// A rule with `users` refused the request's password. A request without a password doesn't count.
+    var isWrongPassword = false
 
     init(startMs: UInt64, client: SocketAddress, frontend: Int32, backend: Int32, isConnection: Bool = false) {
         self.startMs = startMs
