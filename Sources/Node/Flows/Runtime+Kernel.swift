@@ -53,7 +53,7 @@ extension Runtime {
         var plan = ForwardingPlan(
             configuration, vips: configuration.fenceAddresses(on: me), servers: servers, table: table)
         plan.selection = selections.lease.number
-        guard plan != kernel.plan else { return }
+        // An equal plan is passed on too: after a reload, only its address lists follow their files.
         kernel.plan = plan
         kernel.forwarder?.use(plan)
         tellFitness(now: now)

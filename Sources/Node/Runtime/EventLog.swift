@@ -41,7 +41,7 @@ struct EventLog {
     mutating func adopt(_ fresh: Configuration.LogSection) {
         let isOther = fresh.receiver != settings.receiver || fresh.syslog != settings.syslog
         settings = fresh
-        if isOther { openSyslog() }
+        if isOther || syslog == nil { openSyslog() }
     }
 
     private mutating func openSyslog() {

@@ -166,7 +166,7 @@ extension Runtime {
         takeMembers(now: now)
         followVIPs(now: now)
         feed(.wanted(fresh.wantedNodes), now: now)
-        if before.leadership.gateway != after.leadership.gateway { openGateway(now: now) }
+        if gateway == nil || before.leadership.gateway != after.leadership.gateway { openGateway(now: now) }
         tryEchoes()
         watchNames()
         log.adopt(after.log)

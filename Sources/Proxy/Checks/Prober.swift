@@ -98,12 +98,15 @@ public struct Prober: ~Copyable {
         // New targets start soon, but not in one burst: at most 4,000 a second, or they would starve the workers.
         let stepNs: UInt64 = max(250_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
         var fresh: UInt64 = 0
+        var changed: [String] = []
         for target in wanted where index[target.id] == nil {
             index[target.id] = kept.count
             if let old = indexByID[target.id], targets[old].target.address == target.address {
                 var same = targets[old]
-                same.target = target
                 same.check.pacing = target.settings.pacing
+                // A changed check mustn't wait for a long interval to end.
+                if same.target != target, same.check.deadlineNs > now + 1_000_000_000 { changed.append(target.id) }
+                same.target = target
                 if let slot = same.slot { probes[slot].target = kept.count }
                 targets[old].slot = nil
                 kept.append(same)
@@ -129,6 +132,7 @@ public struct Prober: ~Copyable {
             tallies[Self.backend(of: target.target.id), default: ContentTally()].replace(nil, with: target.content)
         }
         for index in targets.indices { schedule(index) }
+        for (number, id) in changed.enumerated() { recheck(id, now: now + (fresh + UInt64(number)) * stepNs) }
     }
 
     /// Probes a suspected server at once. Unknown IDs are ignored.
