@@ -113,6 +113,8 @@ public enum BackendMetric: Int, CaseIterable, Sendable {
     case queueTimeouts
     /// Requests refused because the queue was full.
     case queueFull
+    /// Requests (TCP: connections) that found no server, including those that the queue refused.
+    case unserved
 }
 
 /// A server's metrics, kept per server slot. They cover only this node's connections.

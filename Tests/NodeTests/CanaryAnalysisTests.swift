@@ -72,6 +72,19 @@ import Testing
         #expect(result(busy, Counts(requests: 500, configured: 500), seconds: 10)?.name == "skipped")
     }
 
+    @Test(arguments: [(0, 500, "failed"), (600, 500, "failed"), (600, 320, "passed"), (100, 55, "passed")])
+    func denialsOfALoginServiceCount(usual: Int, denied: Int, expected: String) throws {
+        func sent(_ counts: Counts) throws -> Counts {
+            var writer = ByteWriter()
+            TrafficStats(ports: [Self.http: counts]).write(to: &writer)
+            var reader = ByteReader(writer.bytes)
+            return try #require(TrafficStats(from: &reader).ports[Self.http])
+        }
+        let baseline = try sent(Counts(requests: 1_000, configured: usual, logins: 1_000, deniedLogins: usual))
+        let canary = try sent(Counts(requests: 500, configured: denied, logins: 500, deniedLogins: denied))
+        #expect(result(baseline, canary, seconds: 60)?.name == expected)
+    }
+
     @Test func redirectsAndHandshakesCountUnlessTheOperatorAcceptedThem() {
         let baseline = Counts(requests: 1_000, handshakes: 100)
         for canary in [

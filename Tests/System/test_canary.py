@@ -110,7 +110,6 @@ def test_a_wrong_change_fails_and_harms_few_clients(cluster, site):
     with site.crowd() as outcomes:
         for sections, reason in [
             (servers(FAILS_POST) | {"frontends": [HTTP | {"name": "www"}, DB]}, "status 500 or above"),
-            (servers(9090), "status 500 or above"),
             (servers(SLOW, timeouts={"server": "10ms"}), "status 500 or above"),
             (servers(NOT_FOUND), "status 400 to 499"),
         ]:

@@ -33,6 +33,8 @@ struct CanaryAnalysis {
     /// Whether redirects and failed TLS handshakes count. The counters don't tell which of these the configuration asks
     /// for.
     var judgesRefusals = true
+    /// Whether the denials of login services count. They don't if more requests need a login on purpose.
+    var judgesLogins = true
 
     /// Why a canary couldn't tell anything about this traffic; nil: it could.
     static func obstacle(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
@@ -79,7 +81,7 @@ struct CanaryAnalysis {
 
     private typealias Count = KeyPath<TrafficStats.Counts, Int>
 
-    /// Describes the cases if their share has at least doubled.
+    /// Describes the cases if their share has at least doubled, or has grown to all requests.
     private static func increase(
         of cases: Count, among all: Count, _ text: String, from usual: TrafficStats.Counts, to seen: TrafficStats.Counts
     ) -> String? {
@@ -87,7 +89,9 @@ struct CanaryAnalysis {
         let share = Double(usual[keyPath: cases]) / Double(usual[keyPath: all])
         let expected = share * Double(seen[keyPath: all])
         // Beyond chance: equal rates reach this bound in less than one canary of a hundred.
-        let bound = max(expected, Limit.regressionsMin, 2.5 + 4 * expected.squareRoot())
+        let chance = max(Limit.regressionsMin, 2.5 + 4 * expected.squareRoot())
+        // A share above a half can't double. It is a regression then if no request is spared.
+        let bound = seen[keyPath: cases] >= seen[keyPath: all] ? chance : max(expected, chance)
         guard Double(seen[keyPath: cases]) - expected >= bound else { return nil }
         return
             "\(seen[keyPath: cases]) of \(seen[keyPath: all]) \(text), against \(StatusText.share(share)) without the change"
@@ -104,6 +108,7 @@ struct CanaryAnalysis {
             ("requests got status 500 or above", \.failed, \.requests),
             ("requests got status 400 to 499", \.refused, \.requests),
         ]
+        if judgesLogins { metrics.append(("requests were denied by a login service", \.deniedLogins, \.logins)) }
         if judgesRefusals {
             metrics.append(("requests got status 300 to 399", \.redirected, \.requests))
             metrics.append(("TLS handshakes failed", \.failedHandshakes, \.handshakes))

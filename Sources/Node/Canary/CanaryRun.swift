@@ -61,6 +61,7 @@ struct CanaryRun: ChangeProcedure {
     private let session: CanarySession
     private let chosenNode: String?
     private let judgesRefusals: Bool
+    private let judgesLogins: Bool
     private var startedAt: Instant?
     private var owner: Side?
     private var canary: Side?
@@ -73,9 +74,12 @@ struct CanaryRun: ChangeProcedure {
 
     /// - Parameters:
     ///   - node: the canary node; nil: any.
-    ///   - judgesRefusals: false if the operator has accepted that some clients will be refused or redirected.
-    init(_ session: CanarySession, on node: String? = nil, judgesRefusals: Bool = true) {
-        (self.session, chosenNode, self.judgesRefusals) = (session, node, judgesRefusals)
+    ///   - plan: the operator has accepted its effects, so they are no regressions.
+    init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil) {
+        (self.session, chosenNode) = (session, node)
+        let accepted = plan?.changes.filter(\.isDisruptive).map(\.kind) ?? []
+        judgesRefusals = accepted.isEmpty
+        judgesLogins = !accepted.contains(.loginRequired)
     }
 
     static func reasonToSkip(_ revision: Revision, _ plan: Plan?) -> String? {
@@ -139,7 +143,7 @@ struct CanaryRun: ChangeProcedure {
         guard let divertedAt else { return nil }
         let analysis = CanaryAnalysis(
             baseline: owner.stats, canary: canary.latest.begun(after: canary.first ?? canary.latest),
-            judgesRefusals: judgesRefusals)
+            judgesRefusals: judgesRefusals, judgesLogins: judgesLogins)
         if view.breaks(.noDataPasses), elapsed > Timeout.response { return .passed(node: canary.node, requests: 0) }
         return analysis.result(on: canary.node, after: divertedAt.duration(to: now))
     }

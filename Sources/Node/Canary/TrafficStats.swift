@@ -34,6 +34,9 @@ struct TrafficStats: Sendable, Equatable {
         /// Connections to servers that the node may have to open before its latency is normal.
         var coldConnections = 0
         var latency = LatencyMetrics()
+        /// The decisions of login services, and the denials among them. Both are 0 from older versions.
+        var logins = 0
+        var deniedLogins = 0
 
         var unanswered: Int { abandoned +| waiting }
         var received: Int { requests +| unanswered }
@@ -103,6 +106,9 @@ extension TrafficStats.Counts {
         [\.requests, \.configured, \.refused, \.failed, \.handshakes, \.failedHandshakes, \.abandoned, \.redirected]
     }
 
+    /// Sent after all ports, where older versions ignore them.
+    fileprivate static var loginCounters: [WritableKeyPath<Self, Int>] { [\.logins, \.deniedLogins] }
+
     /// The counters and the gauges, in the order in which they are sent.
     fileprivate static var wireFields: [WritableKeyPath<Self, Int>] { counters + [\.coldConnections, \.waiting] }
 
@@ -114,13 +120,14 @@ extension TrafficStats.Counts {
         refused = max(0, counted[.responses4] -| counted[.ruleResponses4])
         failed = max(0, counted[.responses5] -| counted[.ruleResponses5])
         (abandoned, waiting) = (counted[.abandoned], max(0, counted[.waiting]))
+        (logins, deniedLogins) = (sum(.loginsAllowed, .loginsDenied), counted[.loginsDenied])
         failedHandshakes = max(0, counted[.failedTLS] -| sum(.failedTLSLeft, .failedTLSForeign))
         handshakes = failedHandshakes +| sum(.newTLS12, .resumedTLS12, .newTLS13, .resumedTLS13)
     }
 
     fileprivate func since(_ before: Self) -> Self {
         var grown = self
-        for counter in Self.counters {
+        for counter in [Self.counters, Self.loginCounters].joined() {
             grown[keyPath: counter] = max(0, self[keyPath: counter] -| before[keyPath: counter])
         }
         grown.latency.counts = zip(latency.counts, before.latency.counts).map { $0 -| $1 }
@@ -131,6 +138,7 @@ extension TrafficStats.Counts {
 // MARK: - Between nodes
 
 extension TrafficStats {
+    /// Must be the last part of a message.
     func write(to writer: inout ByteWriter) {
         writer.varint(ports.count)
         for (port, counts) in ports {
@@ -140,9 +148,13 @@ extension TrafficStats {
             for counter in Counts.wireFields { writer.varint(counts[keyPath: counter]) }
             for count in counts.latency.counts { writer.varint(count) }
         }
+        for (_, counts) in ports {
+            for counter in Counts.loginCounters { writer.varint(counts[keyPath: counter]) }
+        }
     }
 
     init(from reader: inout ByteReader) {
+        var order: [Port] = []
         for _ in 0..<reader.count(limit: ProxyLimits.frontendsMax) {
             let port = Port(
                 address: reader.string(limit: 64), number: UInt16(clamping: reader.count(limit: 65_535)),
@@ -153,6 +165,11 @@ extension TrafficStats {
             }
             counts.latency.counts = counts.latency.counts.map { _ in reader.varint() }
             ports[port] = counts
+            order.append(port)
+        }
+        guard reader.remaining > 0 else { return }
+        for port in order {
+            for counter in Counts.loginCounters { ports[port]?[keyPath: counter] = reader.count(limit: 1 << 62) }
         }
     }
 }

@@ -7,10 +7,13 @@ import NodeConfiguration
 import Proxy
 
 extension Changes {
-    /// - Parameter fresh: the configuration that this node would use.
-    /// - Returns: what would stop working, and which servers don't work yet; empty: none.
-    func check(_ fresh: Configuration) -> (objection: String, note: String) {
-        let known = checking { [self] () -> ServerPreview? in
+    /// Sets the findings' `note` and `leadership`.
+    /// - Parameters:
+    ///   - fresh: the configuration that this node would use.
+    ///   - files: the files that come with it.
+    /// - Returns: what would stop working; empty: nothing.
+    func check(_ fresh: Configuration, with files: FileChanges, into findings: inout Examination) -> String {
+        let known = checking { [self] () -> (ServerPreview, Examination.Leadership)? in
             let names = fresh.names.subtracting(snapshot.configuration.names)
             let snapshot = resolve(names)
             guard let table = snapshot.table else { return nil }
@@ -20,15 +23,18 @@ extension Changes {
             for name in names where snapshot.answers[name]?.latest.isEmpty ?? true {
                 preview.take(unresolved: name, snapshot.answers[name]?.problem ?? "no response", in: fresh)
             }
-            preview.take(views(of: preview.candidates))
-            return preview
+            let trial = LeadershipTrial(from: snapshot.configuration, to: fresh, with: files, on: snapshot.node)
+            let views = views(of: preview.candidates + preview.portChecks, and: trial.checks)
+            preview.take(views)
+            return (preview, trial.result(views, today: snapshot.checks ?? [:]))
         }
-        guard let preview = known ?? nil else { return ("", "") }
-        let waiting = preview.waiting
-        return (
-            preview.losses.prefix(5).joined(separator: "; "),
-            waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
-        )
+        guard let (preview, leadership) = known ?? nil else { return "" }
+        let (waiting, closed) = (preview.waiting, preview.closedPorts)
+        findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
+        findings.leadership = leadership
+        findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
+        if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
+        return (preview.losses + closed.filter(\.isServed).map(\.text)).prefix(5).joined(separator: "; ")
     }
 }
 
@@ -45,6 +51,8 @@ struct ServerPreview {
     /// The new configuration's backends that serve clients today, possibly under another name.
     private let served: Set<String>
     private let targets: [String: ProbeTarget]
+    /// The servers at new addresses whose health check doesn't connect to their own port, and a check that does.
+    private let portTargets: [String: ProbeTarget]
     private let label: String
     private var views: Prober.Views = [:]
 
@@ -56,6 +64,14 @@ struct ServerPreview {
         targets = Dictionary(
             after.probeTargets(configuration: new).filter { known[$0.id] != $0 }.map { ($0.id, $0) }
         ) { first, _ in first }
+        let datagrams = Set(new.frontends.filter(\.isUDP).flatMap(\.connectionBackends))
+        var portTargets: [String: ProbeTarget] = [:]
+        for server in after.backends.enumerated().filter({ !datagrams.contains($0.offset) }).flatMap(\.element)
+        where known[server.name]?.address != server.address && !server.isSpare {
+            portTargets[server.name] = targets[server.name]?.portCheck(
+                id: "port of \(label) \(server.id.backend) \(server.id.server)")
+        }
+        self.portTargets = portTargets
         open = Set(
             zip(new.backends, after.backends).filter { $0.discovery != nil || $1.count < $0.servers.count }
                 .map(\.0.name))
@@ -71,10 +87,17 @@ struct ServerPreview {
     /// The servers to check, under ids that no server in use has. On a large site only the first servers of each
     /// backend are included, so that the regular checks aren't delayed.
     var candidates: [ProbeTarget] {
+        first(of: targets)
+            .map { ProbeTarget(id: name(of: $0.id), address: $0.address, settings: $0.settings, names: $0.names) }
+    }
+
+    /// One connection to each new server's own port, unless its health check makes one.
+    var portChecks: [ProbeTarget] { first(of: portTargets) }
+
+    private func first(of targets: [String: ProbeTarget]) -> [ProbeTarget] {
         after.backends.flatMap { $0.enumerated().filter { targets[$0.element.name] != nil } }
             .sorted { ($0.offset, $0.element.id) < ($1.offset, $1.element.id) }.prefix(Self.candidatesMax)
             .compactMap { targets[$0.element.name] }
-            .map { ProbeTarget(id: name(of: $0.id), address: $0.address, settings: $0.settings, names: $0.names) }
     }
 
     private func name(of id: String) -> String { "\(label) server \(id.replacing("/", with: " "))" }
@@ -133,6 +156,17 @@ struct ServerPreview {
         return losses
     }
 
+    /// The new servers that pass their health check, and would get requests that they can't accept.
+    var closedPorts: [(text: String, isServed: Bool)] {
+        after.backends.joined().compactMap { server in
+            guard let port = portTargets[server.name].flatMap({ views[$0.id] }), port.verdict == .down,
+                view(of: server)?.verdict == .up, server.admin == .ready, server.weight > 0
+            else { return nil }
+            let text = "\(server.name) (\(server.address)) counts as up, but accepts no connection: \(port.reason)"
+            return (text, served.contains(server.id.backend))
+        }
+    }
+
     /// The servers that fail their check but that no client depends on yet.
     var waiting: [String] {
         after.backends.joined().filter { view(of: $0)?.verdict == .down && !isUp($0.id) }
@@ -146,6 +180,16 @@ struct ServerPreview {
     }
 
     private func reason(_ server: ActiveServer) -> String { view(of: server)?.reason ?? "" }
+}
+
+extension ProbeTarget {
+    /// A check that connects once to the server's own port; nil if the health check connects to it.
+    fileprivate func portCheck(id: String) -> ProbeTarget? {
+        if connectsToOwnPort { return nil }
+        let once = ProbeSettings(
+            interval: .seconds(3_600), timeout: .seconds(3), rise: 1, fall: 1, greeting: settings.greeting)
+        return ProbeTarget(id: id, address: address, settings: once)
+    }
 }
 
 extension ActiveServer {

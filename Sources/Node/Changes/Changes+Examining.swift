@@ -34,7 +34,7 @@ extension Changes {
             }
             (findings.changedFiles, findings.warnings) = (changes.paths, plan.warnings)
             // The node must have room for the files that it replaces.
-            _ = try file.history.keep(changes)
+            findings.replacedFiles = try file.history.keep(changes).first ?? ""
             try plan.net.rehearse(in: file.folder)
             try plan.net.preview(text, of: file) { result in
                 switch result {
@@ -130,15 +130,11 @@ extension Changes {
         }
 
         // A witness may reach neither the servers nor the VIPs' network.
-        if proposal.isAtOnce || after.witness != nil { return }
-        let servers = check(after)
-        findings.note = servers.note
-        guard
-            let problem = servers.objection.isEmpty
-                ? used.conflict(ofVIPsIn: fresh, on: snapshot.node) : servers.objection
-        else { return }
-        throw ChangeProblem(
-            description: "\(problem). If that is intended, use --at-once, which also skips the plan and the canary")
+        if after.witness != nil { return findings.leadership = .ineligible }
+        if proposal.isAtOnce { return }
+        let losses = check(after, with: files, into: &findings)
+        guard let problem = losses.isEmpty ? used.conflict(ofVIPsIn: fresh, on: snapshot.node) : losses else { return }
+        throw ChangeProblem(description: "\(problem). \(Examination.override)")
     }
 }
 

@@ -51,7 +51,7 @@ final class Changes: Sendable {
         /// Wants `reply(to:response:)`.
         case peerRequest(UInt64, PeerRequest)
         case reload
-        /// `candidates` or `candidateNames` has changed.
+        /// `candidates`, `candidateChecks` or `candidateNames` has changed.
         case check
         case log(String, isError: Bool)
     }
@@ -70,6 +70,7 @@ final class Changes: Sendable {
         var readBefore: Int?
         var isChecking = false
         var candidates: [ProbeTarget] = []
+        var machineChecks = MachineChecks()
         var names: Set<HostName> = []
         var askedAt: Int?
         var follower = FollowerState()
@@ -174,6 +175,9 @@ final class Changes: Sendable {
     /// Servers that are checked although no frontend uses them yet.
     var candidates: [ProbeTarget] { state.withLock { $0.candidates } }
 
+    /// Leadership checks that run although the configuration doesn't have them yet.
+    var candidateChecks: MachineChecks { state.withLock { $0.machineChecks } }
+
     /// Host names that are resolved although no server uses them yet.
     var candidateNames: Set<HostName> { state.withLock { $0.names } }
 
@@ -270,7 +274,7 @@ final class Changes: Sendable {
         guard hasTurn != nil else { return nil }
         post(.check)
         defer {
-            change { ($0.isChecking, $0.candidates, $0.names) = (false, [], []) }
+            change { ($0.isChecking, $0.candidates, $0.names, $0.machineChecks) = (false, [], [], MachineChecks()) }
             post(.check)
         }
         return body()
@@ -288,13 +292,13 @@ final class Changes: Sendable {
         return resolved ?? snapshot
     }
 
-    /// The results of this node's checks of these servers, within `checking`. A check that takes too long has no
-    /// result.
-    func views(of targets: [ProbeTarget]) -> Prober.Views {
-        if targets.isEmpty { return [:] }
-        state.withLock { $0.candidates = targets }
+    /// The results of this node's checks of these servers and of its machine, within `checking`. A check that takes
+    /// too long has no result.
+    func views(of targets: [ProbeTarget], and machine: MachineChecks) -> Prober.Views {
+        let ids = targets.map(\.id) + machine.ids
+        if ids.isEmpty { return [:] }
+        state.withLock { ($0.candidates, $0.machineChecks) = (targets, machine) }
         post(.check)
-        let ids = targets.map(\.id)
         let known: Prober.Views? = wait(Limit.checkMs) {
             guard let checks = snapshot.checks, ids.allSatisfy({ checks[$0].map { $0.verdict != .unknown } ?? false })
             else { return nil }

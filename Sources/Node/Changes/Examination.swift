@@ -37,6 +37,18 @@ struct Proposal: Sendable, Equatable {
 
 /// One node's findings about a proposal.
 struct Examination: Sendable, Equatable {
+    /// How the node fares with the proposed leadership checks.
+    enum Leadership: Sendable, Equatable {
+        /// It passes them, or hasn't tried them.
+        case eligible
+        /// It is a witness, or fails a check today and would go on failing.
+        case ineligible
+        /// It passes today's checks, and would fail for this reason.
+        case fails(String)
+    }
+
+    static let override = "If that is intended, use --at-once, which also skips the plan and the canary"
+
     /// Why the node can't use the configuration; empty: it can.
     var objection = ""
     /// Servers that don't work yet, and why.
@@ -56,8 +68,23 @@ struct Examination: Sendable, Equatable {
     var changedFiles: [String] = []
     /// Remarks that don't stop the change, such as a file that a rollback won't restore.
     var warnings: [String] = []
+    var leadership = Leadership.eligible
+    /// The hash of the files that the change would replace on the node; empty if there are none, or from an older version.
+    var replacedFiles = ""
 
     init() {}
+
+    /// Why no node would pass the proposed leadership checks; nil if one would, or if none does today.
+    static func leadershipObjection(_ findings: [String: Examination]) -> String? {
+        var failures: [String: [String]] = [:]
+        for (node, found) in findings {
+            if found.leadership == .eligible { return nil }
+            if case .fails(let reason) = found.leadership { failures[reason, default: []].append(node) }
+        }
+        if failures.isEmpty { return nil }
+        let reasons = failures.map { "on \($1.sorted().listed), \($0)" }.sorted().joined(separator: "; ")
+        return "no node would pass the leadership checks: \(reasons). \(override)"
+    }
 
     var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 512)
@@ -70,6 +97,9 @@ struct Examination: Sendable, Equatable {
         writer.string(fileDigest)
         writer.strings(changedFiles)
         writer.strings(warnings)
+        writer.flag(leadership != .eligible)
+        if case .fails(let reason) = leadership { writer.string(reason) } else { writer.string("") }
+        writer.string(replacedFiles)
         return writer.bytes
     }
 
@@ -85,6 +115,11 @@ struct Examination: Sendable, Equatable {
             fileDigest = reader.string(limit: History.hashLength)
             changedFiles = reader.strings(countMax: 1 << 16)
             warnings = reader.strings(countMax: 1 << 16)
+        }
+        if reader.remaining > 0 {
+            let (isOut, reason) = (reader.flag(), reader.string(limit: 1 << 16))
+            if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }
+            replacedFiles = reader.string(limit: History.hashLength)
         }
         if reader.failed { return nil }
     }

@@ -29,7 +29,9 @@ extension Runtime {
         configuration.nodes[me.index].votesOnly ? [] : configuration.leadership.checks
     }
 
-    var machineChecks: MachineChecks { MachineChecks(ownChecks, of: name(me), in: configuration) }
+    var machineChecks: MachineChecks {
+        MachineChecks(ownChecks, of: name(me), in: configuration).adding(changes.candidateChecks)
+    }
 
     func settleChecks(now: Instant) {
         let wanted = ownChecks

@@ -29,6 +29,7 @@ extension Runtime {
         facts += others as [any Fact]
         facts += fitness(peers, now: now) as [any Fact]
         facts += memberFacts(now: now)
+        facts += overview.statusPorts.facts(now: now) as [any Fact]
         facts += selectionFacts(now: now) as [any Fact]
         if let fact = membersFact(now: now) { facts.append(fact) }
         if let fact = vipProposalFact(now: now) { facts.append(fact) }

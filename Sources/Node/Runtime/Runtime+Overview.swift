@@ -28,6 +28,7 @@ struct Overview {
     var heard: [MemberID: (parts: [Int: [Problem]], at: Instant)] = [:]
     /// Since when each other node has had a different configuration.
     var differsSince: [MemberID: Instant] = [:]
+    var statusPorts = StatusPortWatch()
 
     init(nodeCount: Int, now: Instant) {
         metrics = ClusterMetrics(nodeCount: nodeCount)
@@ -71,6 +72,7 @@ extension Runtime {
         overview.metrics.sample(now: now)
         noteTrafficRates(now: now)
         noteDifferences(now: now)
+        watchStatusPorts(now: now)
         evaluateProblems(now: now)
         for member in configuration.members where member != me {
             whole[.datagramsSent] = gossip.sent[member.index]

@@ -59,6 +59,7 @@ extension Runtime {
             }
         } else {
             var targets = servers.probeTargets(configuration: configuration) + changes.candidates
+            targets += overview.statusPorts.targets
             if let candidate = canary.candidate {
                 targets += publishServers(of: candidate)
             } else {

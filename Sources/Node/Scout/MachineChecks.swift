@@ -15,9 +15,13 @@ struct MachineChecks: Equatable {
 }
 
 extension MachineChecks {
-    init(_ checks: [Configuration.LeadershipCheck], of node: String, in configuration: Configuration) {
+    /// - Parameter id: gives each check its ID among the scout's results.
+    init(
+        _ checks: [Configuration.LeadershipCheck], of node: String, in configuration: Configuration,
+        id: (Configuration.LeadershipCheck) -> String = Self.id
+    ) {
         let environment = [Subprocess.pathEntry, "TRIAD_NODE=\(node)", "TRIAD_CLUSTER=\(configuration.cluster)"]
-        ids = checks.map(Self.id)
+        ids = checks.map(id)
         for (id, check) in zip(ids, checks) {
             if check.command.isEmpty {
                 probes.append(ProbeTarget(id: id, address: check.address, settings: check.probe))
@@ -28,5 +32,9 @@ extension MachineChecks {
                         hiddenPaths: configuration.source.hiddenPaths[check.name] ?? [], settings: check.probe))
             }
         }
+    }
+
+    func adding(_ other: MachineChecks) -> MachineChecks {
+        MachineChecks(ids: ids + other.ids, probes: probes + other.probes, commands: commands + other.commands)
     }
 }

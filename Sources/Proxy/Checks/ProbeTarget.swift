@@ -82,6 +82,11 @@ public struct ProbeTarget: Sendable, Equatable {
         return destination
     }
 
+    /// Whether a passing check shows that the server's own port accepts TCP connections.
+    public var connectsToOwnPort: Bool {
+        destination == address && settings.kind != .icmp && settings.kind != .disabled && !settings.kind.usesUDP
+    }
+
     /// A suffix for failure reasons that names the destination, if it differs from the server's address.
     var detour: String {
         let destination = destination

@@ -102,6 +102,7 @@ extension Worker {
     }
 
     private mutating func refuseWithoutServer(_ slot: ExchangeSlot) {
+        counters.add(.unserved, backend: Int(exchanges[slot].backend))
         if exchanges[slot].isTCP { return refuseStream(slot) }
         answer(slot, .noServer, keepingAlive: true)
     }

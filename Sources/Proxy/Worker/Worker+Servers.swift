@@ -90,7 +90,10 @@ extension Worker {
     }
 
     mutating func giveUp(_ slot: ExchangeSlot) {
-        if exchanges[slot].tried.isEmpty { logCause(slot, .server, .connect) }
+        if exchanges[slot].tried.isEmpty {
+            counters.add(.unserved, backend: Int(exchanges[slot].backend))
+            logCause(slot, .server, .connect)
+        }
         if exchanges[slot].isTCP { return refuseStream(slot) }
         let answer: LocalAnswer =
             exchanges[slot].timedOut ? .gatewayTimeout : exchanges[slot].tried.isEmpty ? .noServer : .badGateway

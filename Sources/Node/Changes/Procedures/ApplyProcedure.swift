@@ -188,6 +188,7 @@ struct ApplyProcedure: ChangeProcedure {
         let refusals = Dictionary(grouping: findings.filter { !$0.value.objection.isEmpty }, by: \.value.objection)
         let reasons = refusals.map { "\($1.map(\.key).sorted().listed) can't use this configuration: \($0)" }
         if !reasons.isEmpty { throw Stop(reasons.sorted().joined(separator: "\n")) }
+        if let reason = Examination.leadershipObjection(findings) { throw Stop(reason) }
         enter(.drafting, timeout: nil, now: now)
         effects.append(.draft(order, proposal, findings, log))
     }
@@ -208,8 +209,7 @@ struct ApplyProcedure: ChangeProcedure {
             canaryResult = .skipped(because: reason)
             return verifyFiles(now: now)
         }
-        let run = CanaryRun(
-            CanarySession(id: id, text: proposal.text, version: view.version), judgesRefusals: !restricts)
+        let run = CanaryRun(CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan)
         enter(.canary(run), timeout: nil, now: now)
     }
 

@@ -238,6 +238,9 @@ enum MetricTables {
             $0.queue[.queueTimeouts]
         }.labelled("reason", "timeout"),
         .counter("queue.refused") { $0.queue[.queueFull] }.labelled("reason", "full"),
+        .counter("unserved.total") { $0.queue[.unserved] },
+        .gauge("unserved.recent") { Int(clamping: $0.unservedLately) },
+        .gauge("unserved.lastMinute") { Int(clamping: $0.unservedInMinute) },
         .flag("panic") { $0.panic },
     ]
 

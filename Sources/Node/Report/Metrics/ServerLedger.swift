@@ -30,8 +30,9 @@ package final class ServerSecond: Sendable {
 
 struct ServerLedger: Sendable {
     private(set) var metrics: ClusterMetrics
-    /// The names of the current servers.
+    /// The names of the current servers and backends.
     private var names: [String] = []
+    private var backends: [String] = []
     /// This node's metrics of each of them, and their rows. A row is rebuilt only when its metrics change.
     private var counted: [ServerMetrics?] = []
     private var rows: [MetricRow] = []
@@ -52,9 +53,9 @@ struct ServerLedger: Sendable {
     mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
         lastMinute.take(own.frontends, own.backends, own.totals, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
-        if names != self.names {
-            self.names = names
-            metrics.keep(names)
+        if names != self.names || second.servers.names != backends {
+            (self.names, backends) = (names, second.servers.names)
+            metrics.keep(names + backends.map(Self.unservedRow))
             counted = Array(repeating: nil, count: names.count)
             rows = names.map(ServerRow().row)
         }
@@ -63,12 +64,26 @@ struct ServerLedger: Sendable {
             guard latest != counted[index] else { continue }
             (counted[index], rows[index]) = (latest, ServerRow(latest ?? ServerMetrics()).row(of: name))
         }
+        let rows = rows + unservedRows(own)
         metrics.take(rows, from: second.node, boot: second.boot, now: second.now)
         metrics.sample(now: second.now)
         guard !rows.isEmpty else { return [] }
         let (payloads, count) = Bulletin.metrics(of: rows, from: nextRow % rows.count)
         nextRow = (nextRow + count) % rows.count
         return payloads
+    }
+
+    /// The name of the row with a backend's requests that found no server. No server has such a name, so older versions
+    /// ignore the row.
+    static func unservedRow(of backend: String) -> String { "\(backend)/" }
+
+    private func unservedRows(_ own: Metrics) -> [MetricRow] {
+        backends.compactMap { backend in
+            guard let count = own.backends[backend]?[.unserved], count > 0 else { return nil }
+            var row = ServerRow()
+            (row[.requests], row[.errors]) = (UInt64(count), UInt64(count))
+            return row.row(of: Self.unservedRow(of: backend))
+        }
     }
 
     /// Evaluates the current problems.
@@ -118,6 +133,8 @@ private struct JudgedCertificates {
     private(set) var fact = CertificateFact()
     private var at: Instant?
     private var digest = ""
+    /// The digest doesn't cover the top-level certificates.
+    private var certificates: [TLSCertificate] = []
     private var agreed: [TLSCertificate] = []
     private var revisions: [String: UInt64] = [:]
 
@@ -127,12 +144,12 @@ private struct JudgedCertificates {
         fact = CertificateFact(
             configuration.servedCertificates, configuration, agreed, late: late, now: Int(wallMs / 1000))
         (at, digest, self.agreed) = (now, configuration.digest, configuration.agreedCertificates)
-        revisions = agreed.revisions
+        (revisions, certificates) = (agreed.revisions, configuration.certificates)
     }
 
     func isOld(_ configuration: Configuration, _ agreed: AgreedState, now: Instant) -> Bool {
         guard let at, at.duration(to: now) < Self.keptFor else { return true }
         return digest != configuration.digest || self.agreed != configuration.agreedCertificates
-            || revisions != agreed.revisions
+            || revisions != agreed.revisions || certificates != configuration.certificates
     }
 }

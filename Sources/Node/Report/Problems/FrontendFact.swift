@@ -8,6 +8,8 @@ struct FrontendFact: Fact {
         case full
         /// Rules, passwords or limits per source refuse nearly all requests.
         case rules
+        /// Login services deny nearly all requests that need a login, or fail.
+        case loginsDenied, loginsFailed
         /// Nearly all requests still wait for a server, or ended without a response.
         case unanswered
         /// Nearly all requests to this node are malformed or over a limit. Not counted per frontend.
@@ -37,6 +39,12 @@ struct FrontendFact: Fact {
             case .rules:
                 "frontend \(frontend) refuses nearly all requests: its rules, passwords or perSource limits answered \(part) "
                     + "with an error; `triad explain URL` shows which rule matches"
+            case .loginsDenied:
+                "nearly nobody can log in at frontend \(frontend): the login service denied \(part); check `forwardAuth.path` "
+                    + "and the service's log"
+            case .loginsFailed:
+                "the login service of frontend \(frontend) fails: it gave no decision on \(part); check `forwardAuth` and "
+                    + "the service's log"
             case .unanswered:
                 "clients of frontend \(frontend) get no response: no server has responded to \(part); check the servers, "
                     + "and use an `http` health check to detect those that hang"
@@ -46,6 +54,6 @@ struct FrontendFact: Fact {
             case .malformed:
                 "nearly all requests are refused as malformed or too large: \(part); the `refusal` events give the reasons"
             }
-        return [Problem(cause == .full ? .outage : .warning, text)]
+        return [Problem([.full, .loginsFailed].contains(cause) ? .outage : .warning, text)]
     }
 }

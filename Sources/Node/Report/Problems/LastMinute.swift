@@ -104,8 +104,16 @@ struct LastMinute: Sendable {
             if samples.count > 1, samples.suffix(2).allSatisfy({ $0.count(name, [.paused]) > 0 }) {
                 facts.append(FrontendFact(frontend: name, cause: .full))
             }
+            let logins: [FrontendMetric] = [.loginsAllowed, .loginsDenied, .loginsFailed]
+            let login = [
+                (FrontendFact.Cause.loginsFailed, FrontendMetric.loginsFailed), (.loginsDenied, .loginsDenied),
+            ]
+            .lazy.compactMap { cause, metric in
+                nearlyAll(name, cause, failed: { $0.count(name, [metric]) }, all: { $0.count(name, logins) })
+            }.first
+            facts.append(login)
             // A frontend that has never served a request may exist only to refuse them.
-            if last.count(name, responses) > last.count(name, [.ruleResponses4]) {
+            if login == nil, last.count(name, responses) > last.count(name, [.ruleResponses4]) {
                 facts.append(
                     nearlyAll(name, .rules, failed: { $0.count(name, ruled) }, all: { $0.count(name, responses) }))
             }

@@ -49,6 +49,10 @@ package struct ReportDraft: Sendable {
         for index in whole.backends.indices {
             let backend = configuration.backends[index]
             whole.backends[index].queue = metrics.backends[backend.name] ?? BackendMetrics()
+            if let unserved = work.recent(of: ServerLedger.unservedRow(of: backend.name), now: now) {
+                whole.backends[index].unservedLately = unserved.now.requests
+                whole.backends[index].unservedInMinute = unserved.minute.requests
+            }
             whole.backends[index].servers = servers.backends[index].map {
                 server(
                     from: $0, of: backend, metrics.servers[$0.name] ?? ServerMetrics(),

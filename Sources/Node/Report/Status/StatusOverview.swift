@@ -2,6 +2,7 @@
 // age. Field names are stable (see StatusReport), and counters have the same names as for a single node.
 
 import NodeBase
+import Proxy
 
 extension StatusReport {
     /// The latest metrics that a node sent about itself.
@@ -62,7 +63,7 @@ extension StatusReport {
 extension StatusReport {
     /// The error rate of all recent requests. It is the sum of the backends' rates, so that one incident has one
     /// number.
-    /// Requests that reached no server count only in the nodes' totals, which are used if there are no other errors.
+    /// Older nodes count requests that reached no server only in their totals, which are used if there are no other errors.
     var failedShare: Double? {
         let sum = ServerOutcomes(sum: backends.map(\.lately))
         let isWhole = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
@@ -142,10 +143,16 @@ extension StatusReport.Backend {
     }
 
     /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.
-    var lately: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.lately)).asSeenByClients }
+    var lately: ServerOutcomes { outcomes(\.work.lately, unserved: unservedLately) }
 
     /// The backend's outcomes in the last minute, as clients saw them.
-    var minute: ServerOutcomes { ServerOutcomes(sum: servers.map(\.work.minute)).asSeenByClients }
+    var minute: ServerOutcomes { outcomes(\.work.minute, unserved: unservedInMinute) }
+
+    private func outcomes(_ window: (StatusReport.Server) -> ServerOutcomes, unserved: UInt64) -> ServerOutcomes {
+        var sum = ServerOutcomes(sum: servers.map(window)).asSeenByClients
+        (sum.requests, sum.errors) = (sum.requests +| unserved, sum.errors +| unserved)
+        return sum
+    }
 }
 
 extension StatusReport.ServerSample {

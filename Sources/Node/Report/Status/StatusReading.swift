@@ -34,6 +34,8 @@ extension StatusReport {
                 servers: $0["servers"].elements.map(Server.init))
             backend.queue.counted[.queued] = Int(clamping: $0["queue"]["length"].count)
             backend.queue.longestWaitMs = Int(clamping: $0["queue"]["longestWaitMs"].count)
+            backend.unservedLately = $0["unserved"]["recent"].count
+            backend.unservedInMinute = $0["unserved"]["lastMinute"].count
             backend.panic = $0["panic"].flag
             backend.slowStartMs = $0["slowStartMs"].isMissing ? nil : Int(clamping: $0["slowStartMs"].count)
             backend.autoscale = Autoscale($0["autoscale"])

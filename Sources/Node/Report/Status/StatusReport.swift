@@ -195,6 +195,9 @@ package struct StatusReport: Sendable, Equatable {
         package var servers: [Server]
         /// This node's queue of requests that wait for a server below `maxConnections`.
         var queue = BackendMetrics()
+        /// The requests that found no server, on all nodes together: in the last ten to twenty seconds, and the last minute.
+        var unservedLately: UInt64 = 0
+        var unservedInMinute: UInt64 = 0
         /// Panic mode: so few servers are up that health is ignored, and all ready servers get requests.
         var panic: Bool
         /// How long a server takes to reach its full weight after coming up; nil: no slow start.
