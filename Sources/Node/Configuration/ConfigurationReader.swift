@@ -37,6 +37,10 @@ package struct ConfigurationReader {
     var readsCaptures = false
     /// The address lists that have been read. Files that are set here beforehand aren't read again.
     package var addressFiles: [AddressFile] = []
+    /// Whether the last good copy may replace the address list at this path if that is damaged.
+    package var allowsLastGoodList: (String) -> Bool = { _ in false }
+    /// The data directory, known before the frontends are read.
+    var dataDirectory = ""
     /// Set for a renewal: a certificate file that can't be loaded is then no error. The one in use stands in for it.
     package var certificatesInUse: [TLSCertificate]?
     /// The errors of those files.
@@ -120,6 +124,7 @@ package struct ConfigurationReader {
         var configuration = found
         configuration.file = file
         configuration.data = data(fields.optional("data"))
+        dataDirectory = configuration.data
         configuration.workers = workers(configuration.workers)
         var nodes = nodes(fields.optional("nodes"), configuration)
         configuration.vip = vips(fields.optional("vip"), nodes: nodes)
