@@ -46,10 +46,10 @@ const char *clinux_patterns_load(const char *name) {
     return NULL;
 }
 
-clinux_pattern *clinux_pattern_compile(const char *text, bool ignores_case, char *message, size_t size,
-                                       size_t *offset) {
+clinux_pattern *clinux_pattern_compile(const char *text, bool ignores_case, bool adds_callouts, char *message,
+                                       size_t size, size_t *offset) {
     // A decoded path may contain a line feed, which must not end a match of `.*` or satisfy `$`.
-    uint32_t options = AUTO_CALLOUT | DOTALL | DOLLAR_ENDONLY | (ignores_case ? CASELESS : 0);
+    uint32_t options = (adds_callouts ? AUTO_CALLOUT : 0) | DOTALL | DOLLAR_ENDONLY | (ignores_case ? CASELESS : 0);
     int error = 0;
     clinux_pattern *pattern = pcre2.compile(text, strlen(text), options, &error, offset, NULL);
     if (!pattern) pcre2.get_error_message(error, message, size);

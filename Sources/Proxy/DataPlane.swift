@@ -105,7 +105,10 @@ public final class DataPlane: Sendable {
                 ([$0.backend] + $0.routes.map(\.backend) + $0.backendsOfRules)
                     .allSatisfy(settings.backends.indices.contains)
             })
-        try checkPages(settings.frontends)
+        precondition(
+            settings.backends.flatMap(\.requestRules).flatMap(\.backends).allSatisfy(settings.backends.indices.contains)
+        )
+        try checkPages(settings)
         let settings = budget.applied(to: settings)
         let usage = usage
         try shared.withLock { shared throws(ProxyProblem) in
@@ -139,7 +142,7 @@ public final class DataPlane: Sendable {
     public func objection(to settings: ProxySettings) -> ProxyProblem? {
         let usage = usage
         do throws(ProxyProblem) {
-            try checkPages(settings.frontends)
+            try checkPages(settings)
             try shared.withLock { shared throws(ProxyProblem) in try shared.slots.rehearse(settings, usage: usage) }
             return nil
         } catch {
@@ -168,12 +171,14 @@ public final class DataPlane: Sendable {
         }
     }
 
-    private func checkPages(_ frontends: [FrontendSettings]) throws(ProxyProblem) {
-        for frontend in frontends {
-            for page in frontend.errorPages + frontend.requestRules.compactMap(\.body)
-            where page.body.count > pageBytesMax {
+    private func checkPages(_ settings: ProxySettings) throws(ProxyProblem) {
+        let owners =
+            settings.frontends.map { ("frontend", $0.name, $0.errorPages + $0.requestRules.compactMap(\.body)) }
+            + settings.backends.map { ("backend", $0.name, $0.requestRules.compactMap(\.body)) }
+        for (kind, name, pages) in owners {
+            for page in pages where page.body.count > pageBytesMax {
                 throw ProxyProblem(
-                    "frontend \(frontend.name): the error page for \(page.status) has \(page.body.count) bytes, but the "
+                    "\(kind) \(name): the error page for \(page.status) has \(page.body.count) bytes, but the "
                         + "buffers allocated at startup have room for \(pageBytesMax): restart to use larger ones (limits.buffer)"
                 )
             }

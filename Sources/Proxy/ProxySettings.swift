@@ -27,6 +27,13 @@ public struct ProxySettings: Sendable, Equatable {
     }
 }
 
+extension ProxySettings {
+    /// The rules of a frontend, followed by those of the backends that it sends requests to.
+    public func rules(behind frontend: FrontendSettings) -> [RequestRule] {
+        frontend.requestRules + Set(frontend.reachedBackends).sorted().flatMap { backends[$0].requestRules }
+    }
+}
+
 /// An address that clients connect to.
 @dynamicMemberLookup
 public struct FrontendSettings: Sendable, Equatable {
@@ -50,6 +57,8 @@ public struct FrontendSettings: Sendable, Equatable {
     public var address: SocketAddress
     /// An index into `ProxySettings.backends`.
     public var backend: Int
+    /// false: requests that no route or rule takes get 404, and `backend` is a placeholder.
+    public var hasDefaultBackend = true
     /// Routes that send requests to other backends; the first match wins. In TCP mode, routes match the connection's
     /// TLS server name (SNI).
     public var routes: [RouteRule] = []
@@ -71,8 +80,11 @@ public struct FrontendSettings: Sendable, Equatable {
     public var compression: CompressionSettings?
     public var rules = FrontendRules()
 
-    /// The backend of each rule, in order. A frontend has only one kind of rules.
-    var ruleBackends: [Int?] { requestRules.map(\.backend) + connectionRules.map(\.backend) }
+    /// The backends that the frontend may send a client's request to.
+    public var reachedBackends: [Int] {
+        (hasDefaultBackend ? [backend] : []) + routes.map(\.backend) + requestRules.compactMap(\.backend)
+            + connectionRules.compactMap(\.backend)
+    }
     /// The backends that rules send traffic to, including login services.
     public var backendsOfRules: [Int] { requestRules.flatMap(\.backends) + connectionRules.compactMap(\.backend) }
 
@@ -132,6 +144,10 @@ public struct BackendSettings: Sendable, Equatable {
     public var stickCookie: StickCookie?
     /// TLS to the servers; nil: cleartext.
     public var tls: TLSClientSettings?
+    /// Rules for every HTTP request that a frontend sends here, but not for the questions to a login service. None of
+    /// them chooses a backend.
+    public var requestRules: [RequestRule] = []
+    public var compression = BackendCompression.inherited
     public var rules = BackendRules()
 
     public subscript<Value>(dynamicMember path: WritableKeyPath<BackendRules, Value>) -> Value {
@@ -144,6 +160,14 @@ public struct BackendSettings: Sendable, Equatable {
         rules.balance = balance
         rules.sendProxy = sendProxy
     }
+}
+
+/// The compression of a backend's responses.
+public enum BackendCompression: Sendable, Equatable {
+    /// As the frontend says.
+    case inherited
+    case off
+    case on(CompressionSettings)
 }
 
 /// The backend settings that are plain values, which a worker copies unchanged.
@@ -312,6 +336,9 @@ public struct ProxyLimits: Sendable, Equatable {
     var queueTickMs = 20
 
     public init() {}
+
+    /// Fields of a head to which Triad and a frontend's rules have added theirs.
+    var sentFieldsMax: Int { fieldsMax + 512 }
 
     /// The most client connections that a worker started with these limits can ever hold.
     public var connectionPlaces: Int { min(max(connectionsMax, Self.connectionPlacesMin), 1 << 22) }

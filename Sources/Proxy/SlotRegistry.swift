@@ -16,11 +16,8 @@ struct SlotRegistry {
     private struct Frontend {
         var key: FrontendKey
         var settings: FrontendSettings
-        var backend: Int
-        /// The backend slot of each route and of each rule; -1 for a rule without a backend.
-        var routes: [Int] = []
-        var ruled: [Int] = []
-        var logins: [Int] = []
+        /// The slot of each backend, by its index in the settings that the frontend came with.
+        var backendSlots: [Int] = []
         /// One per worker while the frontend is in the settings.
         var sockets: [ListenerSocket] = []
         /// Weak references to the same sockets, which workers may keep using briefly after the frontend is removed.
@@ -32,6 +29,7 @@ struct SlotRegistry {
     private struct Backend {
         var name: String
         var settings: BackendSettings
+        var backendSlots: [Int] = []
         var goneSince: Int?
     }
 
@@ -73,13 +71,13 @@ struct SlotRegistry {
             generation: generation,
             frontends: order.map { slot in
                 FrontendEntry(
-                    slot: slot, settings: frontends[slot].settings, backend: frontends[slot].backend,
-                    routes: frontends[slot].routes, ruled: frontends[slot].ruled, logins: frontends[slot].logins,
-                    socket: frontends[slot].sockets[index]
-                )
+                    slot: slot, settings: frontends[slot].settings, backendSlots: frontends[slot].backendSlots,
+                    socket: frontends[slot].sockets[index])
             },
             backends: backends.indices.filter { backends[$0].goneSince == nil }
-                .map { BackendEntry(slot: $0, settings: backends[$0].settings) },
+                .map {
+                    BackendEntry(slot: $0, settings: backends[$0].settings, backendSlots: backends[$0].backendSlots)
+                },
             timeouts: timeouts, limits: limits, accessLog: accessLog)
     }
 
@@ -141,6 +139,7 @@ struct SlotRegistry {
             backends[slot] = Backend(name: backend.name, settings: backend)
             slots.append(slot)
         }
+        for slot in slots where !backends[slot].settings.requestRules.isEmpty { backends[slot].backendSlots = slots }
         return slots
     }
 
@@ -189,10 +188,7 @@ struct SlotRegistry {
             // On failure, the new sockets close automatically, because nothing else refers to them.
             let sockets = try sockets(for: frontend, at: slot, workers: workers, &known)
             frontends[slot] = Frontend(
-                key: key, settings: frontend, backend: slots[frontend.backend],
-                routes: frontend.routes.map { slots[$0.backend] },
-                ruled: frontend.ruleBackends.map { $0.map { slots[$0] } ?? -1 },
-                logins: frontend.requestRules.compactMap(\.forwardAuth).map { slots[$0.backend] }, sockets: sockets,
+                key: key, settings: frontend, backendSlots: slots, sockets: sockets,
                 known: sockets.map { WeakSocket(socket: $0) })
             order.append(slot)
         }
@@ -202,7 +198,7 @@ struct SlotRegistry {
     private mutating func freeFrontend(_ settings: FrontendSettings, _ usage: SlotUsage) throws(ProxyProblem) -> Int {
         let key = FrontendKey(address: settings.address, mode: settings.mode)
         if frontends.count < ProxyLimits.frontendsMax {
-            frontends.append(Frontend(key: key, settings: settings, backend: 0, goneSince: generation))
+            frontends.append(Frontend(key: key, settings: settings, goneSince: generation))
             return frontends.count - 1
         }
         let free = frontends.indices.first { slot in

@@ -16,8 +16,8 @@ import Testing
     private static let counts: [String: Int] = [
         "nodes": Limits.membersMax, "VIPs": Bound.vips, "routes of a VIP": Bound.vipRoutes,
         "frontends": Bound.frontends, "backends": Bound.backends, "servers": Limits.serversMax,
-        "routes of a frontend": Bound.routes, "rules of a frontend": RequestRule.countMax,
-        "rules of a frontend that change headers": RequestRule.changingMax, "networks in a list": Bound.networks,
+        "routes of a frontend": Bound.routes, "rules of a frontend or backend": RequestRule.countMax,
+        "rules of all backends": RequestRule.backendsCountMax, "networks in a list": Bound.networks,
         "ordered certificates": Limits.certificatesMax,
         "names in an ordered certificate": ConfigurationReader.certificateNamesMax,
         "workers": Bound.workers, "leadership checks": Configuration.LeadershipCheck.countMax,
@@ -31,9 +31,10 @@ import Testing
     ]
     private static let sizes: [String: Int] = [
         "size of the file": JSON5.Limit.bytes, "VIPs and their routes, as JSON": Limits.documentBytesMax,
-        "text in the rules of a frontend": RequestRule.textsBytesMax, "one text in a rule": RequestRule.textBytesMax,
+        "text in the rules of a frontend or backend": RequestRule.textsBytesMax,
+        "one text in a rule, except header values and regular expressions": RequestRule.textBytesMax,
         "a path in a route or rule": Configuration.Route.pathBytesMax,
-        "response headers that the rules of a frontend add": RequestRule.responseBytesMax,
+        "a regular expression": RegularExpression.bytesMax,
         "size of the files sent with `triad apply`": History.bytesMax,
         "one shared certificate, with chain and key": Limits.documentBytesMax,
         "all shared certificates": TableCapacity.large.documentBytes,

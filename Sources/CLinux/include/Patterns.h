@@ -16,7 +16,9 @@ const char *clinux_patterns_load(const char *library);
 typedef struct clinux_pattern clinux_pattern;
 
 /// Returns NULL for an invalid pattern, and then sets `message` and the byte `offset` of the error.
-clinux_pattern *clinux_pattern_compile(const char *text, bool ignores_case, char *message, size_t size, size_t *offset);
+/// Steps are counted at callouts. Without `adds_callouts`, the text must have its own.
+clinux_pattern *clinux_pattern_compile(const char *text, bool ignores_case, bool adds_callouts, char *message,
+                                       size_t size, size_t *offset);
 void clinux_pattern_free(clinux_pattern *pattern);
 int clinux_pattern_groups(const clinux_pattern *pattern);
 /// The number of a named group; negative if there is none.

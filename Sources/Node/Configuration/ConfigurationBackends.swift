@@ -24,6 +24,7 @@ extension Configuration {
         package var autoscale: ScalingRules?
         var timeouts: OwnTimeouts = [:]
         var checkTLS = CheckTLS.automatic
+        package var requestRules: [RequestRule] = []
 
         package subscript<Value>(dynamicMember path: KeyPath<BackendSettings, Value>) -> Value {
             settings[keyPath: path]
@@ -33,6 +34,9 @@ extension Configuration {
         package var name: String { settings.name }
         package var slowStartMs: Int { settings.rules.slowStartMs }
         package var outlier: OutlierSettings? { settings.rules.outlier }
+
+        /// The indexes of the login services that the rules ask.
+        package var loginBackends: [Int] { settings.requestRules.flatMap(\.backends) }
 
         static let keyTable = KeyTable("backends[]", "A pool of servers that handle the same requests.", Backend()) {
             Key(
@@ -55,6 +59,13 @@ extension Configuration {
                 "DNS service discovery: creates a server for each address of a name. Off by default.",
                 read: { $1.discovery($0) },
                 digested: { .optional($0?.description) })
+            Key(
+                "rules", \.requestRules, Form("[ RULE… ]", digested: { .objects(RequestRule.keyTable, $0) }),
+                "Rules for every request that any frontend, route or rule sends to this backend. They have the keys of a frontend's rules except `backend`, and see the request with the frontend's changes."
+            )
+            Key(
+                "compress", \.settings.compression, .backendCompression,
+                "Overrides the frontend's `compress` for this backend's responses.")
             Key(
                 "sendProxy", optional: \.settings.sendProxy, .choice("PROXY header"),
                 "Sends a PROXY protocol header of this version to servers. `v2-ssl` also describes the client's TLS connection. Off by default."
@@ -259,6 +270,8 @@ extension ConfigurationReader {
         /// The `address` value of each server, for error positions.
         var addresses: [Setting]
         var hasCheck: Bool
+        /// The `rules` value.
+        var rules: Setting?
     }
 
     static let backendsExample =
@@ -306,7 +319,15 @@ extension ConfigurationReader {
             backendIndices[backend.name] = backendIndices[backend.name] ?? backends.count
             backends.append(
                 FileBackend(
-                    backend: backend, addresses: servers.map(\.setting), hasCheck: fields.optional("check") != nil))
+                    backend: backend, addresses: servers.map(\.setting), hasCheck: fields.optional("check") != nil,
+                    rules: fields.optional("rules")))
+        }
+        // A rule may name a login service that comes later.
+        for index in backends.indices where backends[index].rules != nil {
+            let rules = requestRules(backends[index].rules, backends, ofBackend: true)
+            (backends[index].backend.requestRules, backends[index].backend.settings.requestRules) = (
+                rules, rules.map(\.settings)
+            )
         }
         return backends
     }

@@ -1,4 +1,4 @@
-// ConfigurationCompression: compression of responses (`frontends[].compress`).
+// ConfigurationCompression: compression of responses (`frontends[].compress` and `backends[].compress`).
 
 package import Proxy
 import NodeBase
@@ -32,6 +32,17 @@ extension Form where Value == CompressionSettings {
     /// `true`, or an object.
     static var compression: Form {
         Form("true | { … }", digested: { CompressionSettings.keyTable.digested($0) }, read: { $1.compression($0) })
+    }
+}
+
+extension Form where Value == BackendCompression {
+    static var backendCompression: Form {
+        Form(
+            "true | false | { … }",
+            digested: {
+                if case .on(let own) = $0 { CompressionSettings.keyTable.digested(own) } else { .flag(false) }
+            },
+            read: { $1.compression($0).map { .on($0) } ?? .off })
     }
 }
 
@@ -75,7 +86,7 @@ extension Form where Value == [String] {
 private func quotedList(_ texts: [String]) -> String { "[" + texts.map { "\"\($0)\"" }.joined(separator: ", ") + "]" }
 
 extension ConfigurationReader {
-    /// Returns nil if the frontend doesn't compress. A missing library is only a warning, because the node can serve
+    /// Returns nil for `false`. A missing library is only a warning, because the node can serve
     /// every request without it.
     fileprivate mutating func compression(_ setting: Setting) -> CompressionSettings? {
         var settings = CompressionSettings()

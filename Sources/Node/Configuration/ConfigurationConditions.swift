@@ -1,4 +1,4 @@
-// ConfigurationConditions: the conditions of `frontends[].rules`: host, path, method, headers, query, client, scheme.
+// ConfigurationConditions: the conditions of rules: host, path, method, headers, query, client, scheme.
 
 package import Proxy
 
@@ -77,7 +77,7 @@ extension Configuration {
                     """),
                 Key(
                     "query", \.conditions.parameters, .conditionParameters,
-                    "Matches query parameters: `{ debug: \"1\" }`. A list matches any of its values, and `true` matches any value."
+                    "Matches decoded query parameters: `{ debug: \"1\" }`. A list matches any of its values, and `true` matches any value."
                 ),
                 Key(
                     "pathMatches", \.conditions.pathPatterns, .patterns(),
@@ -229,9 +229,9 @@ extension ConfigurationReader {
     }
 
     /// Whether the text is short enough for a rule. Reports an error if not.
-    mutating func isShort(_ setting: Setting, _ text: String) -> Bool {
-        if text.utf8.count <= RequestRule.textBytesMax { return true }
-        report.add(setting, "is longer than \(RequestRule.textBytesMax) bytes")
+    mutating func isShort(_ setting: Setting, _ text: String, bytesMax: Int = RequestRule.textBytesMax) -> Bool {
+        if text.utf8.count <= bytesMax { return true }
+        report.add(setting, "is longer than \(bytesMax) bytes")
         return false
     }
 

@@ -68,7 +68,7 @@ extension Configuration {
             )
             Key(
                 "backend", \.backendName, Form("NAME", digested: { .text($0) }),
-                "The default backend, for traffic that no route or rule sends elsewhere. Required unless `redirect` or a rule handles all requests."
+                "The default backend, for traffic that no route or rule sends elsewhere. Without it, such requests get 404. In mode `tcp` it is required, unless a rule handles all connections."
             )
             Key(
                 "routes", \.routes, Form("[ ROUTE… ]", digested: { Route.digested($0) }),
@@ -203,7 +203,12 @@ extension ConfigurationReader {
             let isDecided =
                 frontend.redirects || frontend.requestRules.contains { $0.isCommon && $0.isDecision }
                 || frontend.connectionRules.contains(where: \.isCommon)
-            if fields.optional("backend") == nil, !isDecided {
+            let choosesBackends =
+                frontend.mode == .http
+                && (fields.optional("routes").map { $0.value.content != .array([]) } == true
+                    || frontend.requestRules.contains { $0.backend != nil })
+            frontend.settings.hasDefaultBackend = fields.optional("backend") != nil
+            if !frontend.hasDefaultBackend, !isDecided, !choosesBackends {
                 fields.reportMissing("backend", "the name of the default backend: backend: \"api\"", &report)
             }
             if let setting = fields.optional("tls"), let options = frontend.tlsOptions, !frontend.isForwardedByKernel {
@@ -218,6 +223,7 @@ extension ConfigurationReader {
             frontend.settings.speaksClearHTTP2 = frontend.http2 == true && frontend.settings.tls == nil
             frontend.routes = routes(fields.optional("routes"), backends, isTCP: frontend.mode == .tcp)
             checkForwarding(frontend, fields, backends)
+            if frontend.mode != .http { checkUnruled(frontend, element, backends) }
             if frontend.mode == .tcp, !frontend.isForwardedByKernel { checkTCP(frontend, fields) }
             if let setting = fields.optional("port"), frontend.port > 0 {
                 frontends.append(FileFrontend(frontend: frontend, setting: setting, element: element))
@@ -231,6 +237,19 @@ extension ConfigurationReader {
             }
         }
         return frontends
+    }
+
+    /// Rejects a frontend that would send traffic past a backend's rules, because it doesn't read HTTP.
+    private mutating func checkUnruled(
+        _ frontend: Configuration.Frontend, _ setting: Setting, _ backends: [FileBackend]
+    ) {
+        let reached = (frontend.settings.reachedBackends + frontend.routes.map(\.backend)).filter(
+            backends.indices.contains)
+        guard let ruled = reached.first(where: { !backends[$0].backend.requestRules.isEmpty }) else { return }
+        report.add(
+            setting,
+            "would bypass the rules of backend \"\(backends[ruled].backend.name)\", because mode \"\(frontend.trafficMode.rawValue)\" "
+                + "doesn't inspect the traffic; use mode \"http\", or a backend without rules")
     }
 
     /// Rejects the nested keys that a TCP frontend can't honor.

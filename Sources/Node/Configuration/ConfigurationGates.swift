@@ -52,7 +52,7 @@ extension Configuration {
                 required: "the path at which the service checks requests: path: \"/api/authz/forward-auth\"")
             Key(
                 "copyHeaders", \.copiedHeaders, .identityHeaders,
-                "Headers to copy from the service's 2xx response to the request. Clients of this frontend can't send them."
+                "Headers to copy from the service's 2xx response to the request. Later rules see these values. Clients can't send these headers."
             )
         }
     }

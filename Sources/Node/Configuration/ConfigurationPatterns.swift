@@ -69,7 +69,7 @@ extension ConfigurationReader {
             return nil
         }
         guard let text = setting.string("a regular expression, such as \"^/u/([0-9]+)$\"", &report),
-            isShort(setting, text)
+            isShort(setting, text, bytesMax: RegularExpression.bytesMax)
         else { return nil }
         do {
             return try RegularExpression(text, ignoresCase: ignoresCase)

@@ -17,7 +17,7 @@ package struct ConfigurationReader {
     /// Maps a file's path to the temporary location to read it from.
     package var place: (String) -> String = { $0 }
     var report: ConfigurationReport
-    /// `limits.buffer`, known before the frontends are read.
+    /// `limits.buffer`, known before the backends are read.
     var bufferBytes = ProxyLimits().bufferBytes
     /// The top-level certificates, and whether any failed to load. Known before the frontends are read.
     var certificates: [TLSCertificate] = []
@@ -144,8 +144,8 @@ package struct ConfigurationReader {
         checkStatusTLS(&configuration, fields.optional("status"))
 
         requireWork(fields)
-        let backends = backends(fields.optional("backends"), hasKey: hasKey)
         bufferBytes = configuration.limits.bufferBytes
+        let backends = backends(fields.optional("backends"), hasKey: hasKey)
         let frontends = frontends(fields.optional("frontends"), backends: backends)
         checkPorts(frontends, nodes: nodes, status: configuration.status)
         checkLoops(backends, frontends: frontends, nodes: nodes, vips: configuration.vips)

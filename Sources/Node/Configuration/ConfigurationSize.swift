@@ -15,6 +15,10 @@ extension ConfigurationReader {
             limit(list.count, "backends", to: Bound.backends, at: backends, split)
             let servers = list.reduce(0) { $0 + $1["servers"].elements.count }
             limit(servers, "servers", to: Limits.serversMax, at: backends, split)
+            let rules = list.map { $0["rules"].elements.count }
+            let merge = "list several values in one rule"
+            limit(rules.max() ?? 0, "rules in one backend", to: RequestRule.countMax, at: backends, merge)
+            limit(rules.reduce(0, +), "rules in all backends", to: RequestRule.backendsCountMax, at: backends, merge)
         }
         if let frontends = root.member("frontends"), case .array(let list) = frontends.value.content {
             limit(list.count, "frontends", to: Bound.frontends, at: frontends, split)

@@ -86,11 +86,17 @@ struct Explanation {
             if request.traits.contains(.tls), frontend.tls != nil, !trace.isNameCovered, routing.serves(trace) {
                 lines.append(("warning", "no certificate covers \(url.host), so the client gets a default certificate"))
             }
+            func add(_ name: String, _ rule: RequestRule, isMet: Bool) {
+                let remark = rule.isGate && !isMet ? " (but an earlier rule handles the request first)" : ""
+                lines.append(("matches", "\(name): \(Self.actions(rule, configuration))\(remark)"))
+            }
             for rule in trace.matchingRules {
-                let isSkipped = frontend.requestRules[rule].isGate && !trace.gates.contains(rule)
-                let actions = Self.actions(frontend.requestRules[rule], configuration)
-                let remark = isSkipped ? " (but an earlier rule handles the request first)" : ""
-                lines.append(("matches", "\(routing.rule(rule, trace)): \(actions)\(remark)"))
+                add(routing.rule(rule, trace), frontend.requestRules[rule], isMet: trace.gates.contains(rule))
+            }
+            for rule in trace.matchingBackendRules {
+                add(
+                    routing.backendRule(rule, trace), routing.backendRules(trace)[rule],
+                    isMet: trace.backendGates.contains(rule))
             }
         }
         if case .forwarded(_, let path?) = trace.outcome { lines.append(("path", "rewritten to \(path)")) }

@@ -44,14 +44,25 @@ struct Routing {
         }
     }
 
+    /// The rules of the backend that the frontend chose.
+    func backendRules(_ trace: DryRun.Trace) -> [RequestRule] {
+        trace.backend.map { dryRun.settings.backends[$0].requestRules } ?? []
+    }
+
+    /// The rules of the frontend and the backend whose gates the request meets, in order.
+    func gates(_ trace: DryRun.Trace) -> [RequestRule] {
+        let (first, second) = (frontend(trace)?.requestRules ?? [], backendRules(trace))
+        return trace.gates.map { first[$0] } + trace.backendGates.map { second[$0] }
+    }
+
     /// The backends of the login services that must allow the request.
     func logins(_ trace: DryRun.Trace) -> [String] {
-        let rules = frontend(trace)?.requestRules ?? []
-        return trace.gates.compactMap { rules[$0].forwardAuth }.map { configuration.backends[$0.backend].name }
+        gates(trace).compactMap(\.forwardAuth).map { configuration.backends[$0.backend].name }
     }
 
     /// The body that a rule gives the response, if any.
     func body(_ trace: DryRun.Trace) -> ErrorPage? {
+        if case .backendRule(let index) = trace.cause { return backendRules(trace)[index].body }
         guard case .rule(let index) = trace.cause, frontend(trace)?.mode == .http else { return nil }
         return frontend(trace)?.requestRules[index].body
     }
@@ -65,7 +76,8 @@ struct Routing {
     /// `rule 3` or `route 1`, counted from 1; nil if the frontend's default applies.
     func cause(_ trace: DryRun.Trace) -> String? {
         switch trace.cause {
-        case .frontend: nil
+        case .frontend: trace.outcome == .response(status: 404, location: nil) ? "no route matches" : nil
+        case .backendRule(let index): backendRule(index, trace)
         case .route(let index): "route \(index + 1)"
         case .rule(let index): rule(index, trace)
         case .refusal(let reason): reason
@@ -76,6 +88,10 @@ struct Routing {
         // The key `redirect` adds a rule after those of the file.
         let count = trace.frontend.map { configuration.frontends[$0].ruleCount } ?? 0
         return index < count ? "rule \(index + 1)" : "redirect: \"https\""
+    }
+
+    func backendRule(_ index: Int, _ trace: DryRun.Trace) -> String {
+        "rule \(index + 1) of backend \(trace.backend.map { configuration.backends[$0].name } ?? "")"
     }
 
     enum DeadEnd: Hashable {

@@ -68,28 +68,13 @@ public struct CompressionSettings: Sendable, Equatable {
     public static let typeBytesMax = 84
 }
 
-extension RequestRule {
-    /// Whether the rule adds `Cache-Control: no-transform`. That counts even if a later rule replaces the header.
-    var forbidsCompression: Bool {
-        responseFields.contains { change in
-            change.name.lowercased() == "cache-control"
-                && change.value.pieces.contains {
-                    guard case .text(let text) = $0 else { return false }
-                    return text.lowercased().split { $0 == "," || $0 == " " }.contains("no-transform")
-                }
-        }
-    }
-}
-
-/// A frontend's compression settings in the form that the request path reads.
+/// Compression settings in the form that the request path reads.
 struct CompressionRules: BitwiseCopyable {
     /// The available encodings in order of preference, followed by nil.
     private(set) var encodings = InlineArray<3, ContentEncoding?>(repeating: nil)
     /// The media types as a comma-separated list.
     private(set) var types = BufferRange()
     private(set) var bytesMin = 0
-    /// The bits of the frontend's rules that exempt a response.
-    var exemptingRules: UInt64 = 0
 
     var isOn: Bool { encodings[0] != nil }
 

@@ -34,6 +34,8 @@ struct Field: BitwiseCopyable {
     var name = FieldName.other
     /// The line needs normalizing: it is forwarded up to the end of its value, followed by CR LF.
     var isOdd = false
+    /// Neither rules nor servers get the line.
+    var isDropped = false
     var start: Int32 = 0
     var nameEnd: Int32 = 0
     var valueStart: Int32 = 0
@@ -129,8 +131,8 @@ struct FieldTable {
         }
     }
 
-    /// Keeps a field from being forwarded.
-    mutating func drop(_ index: Int) { fields[index].name = .hop }
+    /// Keeps a field from rules and servers.
+    mutating func drop(_ index: Int) { (fields[index].name, fields[index].isDropped) = (.hop, true) }
 
     /// Whether this is the last field with its name. A proxy appends its own after those that its client sent.
     func isLast(_ index: Int) -> Bool {

@@ -13,6 +13,11 @@ struct HeadWriter {
         end = pool.size(buffer)
     }
 
+    /// Appends to a text that begins its buffer, or takes a buffer if the text has none.
+    init(_ pool: borrowing BufferPool, continuing text: BufferRange) {
+        self.init(pool, text.hasBuffer ? text.buffer : pool.take(), at: text.count)
+    }
+
     private mutating func hasRoom(_ count: Int) -> Bool {
         if overflowed || at + count > end { overflowed = true }
         return !overflowed
@@ -62,6 +67,18 @@ struct HeadWriter {
 
     /// Discards everything written from `start` on.
     mutating func rewind(to start: Int) { at = start }
+
+    /// Replaces everything from `start` on with what `write` makes of it in another buffer.
+    @inline(__always) mutating func rewrite(
+        from start: Int = 0, _ pool: borrowing BufferPool, write: (BufferRange, inout HeadWriter) -> Void
+    ) {
+        if overflowed { return }
+        var changed = HeadWriter(pool, pool.take())
+        write(written(from: start), &changed)
+        rewind(to: start)
+        if changed.overflowed { overflow() } else { append(pool, changed.written()) }
+        pool.give(changed.buffer)
+    }
 
     /// Marks the head as too large for the buffer.
     mutating func overflow() { overflowed = true }

@@ -4,12 +4,11 @@
 
 struct KeptTexts: BitwiseCopyable {
     static let textBytesMax = 255
-    /// The slots from 0 are for captures in response headers. `RequestRule.responseBytesMax` allows no more than these.
-    static let capturesMax = RequestRule.responseBytesMax / textBytesMax
-    /// For `Rewrite.location`: the requested host, and the path prefix as the client and as the server know it.
-    static let host = capturesMax
-    static let clientPrefix = capturesMax + 1
-    static let serverPrefix = capturesMax + 2
+    /// The slots for `Rewrite.location`: the requested host with its port, and the path prefix as the client and as the
+    /// server know it.
+    static let host = 0
+    static let clientPrefix = 1
+    static let serverPrefix = 2
     private static let slotBytes = textBytesMax + 1
 
     private var buffer: Int32 = -1

@@ -23,6 +23,7 @@ enum LocalAnswer: Int, CaseIterable {
         case 414: self = .targetTooLong
         case 421: self = .misdirected
         case 431: self = .fieldsTooLarge
+        case 500: self = .serverError
         case 501: self = .notImplemented
         case 505: self = .versionNotSupported
         default: self = .badRequest

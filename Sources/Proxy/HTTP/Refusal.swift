@@ -13,7 +13,7 @@ enum Refusal: UInt8, Error, CaseIterable {
     // Fields.
     case hostCount, hostValue, connectionOptions, maxForwards, secureTarget
     // Rules.
-    case pathReadings, credentialsCount
+    case pathReadings, credentialsCount, ruleHeaders
     // Framing.
     case lengthValue, lengthSize, lengthCount, lengthAndCoding, codingCount, codingVersion, codingLayers, codingName
     case traceBody, bodySize
@@ -28,6 +28,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .targetLength: 414
         case .secureTarget: 421
         case .fieldCount, .headSize: 431
+        case .ruleHeaders: 500
         case .methodLength, .connect, .codingLayers: 501
         case .versionNumber: 505
         default: 400
@@ -63,6 +64,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .pathReadings:
             "the path is ambiguous and could bypass a rule that matches paths (cluster/docs/paths.md)"
         case .credentialsCount: "there is more than one Authorization header, and a rule requires a password"
+        case .ruleHeaders: "the response headers of the matching rules take more than three quarters of limits.buffer"
         case .lengthValue: "Content-Length isn't a number (RFC 9110, 8.6)"
         case .lengthSize: "Content-Length doesn't fit into 63 bits"
         case .lengthCount: "there is more than one Content-Length (RFC 9112, 6.3)"

@@ -150,23 +150,20 @@ public enum RequestPath {
     /// Stands for an encoded slash inside a segment. No rule contains this byte.
     static let nameSlash: UInt8 = 1
 
-    /// The offset after the prefix `start`, matched by whole segments; nil if the path doesn't have that prefix.
+    /// The offset after the prefix `start`; nil if the path doesn't have that prefix.
     /// - Parameter start: a prefix in the usual form.
-    static func end(of start: Span<UInt8>, in bytes: Span<UInt8>, _ path: Range<Int>) -> Int? {
+    static func end(of start: Span<UInt8>, in bytes: Span<UInt8>, ignoresCase: Bool) -> Int? {
         // A trailing slash of the prefix belongs to the remainder.
         let count = start.count > 0 && start[start.count - 1] == slash ? start.count - 1 : start.count
-        var at = path.lowerBound
+        var at = 0
         for place in 0..<count {
-            guard at < path.upperBound else { return nil }
-            var byte = bytes[at]
-            at += 1
-            if byte == percent, at + 1 < path.upperBound, let value = hexPair(bytes, at) {
-                byte = value
-                at += 2
+            guard at < bytes.count else { return nil }
+            let byte = next(bytes, &at, decodes: 1)
+            guard byte == start[place] || ignoresCase && Bytes.lowercased(byte) == Bytes.lowercased(start[place]) else {
+                return nil
             }
-            guard byte == start[place] else { return nil }
         }
-        return at == path.upperBound || bytes[at] == slash ? at : nil
+        return at
     }
 
     /// Whether `..` escapes from this remainder of a path, so that a server that gets only the remainder would resolve

@@ -1,9 +1,8 @@
-// RequestRule: a frontend's configured rules for matching requests. Plain values; workers evaluate them through
-// `RuleTable`.
+// RequestRule: the configured rules of a frontend or backend. Plain values; workers evaluate them through `RuleTable`.
 //
-// Rules are evaluated in order, always against the request as the client sent it. The first matching rule with a
-// response or a backend decides who responds, and the first with a path change decides the path. All matching rules
-// apply their header changes.
+// A frontend's rules see the request as the client sent it, and a backend's as the frontend would send it on. In each
+// list, the first matching rule with a response or a backend decides who responds, and the first whose path change
+// applies decides the path. All matching rules apply their header changes.
 
 public struct RequestRule: Sendable, Equatable {
     /// All conditions must hold. If there are none, every request matches.
@@ -32,20 +31,54 @@ public struct RequestRule: Sendable, Equatable {
     var keepsOut: Bool { isGate || answer == .status(403) }
     /// Whether a request must pass a check of this rule before later rules count.
     public var isGate: Bool { rateLimit != nil || users != nil || forwardAuth != nil }
+    /// Whether the rule keeps requests from servers: it is a gate, or responds with an error.
+    public var isGuard: Bool {
+        if case .status(400...) = answer { return true }
+        return isGate
+    }
+    /// The conditions, followed by those of the exceptions.
+    public var allConditions: [RuleCondition] { conditions + exceptions.joined() }
+    /// The names of the request headers that the rule's conditions and rate limit depend on.
+    public var examinedHeaders: [String] {
+        var names = [rateLimit?.header].compactMap(\.self)
+        for case .text(.field(let name), _) in allConditions { names.append(name) }
+        for case .expression(.field(let name), _) in allConditions { names.append(name) }
+        return names
+    }
+    /// The headers that tell servers who the client is, so that clients must not send them.
+    public var identityHeaders: [String] {
+        let certified = requestFields.filter { change in
+            isCommon && change.kind == .set
+                && change.value.pieces.contains {
+                    $0 == .value(.clientCertificate) || $0 == .value(.clientCertificateChain)
+                }
+        }
+        return (forwardAuth?.copiedHeaders ?? []) + certified.map(\.name)
+    }
     /// The indexes of the backends that the rule sends requests to.
     public var backends: [Int] { [backend, forwardAuth?.backend].compactMap(\.self) }
     /// Whether the rule matches every request.
     var isCommon: Bool { conditions.isEmpty && exceptions.isEmpty }
     public var changesFields: Bool { !requestFields.isEmpty || !responseFields.isEmpty }
 
-    /// The maximum rules per frontend, and the maximum that change headers; each of those needs a bit in a word.
+    /// The maximum number of rules in one frontend or backend, and in all backends together.
     public static let countMax = 4_096
+    public static let backendsCountMax = 65_536
+    /// The number of rules that change headers which `triad import` writes into one frontend.
     public static let changingMax = 64
-    /// The maximum size of one text, and of all texts in a frontend's rules.
+    /// The maximum size of one text other than a header value, and of all texts in one list of rules.
     public static let textBytesMax = 2_048
     public static let textsBytesMax = 1 << 20
-    /// The most bytes that rules may add to a response, so that its head still fits in front of the body.
-    public static let responseBytesMax = 2_048
+
+    /// A header's name as rules compare it: `X_Key` is `x-key`.
+    public static func folded(_ name: String) -> String {
+        String(decoding: name.utf8.map(ClientFields.folded), as: UTF8.self)
+    }
+
+    /// Whether Triad describes the client's certificate in this header.
+    public static func isCertificateHeader(_ name: String) -> Bool {
+        folded(name).hasPrefix(ClientFields.certificate.description)
+    }
 }
 
 public enum RuleCondition: Sendable, Equatable {
@@ -69,7 +102,7 @@ public enum RequestPart: Sendable, Equatable {
     case method
     /// A header's value. A `TextPattern` ignores its case.
     case field(String)
-    /// A query parameter's value, not decoded.
+    /// A query parameter's value, decoded.
     case parameter(String)
 }
 
@@ -149,6 +182,8 @@ public struct PathChange: Sendable, Equatable {
     public var template: RuleText?
     /// The whole path is replaced, and `from` is ignored.
     public var isWhole = false
+    /// `from` may end within a segment.
+    public var endsInSegment = false
     /// `from` as it is written in a URL. If set, redirects of the server that begin with the new prefix get this one.
     public var locationPrefix: String?
 
@@ -162,7 +197,7 @@ public struct PathChange: Sendable, Equatable {
 }
 
 public struct FieldChange: Sendable, Equatable {
-    public enum Kind: Sendable, Equatable, BitwiseCopyable {
+    public enum Kind: UInt8, Sendable, Equatable, BitwiseCopyable {
         /// Replaces all fields of this name.
         case set
         case add
@@ -272,14 +307,13 @@ extension RequestRule {
         return sum + redirection.target.textBytes
     }
 
-    /// The most bytes that the rule can add to a response.
+    /// The most bytes that the rule can add to a response, without its captures.
     public var responseBytes: Int {
         responseFields.reduce(0) { sum, change in
             let values = change.value.pieces.reduce(0) {
                 if case .value(let value) = $1 { $0 + (value.responseBytesMax ?? 0) } else { $0 }
             }
-            let captures = change.value.captures.count * KeptTexts.textBytesMax
-            return sum + change.name.utf8.count + 4 + change.value.textBytes + values + captures
+            return sum + change.name.utf8.count + 4 + change.value.textBytes + values
         }
     }
 }

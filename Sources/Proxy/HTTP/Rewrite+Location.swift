@@ -6,7 +6,7 @@ extension Rewrite {
     /// Location that points into the application.
     /// - Parameters:
     ///   - head: a complete head that the proxy wrote, so each line ends with CR LF.
-    ///   - server: a URL with this address becomes relative, because clients can't reach it.
+    ///   - server: a URL with this address and port becomes relative, because clients can't reach it.
     static func location(
         _ head: BufferRange, _ kept: KeptTexts, server: SocketAddress, _ pool: borrowing BufferPool,
         into writer: inout HeadWriter
@@ -16,9 +16,16 @@ extension Rewrite {
             var (originEnd, pathStart) = (value.lowerBound, value.lowerBound)
             if let authority = authority(bytes, value) {
                 pathStart = authority.upperBound
-                if isHost(kept.text(in: KeptTexts.host, pool), bytes, authority, pool) {
+                let requested = kept.text(in: KeptTexts.host, pool)
+                let isOwnHost = isHost(requested, bytes, authority, pool)
+                let (named, asked) = (port(bytes, authority), pool.bytes(requested) { port($0, 0..<$0.count) })
+                let standard = Bytes.equal(bytes, value.prefix(6), "https:") ? 443 : 80
+                // Behind TLS termination, an application may name the wrong one of the two standard ports.
+                if isOwnHost, named == asked || isStandard(named) && isStandard(asked) {
                     originEnd = pathStart
-                } else if AddressText.parse(bytes, authority)?.hasSameHost(as: server) != true {
+                } else if named ?? standard != Int(clamping: server.port) || isOwnHost && named == nil
+                    || !isOwnHost && AddressText.parse(bytes, authority)?.hasSameHost(as: server) != true
+                {
                     return false
                 }
             } else if bytes[pathStart] != slash {
@@ -53,15 +60,20 @@ extension Rewrite {
         _ host: BufferRange, _ bytes: Span<UInt8>, _ authority: Range<Int>, _ pool: borrowing BufferPool
     ) -> Bool {
         let name = RouteTable.name(bytes, authority)
-        guard name.count == host.count, Bytes.isAuthority(bytes, authority) else { return false }
+        guard Bytes.isAuthority(bytes, authority) else { return false }
         return pool.bytes(host) { host in
-            for at in 0..<host.count where Bytes.lowercased(host[at]) != Bytes.lowercased(bytes[name.lowerBound +| at])
-            {
-                return false
-            }
-            return true
+            RouteTable.name(host, 0..<host.count).count == name.count
+                && RuleTable.isEqual(host.extracting(first: name.count), bytes, name.lowerBound, true)
         }
     }
+
+    private static func port(_ bytes: Span<UInt8>, _ authority: Range<Int>) -> Int? {
+        Bytes.find(Bytes.colon, bytes, RouteTable.name(bytes, authority).upperBound..<authority.upperBound).flatMap {
+            Bytes.number(bytes, $0 + 1..<authority.upperBound, digitsMax: 9)
+        }
+    }
+
+    private static func isStandard(_ port: Int?) -> Bool { port == nil || port == 80 || port == 443 }
 
     private static func locationValue(_ bytes: Span<UInt8>) -> Range<Int>? {
         var start = 0

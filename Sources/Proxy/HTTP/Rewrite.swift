@@ -17,12 +17,16 @@ struct IncomingRequest {
     var policy = FieldPolicy()
     /// A prefix to write before the head's path.
     var pathStart = BufferRange()
+    /// A rule has replaced the whole path, not only a prefix.
+    var isPathReplaced = false
     /// Host for requests that name none.
     var host = BufferRange()
     /// The name of the sticky session cookie, which the server must not see; no buffer means none.
     var ownCookie = BufferRange()
-    /// The input and result of the frontend's rules; nil if it has no rules.
-    var ruled: (asked: RuleRequest, verdict: RuleTable.Verdict)?
+    /// A route, a rule or the frontend's default has chosen a backend.
+    var hasBackend = true
+    /// The request as the frontend's rules see it; nil if it has no rules.
+    var asked: RuleRequest?
 }
 
 /// A response in processing (`Worker+ResponsePhases`): its received head, and how to rewrite it for the client.
@@ -199,6 +203,21 @@ enum Rewrite {
             if pool.byte(path.buffer, Int(path.start)) == UInt8(ascii: "?") { writer.append(pool, "/") }
         }
         writer.append(pool, path)
+    }
+
+    /// Replaces the beginning of the target in a written head.
+    /// - Parameter request: describes that head.
+    static func target(
+        of writer: inout HeadWriter, from start: Int, _ request: RuleRequest,
+        to target: (start: BufferRange, rest: Int),
+        _ pool: borrowing BufferPool
+    ) {
+        writer.rewrite(from: start, pool) { head, changed in
+            changed.append(pool, head, 0..<request.target.lowerBound)
+            changed.append(pool, target.start)
+            if target.start.isEmpty, target.rest == request.target.upperBound { changed.append(pool, "/") }
+            changed.append(pool, head, target.rest..<head.count)
+        }
     }
 
     /// Whether the client's connection stays open after a response.

@@ -9,8 +9,6 @@ extension RuleTable {
         let condition: Int32
         let group: UInt8
         let place: URLPart
-        /// For a response header: the slot in `KeptTexts`; otherwise -1.
-        let kept: Int8
     }
 
     /// Writes a group, encoded for its place.
@@ -20,39 +18,48 @@ extension RuleTable {
     ) {
         let condition = conditions[Int(truncatingIfNeeded: capture.condition)]
         expressions.renewBudget()
-        guard holds(condition, request, fields, pool) else { return }
+        guard holds(condition, by: .usual, request, fields, pool) else { return }
         expressions.withGroup(Int(truncatingIfNeeded: capture.group)) {
             capture.place.write($0, lowercases: condition.part == .host, pool, into: &writer)
         }
     }
 
-    /// Saves the captures that the response headers of the matching rules refer to.
-    /// - Parameter part: the frontend's response changes.
-    func keepCaptures(
-        _ part: Range<Int>, of fitting: UInt64, _ request: RuleRequest, _ fields: FieldTable, in kept: inout KeptTexts,
-        _ pool: borrowing BufferPool
-    ) {
-        for change in part where changes[change].bit & fitting != 0 {
-            for piece in changes[change].value {
-                guard case .capture(let capture) = pieces[piece], capture.kept >= 0 else { continue }
-                var writer = HeadWriter(pool, pool.take())
-                write(capture, request, fields, pool, into: &writer)
-                kept.keep(writer.written(), in: Int(truncatingIfNeeded: capture.kept), pool)
-                pool.give(writer.buffer)
-            }
+    /// Whether the path has the prefix that the edit replaces, as it was sent or in its usual reading.
+    func isConcerned(_ edit: PathEdit, _ request: RuleRequest, _ pool: borrowing BufferPool) -> Bool {
+        edit.isWhole || end(of: edit, in: request.path, pool) != nil
+            || end(of: edit, in: request.head.part(request.target), pool) != nil
+    }
+
+    /// The offset in `path` at which it continues after the edit's prefix; nil if it has another prefix.
+    private func end(of edit: PathEdit, in path: BufferRange, _ pool: borrowing BufferPool) -> Int? {
+        pool.bytes(path) { bytes in
+            let slash = UInt8(ascii: "/")
+            guard
+                var rest = pool.bytes(edit.from, { RequestPath.end(of: $0, in: bytes, ignoresCase: edit.ignoresCase) }),
+                edit.endsInSegment || rest == bytes.count || bytes[rest] == slash
+            else { return nil }
+            // Some parsers read two slashes at the start of a target as the start of a host name.
+            while bytes[rest] == slash, bytes[rest + 1] == slash { rest += 1 }
+            return rest
         }
     }
 
-    /// The target for the server: `start`, followed by the client's target from offset `rest` of the head. nil if the
-    /// edit doesn't apply.
+    /// The target for the server: `start`, followed by the client's target from offset `rest` of the head.
     /// - Parameter scratch: the buffer that `judge` was given. `start` may be in it.
     func rewrite(
         _ edit: PathEdit, _ request: RuleRequest, _ fields: FieldTable, scratch: Int32, _ pool: borrowing BufferPool
-    ) throws(Refusal) -> (start: BufferRange, rest: Int)? {
+    ) throws(Refusal) -> (start: BufferRange, rest: Int) {
         let pathEnd = request.target.upperBound
-        guard var rest = edit.isWhole ? pathEnd : request.rest(behind: edit.from, pool) else { return nil }
+        let target = request.head.part(request.target)
+        // The prefix may be there only after normalizing, as in `/x/../app`. Servers disagree on what follows it then.
+        guard let offset = edit.isWhole ? target.count : end(of: edit, in: target, pool) else { throw .pathReadings }
+        var rest = request.target.lowerBound +| offset
         if pool.bytes(request.head, { RequestPath.climbs($0, rest..<pathEnd) }) { throw .pathReadings }
-        guard !edit.template.isEmpty else { return (edit.to, rest) }
+        if edit.template.isEmpty {
+            let lacksSlash =
+                edit.to.isEmpty && pool.bytes(target) { offset < $0.count && $0[offset] != UInt8(ascii: "/") }
+            return (lacksSlash ? edit.from.part(0..<1) : edit.to, rest)
+        }
         let first = request.path.buffer == scratch ? request.path.count : 0
         var writer = HeadWriter(pool, scratch, at: first)
         write(edit.template, request, fields, pool, into: &writer)

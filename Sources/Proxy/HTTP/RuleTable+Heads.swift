@@ -1,62 +1,53 @@
-// RuleTable+Heads: writes the results of rules into heads: header changes and redirect targets. Pure except for
-// buffers.
+// RuleTable+Heads: writes the results of rules: header changes, paths and redirect targets. Pure except for buffers.
 
 extension RuleTable {
-    /// Copies a head, and applies the header changes of the matching rules in rule order.
-    /// - Parameters:
-    ///   - head: a complete head that the proxy wrote, so each line is well-formed.
-    ///   - part: the frontend's range in `changes`.
-    ///   - fitting: the bits of the rules whose changes count.
-    func write(
-        _ head: BufferRange, with part: Range<Int>, of fitting: UInt64, _ request: RuleRequest, _ fields: FieldTable,
-        certificate: ClientCertificate?, _ pool: borrowing BufferPool, into writer: inout HeadWriter
-    ) {
-        pool.bytes(head) { bytes in
-            var at = Self.lineEnd(bytes, from: 0)
-            var kept = 0
-            // The empty line has two bytes.
-            while at < bytes.count - 2 {
-                let end = Self.lineEnd(bytes, from: at)
-                let name = at..<(Bytes.find(Bytes.colon, bytes, at..<bytes.count) ?? at)
-                if isReplaced(bytes, name, by: part, of: fitting, pool) {
-                    writer.append(pool, head, kept..<at)
-                    kept = end
+    /// Appends the header changes of the matching rules to a list of `HeaderEdits`.
+    /// - Parameter request: prepared for the list. Without a head, it matches only rules that have no condition.
+    /// - Returns: the rule at which the regular expressions hit a limit, if any.
+    func writeEdits(
+        _ list: RuleList, ofResponse: Bool, _ request: RuleRequest, _ fields: FieldTable,
+        certificate: ClientCertificate? = nil, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+    ) -> Int? {
+        for index in list.rules.range {
+            let part = ofResponse ? rules[index].responseChanges : rules[index].requestChanges
+            if part.isEmpty { continue }
+            if !rules[index].conditions.isEmpty || !rules[index].exceptions.isEmpty {
+                guard request.head.hasBuffer else { continue }
+                let isFit = fits(rules[index], by: rules[index].readers, request, fields, pool)
+                if expressions.isExhausted { return index }
+                guard isFit else { continue }
+            }
+            for index in part {
+                let change = changes[index]
+                if writesCertificates, isMissing(certificate, in: change.value) {
+                    if change.kind == .set { HeaderEdits.append(.remove, change.name, pool, to: &writer) }
+                    continue
                 }
-                at = end
-            }
-            writer.append(pool, head, kept..<at)
-        }
-        for index in part where changes[index].bit & fitting != 0 && changes[index].kind != .remove {
-            let change = changes[index]
-            let later = index + 1..<part.upperBound
-            let isUndone = pool.bytes(change.name) { isReplaced($0, 0..<$0.count, by: later, of: fitting, pool) }
-            if isUndone || writesCertificates && isMissing(certificate, in: change.value) { continue }
-            writer.append(pool, change.name)
-            writer.append(pool, ": ")
-            write(change.value, request, fields, certificate: certificate, pool, into: &writer)
-            writer.append(pool, "\r\n")
-        }
-        writer.append(pool, "\r\n")
-    }
-
-    /// The offset after the line's CR LF.
-    private static func lineEnd(_ bytes: Span<UInt8>, from: Int) -> Int {
-        (Bytes.find(Bytes.cr, bytes, from..<bytes.count) ?? bytes.count) + 2
-    }
-
-    /// Whether one of the changes in `part` sets or removes the field with this name.
-    private func isReplaced(
-        _ bytes: Span<UInt8>, _ name: Range<Int>, by part: Range<Int>, of fitting: UInt64, _ pool: borrowing BufferPool
-    ) -> Bool {
-        for index in part where changes[index].bit & fitting != 0 && changes[index].kind != .add {
-            let change = changes[index]
-            guard name.count >= change.name.count else { continue }
-            for offset in change.fit.offsets(spare: name.count &- change.name.count) {
-                let start = name.lowerBound &+ offset
-                if Self.isName(bytes, start..<start &+ change.name.count, change.name, pool) { return true }
+                HeaderEdits.append(change.kind, change.name, fit: change.fit, pool, to: &writer) {
+                    write(change.value, request, fields, certificate: certificate, pool, into: &$0)
+                }
             }
         }
-        return false
+        return nil
+    }
+
+    /// Applies the verified identity and the header changes of the matching rules to the request head that begins at
+    /// `start`. If the result does not fit, `writer` overflows.
+    /// - Returns: the rule at which the regular expressions hit a limit, if any.
+    func changeRequest(
+        _ writer: inout HeadWriter, from start: Int, by list: RuleList, _ request: RuleRequest, _ fields: FieldTable,
+        certificate: ClientCertificate?, _ pool: borrowing BufferPool, target: (start: BufferRange, rest: Int)? = nil
+    ) -> Int? {
+        guard list.changesRequests || !request.identity.isEmpty || target != nil, !writer.overflowed else { return nil }
+        var edits = HeadWriter(pool, pool.take())
+        defer { pool.give(edits.buffer) }
+        edits.append(pool, request.identity)
+        let exhausted = writeEdits(
+            list, ofResponse: false, request, fields, certificate: certificate, pool, into: &edits)
+        if edits.overflowed { writer.overflow() }
+        if let target { Rewrite.target(of: &writer, from: start, request, to: target, pool) }
+        if edits.at > 0 { HeaderEdits(edits.written()).apply(to: &writer, from: start, pool) }
+        return exhausted
     }
 
     /// Whether the text needs a certificate or a chain that the client didn't send.
@@ -85,8 +76,6 @@ extension RuleTable {
             case .value(.requestId): writer.append(pool, request.id)
             case .value(.clientCertificate): if let certificate { writer.append(pool, certificate.encoded) }
             case .value(.clientCertificateChain): if let certificate { writer.append(pool, certificate.encodedChain) }
-            case .capture(let capture) where capture.kept >= 0:
-                writer.append(pool, request.kept.text(in: Int(capture.kept), pool))
             case .capture(let capture): write(capture, request, fields, pool, into: &writer)
             }
         }

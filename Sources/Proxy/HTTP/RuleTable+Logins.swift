@@ -1,21 +1,6 @@
 // RuleTable+Logins: the heads of forward authentication: the request to the login service, and the identity headers
 // that pass from its response to the server. Pure except for buffers. Worker+Logins has the procedure.
 
-/// The headers that a login service reads from the client, and may also supply for the server.
-struct CredentialFields: OptionSet, BitwiseCopyable {
-    let rawValue: UInt8
-
-    static let authorization = CredentialFields(rawValue: 1)
-    static let cookie = CredentialFields(rawValue: 2)
-}
-
-extension CredentialFields {
-    init(among names: [String]) {
-        let names = names.map { $0.lowercased() }
-        self = [names.contains("authorization") ? .authorization : [], names.contains("cookie") ? .cookie : []]
-    }
-}
-
 extension RuleTable {
     struct Login {
         /// The backend's slot.
@@ -23,7 +8,6 @@ extension RuleTable {
         let path: BufferRange
         /// The identity headers, as a range in `identityNames`.
         let names: Range<Int>
-        let credentials: CredentialFields
     }
 
     // MARK: the request to the service
@@ -31,9 +15,10 @@ extension RuleTable {
     /// Writes the request line and the client's headers, without the empty line. There is no body, and Triad alone
     /// writes the headers that describe the request.
     /// - Parameter uri: the path that the service is asked about.
+    /// - Parameter renewed: the Set-Cookie lines of earlier questions. A service may accept an old cookie only once.
     func writeQuestion(
-        _ login: Login, _ request: IncomingRequest, _ asked: RuleRequest, uri: BufferRange, _ fields: FieldTable,
-        _ pool: borrowing BufferPool, into writer: inout HeadWriter
+        _ login: Login, _ request: IncomingRequest, _ asked: RuleRequest, uri: BufferRange, renewed: BufferRange,
+        _ fields: FieldTable, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) {
         let (head, from) = (request.head, request.from)
         let authority = from.part(head.authority.isEmpty ? head.host : head.authority)
@@ -44,6 +29,7 @@ extension RuleTable {
         writer.append(pool, authority)
         pool.bytes(from) { bytes in
             for index in 0..<fields.count where Self.isForService(bytes, fields[index]) {
+                if fields[index].name == .cookie, !renewed.isEmpty { continue }
                 if head.nominates, fields.isNominated(bytes, fields[index].nameRange) { continue }
                 writer.append(pool, "\r\n")
                 writer.append(pool, from, fields[index].nameRange.lowerBound..<fields[index].value.upperBound)
@@ -60,6 +46,7 @@ extension RuleTable {
         writer.append(pool, "\r\nX-Forwarded-For: ")
         writer.append(pool, asked.client)
         writer.append(pool, "\r\n")
+        if !renewed.isEmpty { Rewrite.appendCookies(of: from, fields, renewed: renewed, pool, &writer) }
     }
 
     private static func isForService(_ bytes: Span<UInt8>, _ field: Field) -> Bool {
@@ -91,49 +78,56 @@ extension RuleTable {
 
     // MARK: identity headers
 
-    /// Removes the client's own identity headers, in any spelling.
-    /// - Parameter credentials: Authorization and Cookie are removed only if they are listed here.
+    /// Removes the client's own identity headers, in any spelling, so that neither rules nor servers see them.
+    /// Authorization and Cookie stay, because a login service needs them.
+    /// - Parameter names: a range in `identityNames`.
     func dropIdentity(
-        _ names: Range<Int>, credentials: CredentialFields, _ head: BufferRange, _ fields: inout FieldTable,
-        _ pool: borrowing BufferPool
+        _ names: Range<Int>, _ request: IncomingRequest, _ fields: inout FieldTable, _ pool: borrowing BufferPool
     ) {
-        if names.isEmpty { return }
-        pool.bytes(head) { bytes in
-            for index in 0..<fields.count where identityName(bytes, fields[index].nameRange, in: names, pool) != nil {
-                if fields[index].name == .credentials, !credentials.contains(.authorization) { continue }
-                if fields[index].name == .cookie, !credentials.contains(.cookie) { continue }
-                fields.drop(index)
+        let believesProxy = request.policy.believed.contains(.others)
+        pool.bytes(request.from) { bytes in
+            for index in 0..<fields.count {
+                let field = fields[index]
+                if field.name == .credentials || field.name == .cookie { continue }
+                let isForgedCertificate =
+                    (field.name == .hop || field.name == .clientOther && !believesProxy)
+                    && ClientFields.begins(bytes, field.nameRange, ClientFields.certificate)
+                if isForgedCertificate || identityName(bytes, field.nameRange, in: names, pool) != nil {
+                    fields.drop(index)
+                }
             }
         }
     }
 
-    /// Writes the identity headers of a service's response. Returns false if a value can't stand in a request.
-    /// - Parameter earlier: the lines from earlier rules' services. This rule's names replace them.
+    /// Appends the identity headers of a service's response to a list of `HeaderEdits`. They replace all earlier values,
+    /// even where the service sends none. Returns false if a value can't stand in a request.
     func writeIdentity(
-        _ login: Login, _ response: BufferRange, _ fields: FieldTable, earlier: BufferRange,
-        _ pool: borrowing BufferPool, into writer: inout HeadWriter
+        _ login: Login, _ response: BufferRange, _ fields: FieldTable, _ pool: borrowing BufferPool,
+        into writer: inout HeadWriter
     ) -> Bool {
-        if !earlier.isEmpty {
-            pool.bytes(earlier) { bytes in
-                var start = 0
-                while let colon = Bytes.find(Bytes.colon, bytes, start..<bytes.count),
-                    let end = Bytes.find(Bytes.lf, bytes, colon..<bytes.count)
-                {
-                    if identityName(bytes, start..<colon, in: login.names, pool) == nil {
-                        writer.append(pool, earlier, start..<end + 1)
-                    }
-                    start = end + 1
-                }
-            }
-        }
+        for index in login.names { HeaderEdits.append(.remove, identityNames[index], pool, to: &writer) }
         return pool.bytes(response) { bytes in
             for index in 0..<fields.count {
                 let value = fields[index].value
                 guard let name = identityName(bytes, fields[index].nameRange, in: login.names, pool) else { continue }
                 guard Bytes.skipValue(bytes, value) == value.upperBound else { return false }
-                writer.append(pool, name)
-                writer.append(pool, ": ")
-                writer.append(pool, response, value)
+                HeaderEdits.append(.add, name, pool, to: &writer) { $0.append(pool, response, value) }
+            }
+            return true
+        }
+    }
+
+    /// Writes the Set-Cookie lines of a service's response. Returns false if a value can't stand in a request.
+    static func writeCookies(
+        _ response: BufferRange, _ fields: FieldTable, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+    ) -> Bool {
+        pool.bytes(response) { bytes in
+            for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "set-cookie") {
+                guard Bytes.skipValue(bytes, fields[index].value) == fields[index].value.upperBound else {
+                    return false
+                }
+                writer.append(pool, "Set-Cookie: ")
+                writer.append(pool, response, fields[index].value)
                 writer.append(pool, "\r\n")
             }
             return true

@@ -5,44 +5,60 @@
 // that the rules forbid under its own interpretation of the path.
 
 extension RuleTable {
-    /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
-    /// - Parameters:
-    ///   - rules: all rules of a frontend.
-    ///   - scratch: a buffer for normalized paths. Afterwards `request.path` is the usual reading, perhaps in there.
-    func judge(
-        _ rules: Range<Int>, _ request: inout RuleRequest, _ fields: FieldTable, admitted: Int = -1, scratch: Int32,
-        _ pool: borrowing BufferPool
-    ) -> Verdict? {
-        let attention = self.rules[rules.lowerBound].attention
+    /// Sets `request.path` to the usual reading, and returns the ambiguities that matter to the rules; nil if the path
+    /// must be rejected.
+    /// - Parameter scratch: a buffer for the normalized path.
+    func prepare(_ request: inout RuleRequest, for list: RuleList, scratch: Int32, _ pool: borrowing BufferPool)
+        -> PathHabits?
+    {
         let target = request.head.part(request.target)
         expressions.renewBudget()
         // An absolute target may have no path.
         if target.isEmpty { pool.store(UInt8(ascii: "/"), scratch, 0) }
         request.path = target.isEmpty ? BufferRange(buffer: scratch, start: 0, end: 1) : target
-        guard attention != .none, pool.bytes(target, { RequestPath.isOdd($0, 0..<$0.count) }) else {
-            return judge(rules, request, fields, admitted: admitted, pool)
-        }
-        guard var ambiguities = pool.bytes(target, RequestPath.ambiguities) else { return nil }
-        if attention != .ends { ambiguities.remove(.parameters) }
-        guard ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax else { return nil }
+        guard list.attention != .none, pool.bytes(target, { RequestPath.isOdd($0, 0..<$0.count) }) else { return [] }
         Self.read(&request, .usual, scratch, pool)
-        var verdict = judge(rules, request, fields, admitted: admitted, pool)
-        var number = 1
+        guard var ambiguities = pool.bytes(target, RequestPath.ambiguities) else { return nil }
+        if list.attention != .ends { ambiguities.remove(.parameters) }
+        return ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax ? ambiguities : nil
+    }
+
+    /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
+    /// - Parameter scratch: a buffer for normalized paths. Afterwards `request.path` is the usual reading, perhaps in
+    ///   there.
+    func judge(
+        _ list: RuleList, _ request: inout RuleRequest, _ fields: FieldTable, admitted: Int = -1, scratch: Int32,
+        _ pool: borrowing BufferPool
+    ) -> Verdict? {
+        guard let ambiguities = prepare(&request, for: list, scratch: scratch, pool) else { return nil }
+        var verdict = judge(list, request, fields, admitted: admitted, pool)
+        if ambiguities.isEmpty { return verdict }
+        let buffer = pool.take()
+        defer { pool.give(buffer) }
+        var (other, number) = (request, 1)
         while !verdict.isExhausted, let habits = ambiguities.reading(number) {
-            Self.read(&request, habits, scratch, pool)
-            guard verdict.merge(judge(rules, request, fields, admitted: admitted, pool)) else { return nil }
+            Self.read(&other, habits, buffer, pool)
+            guard verdict.merge(judge(list, other, fields, admitted: admitted, pool)) else { return nil }
+            if list.changesRequests, verdict.asking < 0, verdict.answer == nil, !verdict.isExhausted {
+                for index in list.rules.range where rules[index].looksAtPaths && !rules[index].requestChanges.isEmpty {
+                    let rule = rules[index]
+                    let isMissed =
+                        fits(rule, by: rule.readers, other, fields, pool)
+                        && !fits(rule, by: rule.readers, request, fields, pool)
+                    if isMissed || expressions.isExhausted { return nil }
+                }
+            }
             number += 1
         }
-        if number > 1 { Self.read(&request, .usual, scratch, pool) }
         return verdict
     }
 
-    /// The rules whose conditions hold for the usual reading of a request that `judge` has accepted. Allocates.
-    func matching(_ rules: Range<Int>, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
-        -> [Int]
+    /// The rules whose conditions hold for the usual reading of the path, counted within the list. Allocates.
+    func matching(_ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool) -> [Int]
     {
         expressions.renewBudget()
-        return rules.filter { fits(self.rules[$0], request, fields, pool) }
+        return list.rules.range.enumerated().filter { fits(rules[$1], by: rules[$1].readers, request, fields, pool) }
+            .map(\.offset)
     }
 
     /// Normalizes the path into `scratch`, as servers with these habits interpret it.
@@ -59,7 +75,7 @@ extension RuleTable {
 
 extension RuleTable.Verdict {
     /// Merges in the stricter parts of another interpretation's result. Returns false if only that interpretation would
-    /// choose a backend, change request headers or supply the captures of a redirect.
+    /// choose a backend or supply the captures of a redirect.
     fileprivate mutating func merge(_ other: RuleTable.Verdict) -> Bool {
         if other.isExhausted {
             self = other
@@ -75,7 +91,6 @@ extension RuleTable.Verdict {
             (answer, backend, decider) = (other.answer, -1, other.decider)
             return answer?.hasCaptures == false
         }
-        return (other.backend < 0 || !other.isByPath || other.backend == backend)
-            && other.fittingRequests & ~fittingRequests == 0
+        return other.backend < 0 || !other.isByPath || other.backend == backend
     }
 }

@@ -105,7 +105,7 @@ struct LogFormat {
             put("\"}")
         }
         if record.rule > 0 {
-            put(",\"rule\":")
+            put(record.isBackendRule ? ",\"backendRule\":" : ",\"rule\":")
             put(Int(record.rule))
         }
         putText(",\"requestId\":\"", text, record.id)

@@ -87,6 +87,8 @@ struct LogRecord: BitwiseCopyable {
     var isCut = false
     /// A rule with `users` refused the request's password. A request without a password doesn't count.
     var isWrongPassword = false
+    /// `rule` is one of a backend's rules.
+    var isBackendRule = false
 
     init(startMs: UInt64, client: SocketAddress, frontend: Int32, backend: Int32, isConnection: Bool = false) {
         self.startMs = startMs

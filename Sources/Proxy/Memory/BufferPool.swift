@@ -220,6 +220,12 @@ struct BufferPool: ~Copyable {
         return base(buffer).load(fromByteOffset: at, as: UInt8.self)
     }
 
+    /// Eight bytes, the lowest first.
+    @inline(__always) func word(_ buffer: Int32, _ at: Int) -> UInt64 {
+        precondition(at >= 0 && at + 8 <= size(buffer))
+        return UInt64(littleEndian: base(buffer).loadUnaligned(fromByteOffset: at, as: UInt64.self))
+    }
+
     /// Whether `span[range]` equals the bytes of `text`. The span need not belong to a pooled buffer.
     func equals(_ span: Span<UInt8>, _ range: Range<Int>, _ text: BufferRange) -> Bool {
         guard range.count == text.count else { return false }

@@ -31,6 +31,8 @@ public final class DryRun {
         case frontend
         /// An index into the frontend's routes or rules.
         case route(Int), rule(Int)
+        /// An index into the rules of `Trace.backend`.
+        case backendRule(Int)
         /// The request is invalid or beyond a limit, for this reason.
         case refusal(String)
     }
@@ -51,12 +53,17 @@ public final class DryRun {
         public var matchingRules: [Int] = []
         /// Indexes of the rules whose gates the request meets: rate limits, passwords and login services.
         public var gates: [Int] = []
+        /// The index of the backend that the frontend chose for an HTTP request, and the same lists for its rules.
+        public var backend: Int?
+        public var matchingBackendRules: [Int] = []
+        public var backendGates: [Int] = []
     }
 
     private struct Tables {
         let routes: Range<Int>
         let connectionRules: Range<Int>
-        let rules: Range<Int>
+        let rules: RuleList
+        let identityNames: Range<Int>
         let certificates: CertificateChoice?
     }
 
@@ -65,32 +72,38 @@ public final class DryRun {
     private let input: Int32
     private let scratch: Int32
     private let output: Int32
+    /// For the head that a backend's rules see, and for what login services and the client's certificate say.
+    private let sent: Int32
+    private let verified: Int32
     private var tables: [Tables] = []
     private var routes = RouteTable()
     private var connectionRules = ConnectionRuleTable()
     private var rules = RuleTable()
-    private var users: ContiguousArray<UserList> = []
+    private var backendRules: [RuleList] = []
     private var fields: FieldTable
+    private var sentFields: FieldTable
 
     public init(_ settings: ProxySettings) {
         self.settings = settings
         fields = FieldTable(max: settings.limits.fieldsMax)
-        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 4)
+        sentFields = FieldTable(max: settings.limits.sentFieldsMax)
+        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 12)
         (input, scratch, output) = (pool.take(), pool.take(), pool.take())
+        (sent, verified) = (pool.take(), pool.take())
         var texts = TextStore()
+        for backend in settings.backends { backendRules.append(rules.append(backend.requestRules, &texts, pool)) }
         for frontend in settings.frontends {
-            let (firstRoute, firstRule) = (routes.count, rules.rules.count)
+            let firstRoute = routes.count
             // The table returns a route's index in place of its backend.
             routes.append(frontend.routes, backends: Array(frontend.routes.indices))
-            let backends = frontend.requestRules.map { $0.backend ?? -1 }
-            let logins = frontend.requestRules.compactMap(\.forwardAuth?.backend)
-            rules.append(frontend.requestRules, backends: backends, logins: logins, users: &users, &texts, pool)
+            let names = Set(settings.rules(behind: frontend).flatMap(\.identityHeaders))
             let ofConnections = connectionRules.append(
-                frontend.connectionRules, backends: frontend.ruleBackends.map { $0 ?? -1 })
+                frontend.connectionRules, backends: frontend.connectionRules.map { $0.backend ?? -1 })
             tables.append(
                 Tables(
                     routes: firstRoute..<routes.count, connectionRules: ofConnections,
-                    rules: firstRule..<rules.rules.count,
+                    rules: rules.append(frontend.requestRules, &texts, pool),
+                    identityNames: rules.append(identityNames: Array(names), &texts, pool),
                     certificates: frontend.tls.map(CertificateChoice.init)))
         }
     }
@@ -104,8 +117,12 @@ public final class DryRun {
             }
     }
 
-    /// - Parameter admits: whether the request has the password of a user on a list.
-    public func run(_ request: SampledRequest, listsRules: Bool = false, admits: (UserList) -> Bool) -> Trace {
+    /// - Parameters:
+    ///   - identity: the header lines (`Name: value`) that login services or the client's certificate would supply.
+    ///   - admits: whether the request has the password of a user on a list.
+    public func run(
+        _ request: SampledRequest, listsRules: Bool = false, identity: [String] = [], admits: (UserList) -> Bool
+    ) -> Trace {
         var trace = Trace(frontend: frontend(at: request.local), client: request.peer)
         guard let index = trace.frontend else { return trace }
         let (frontend, tables) = (settings.frontends[index], tables[index])
@@ -118,10 +135,8 @@ public final class DryRun {
         } else {
             do {
                 var incoming = try read(request, frontend, &trace)
-                follow(
-                    pool.bytes(incoming.from) { routes.backend($0, incoming.head, of: tables.routes) }, frontend, &trace
-                )
-                if !tables.rules.isEmpty { try applyRules(tables.rules, &incoming, &trace, listsRules, admits) }
+                let pass = Pass(listsRules: listsRules, identity: identity)
+                try serve(&incoming, frontend, tables, pass, &trace, admits)
             } catch {
                 (trace.outcome, trace.cause) = (.response(status: error.status, location: nil), .refusal(error.text))
             }
@@ -208,54 +223,144 @@ public final class DryRun {
         return incoming
     }
 
-    private func applyRules(
-        _ range: Range<Int>, _ request: inout IncomingRequest, _ trace: inout Trace, _ listsRules: Bool,
-        _ admits: (UserList) -> Bool
+    // MARK: rules
+
+    private struct Pass {
+        let listsRules: Bool
+        let identity: [String]
+        var isOfBackend = false
+    }
+
+    private func serve(
+        _ request: inout IncomingRequest, _ frontend: FrontendSettings, _ tables: Tables, _ pass: Pass,
+        _ trace: inout Trace, _ admits: (UserList) -> Bool
     ) throws(Refusal) {
+        let route = pool.bytes(request.from) { routes.backend($0, request.head, of: tables.routes) }
+        follow(route, frontend, &trace)
+        var chosen =
+            route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
+        rules.dropIdentity(tables.identityNames, request, &fields, pool)
         var asked = RuleRequest(request, client: trace.client, fields, pool)
-        var admitted = -1
+        let certificate = pass.identity.filter(RequestRule.isCertificateHeader)
+        var edits = HeadWriter(pool, verified)
+        HeaderEdits.append(setting: lines(certificate), pool, to: &edits)
+        asked.certificate = edits.written()
+        guard let verdict = try judge(tables.rules, frontend.requestRules, &asked, fields, pass, &trace, admits) else {
+            return
+        }
+        if verdict.backend >= 0 { chosen = Int(verdict.backend) }
+        guard let backend = chosen else { return trace.outcome = .response(status: 404, location: nil) }
+        trace.backend = backend
+        let original = text(request.from.part(asked.target))
+        var path = original
+        if let edit = verdict.path {
+            let target = try rules.rewrite(edit, asked, fields, scratch: scratch, pool)
+            (request.pathStart, request.head.path) = (target.start, target.rest..<request.head.path.upperBound)
+            path = self.path(target, asked)
+        }
+        if !backendRules[backend].isEmpty {
+            var seen = try send(&request, asked, tables.rules, certificate: certificate, to: backend)
+            let (list, pass) = (
+                backendRules[backend], Pass(listsRules: pass.listsRules, identity: pass.identity, isOfBackend: true)
+            )
+            guard
+                let verdict = try judge(
+                    list, settings.backends[backend].requestRules, &seen, sentFields, pass, &trace, admits)
+            else { return }
+            if let edit = verdict.path {
+                path = self.path(try rules.rewrite(edit, seen, sentFields, scratch: scratch, pool), seen)
+            }
+        }
+        trace.outcome = .forwarded(backend: settings.backends[backend].name, path: path == original ? nil : path)
+    }
+
+    /// Writes the head for the server, and returns the request as the backend's rules see it.
+    private func send(
+        _ request: inout IncomingRequest, _ asked: RuleRequest, _ list: RuleList, certificate: [String], to backend: Int
+    ) throws(Refusal) -> RuleRequest {
+        var writer = HeadWriter(pool, sent)
+        request.host = stored(settings.backends[backend].name)
+        Rewrite.request(request, fields, pool, into: &writer)
+        writer.reopen()
+        writer.append(pool, lines(certificate + [""]))
+        _ = rules.changeRequest(&writer, from: 0, by: list, asked, fields, certificate: nil, pool)
+        guard !writer.overflowed else { throw .headSize }
+        return try asked.asSent(writer.written(), &sentFields, pool).get()
+    }
+
+    /// Evaluates one list of rules. Returns nil if Triad responds itself, which the trace then says.
+    private func judge(
+        _ list: RuleList, _ configured: [RequestRule], _ asked: inout RuleRequest, _ fields: FieldTable, _ pass: Pass,
+        _ trace: inout Trace, _ admits: (UserList) -> Bool
+    ) throws(Refusal) -> RuleTable.Verdict? {
+        let first = Int(list.rules.first)
+        var (admitted, gates) = (-1, [Int]())
         var verdict: RuleTable.Verdict
-        repeat {
-            guard let judged = rules.judge(range, &asked, fields, admitted: admitted, scratch: scratch, pool) else {
+        defer { if pass.isOfBackend { trace.backendGates = gates } else { trace.gates = gates } }
+        while true {
+            guard let judged = rules.judge(list, &asked, fields, admitted: admitted, scratch: scratch, pool) else {
                 throw .pathReadings
             }
             (verdict, admitted) = (judged, judged.asking)
             if admitted < 0 { break }
-            trace.gates.append(admitted - range.lowerBound)
-        } while rules.rules[admitted].users < 0 || admits(users[Int(rules.rules[admitted].users)])
-        let decider = verdict.asking >= 0 ? verdict.asking : Int(verdict.decider)
-        if listsRules {
-            let matching = rules.matching(range, asked, fields, pool) + [decider]
-            trace.matchingRules = range.filter { matching.contains($0) || trace.gates.contains($0 - range.lowerBound) }
-                .map { $0 - range.lowerBound }
+            gates.append(admitted - first)
+            guard configured[admitted - first].users.map(admits) ?? true else { break }
+            if let login = configured[admitted - first].forwardAuth {
+                supply(pass.identity, login, at: admitted, &asked)
+            }
         }
-        if decider >= 0 { trace.cause = .rule(decider - range.lowerBound) }
+        let decider = (verdict.asking >= 0 ? verdict.asking : Int(verdict.decider)) - first
+        if pass.listsRules {
+            let matching = Set(rules.matching(list, asked, fields, pool) + gates + [decider]).filter { $0 >= 0 }
+                .sorted()
+            if pass.isOfBackend { trace.matchingBackendRules = matching } else { trace.matchingRules = matching }
+        }
+        if decider >= 0 { trace.cause = pass.isOfBackend ? .backendRule(decider) : .rule(decider) }
         if verdict.isExhausted {
-            trace.cause = .refusal(NoticeCause.patternLimit(rule: decider - range.lowerBound + 1).text)
-            return trace.outcome = .response(status: 400, location: nil)
-        }
-        if verdict.asking >= 0 { return trace.outcome = .response(status: 401, location: nil) }
-        if let answer = verdict.answer {
+            trace.cause = .refusal(NoticeCause.patternLimit(rule: decider + 1).text)
+            trace.outcome = .response(status: 400, location: nil)
+        } else if verdict.asking >= 0 {
+            trace.outcome = .response(status: 401, location: nil)
+        } else if let answer = verdict.answer {
             if answer.needsHost, asked.host.isEmpty { throw .hostCount }
             var writer = HeadWriter(pool, output)
             rules.writeTarget(answer, asked, fields, pool, into: &writer)
             guard !writer.overflowed else { throw .targetLength }
             let location = text(writer.written())
-            return trace.outcome = .response(
-                status: answer.answer.status, location: answer.target.map { _ in location })
+            trace.outcome = .response(status: answer.answer.status, location: answer.target.map { _ in location })
+        } else {
+            return verdict
         }
-        guard case .forwarded(var backend, _) = trace.outcome else { return }
-        if verdict.backend >= 0 { backend = settings.backends[Int(verdict.backend)].name }
-        var path: String?
-        if let edit = verdict.path, let (start, rest) = try rules.rewrite(edit, asked, fields, scratch: scratch, pool) {
-            // If the rule adds a query, the client's own follows it.
-            let end = rest > asked.target.upperBound ? asked.query.upperBound : asked.target.upperBound
-            let rewritten = text(start) + text(request.from.part(rest..<end))
-            path = rewritten.isEmpty ? "/" : rewritten
-            if path == text(request.from.part(asked.target)) { path = nil }
-        }
-        trace.outcome = .forwarded(backend: backend, path: path)
+        return nil
     }
+
+    /// Adds the headers of `identity` that a login service would supply.
+    private func supply(_ identity: [String], _ login: ForwardAuth, at rule: Int, _ asked: inout RuleRequest) {
+        let start = Int(asked.certificate.end)
+        var writer = HeadWriter(pool, verified, at: start + asked.identity.count)
+        for name in login.copiedHeaders { HeaderEdits.append(.remove, stored(name), pool, to: &writer) }
+        let names = Set(login.copiedHeaders.map(RequestRule.folded))
+        let supplied = identity.filter { names.contains(RequestRule.folded(String($0.prefix { $0 != ":" }))) }
+        HeaderEdits.append(setting: lines(supplied), pool, to: &writer)
+        if !writer.overflowed { asked.identity = writer.written(from: start) }
+        asked.firstLogin = min(asked.firstLogin, rule)
+    }
+
+    /// The path of a rewritten target. If the rule adds a query, the client's own follows it.
+    private func path(_ target: (start: BufferRange, rest: Int), _ asked: RuleRequest) -> String {
+        let end = target.rest > asked.target.upperBound ? asked.query.upperBound : asked.target.upperBound
+        let rewritten = text(target.start) + text(asked.head.part(target.rest..<end))
+        return rewritten.isEmpty ? "/" : rewritten
+    }
+
+    /// Puts a text into `output`, where it stays until the next one.
+    private func stored(_ text: String) -> BufferRange {
+        var writer = HeadWriter(pool, output)
+        writer.append(pool, ContiguousArray(text.utf8))
+        return writer.written()
+    }
+
+    private func lines(_ lines: [String]) -> BufferRange { stored(lines.map { "\($0)\r\n" }.joined()) }
 
     private func text(_ range: BufferRange) -> String {
         pool.bytes(range) { bytes in String(decoding: (0..<bytes.count).map { bytes[$0] }, as: UTF8.self) }

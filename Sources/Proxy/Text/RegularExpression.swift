@@ -14,6 +14,10 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
 
     /// The highest group number that a capture can refer to.
     public static let groupsMax = Int(CLINUX_GROUPS_MAX)
+    /// PCRE2 has a limit of its own on the compiled pattern, which a list of words reaches at about 20 KiB.
+    public static let bytesMax = 64 << 10
+    /// A longer pattern would be too large with a callout before every item.
+    fileprivate static let shortBytesMax = 2_048
     private static let libraryProblem = clinux_patterns_load("libpcre2-8.so.0").map { String(cString: $0) }
 
     public let text: String
@@ -22,7 +26,16 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
     public init(_ text: String, ignoresCase: Bool = false) throws(Problem) {
         if let reason = Self.libraryProblem { throw .library(reason) }
         var (message, offset) = ([CChar](repeating: 0, count: 256), 0)
-        guard let code = clinux_pattern_compile(text, ignoresCase, &message, 256, &offset) else {
+        let isLong = text.utf8.count > Self.shortBytesMax
+        let compiled = clinux_pattern_compile(
+            isLong ? Self.withCallouts(text) : text, ignoresCase, !isLong, &message, 256, &offset)
+        if isLong, compiled == nil, let plain = clinux_pattern_compile(text, ignoresCase, false, &message, 256, &offset)
+        {
+            // The second attempt only finds the offset of a mistake in the text as it was written.
+            clinux_pattern_free(plain)
+            offset = 0
+        }
+        guard let code = compiled else {
             let bytes = message.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
             throw .syntax(String(decoding: bytes, as: UTF8.self), offset: offset)
         }
@@ -30,6 +43,46 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
     }
 
     deinit { clinux_pattern_free(code) }
+
+    /// Puts a callout, which counts a step, wherever matching can resume after backtracking: behind each `|` and each
+    /// quantifier.
+    private static func withCallouts(_ text: String) -> String {
+        var (rest, result) = (Array(text.utf8)[...], [UInt8]())
+        func copy(_ count: Int) {
+            result += rest.prefix(count)
+            rest = rest.dropFirst(count)
+        }
+        func copy(through end: String) {
+            copy(rest.firstRange(of: end.utf8).map { $0.upperBound - rest.startIndex } ?? rest.count)
+        }
+        func begins(_ start: String) -> Bool { rest.starts(with: start.utf8) }
+        var isInClass = false
+        while let byte = rest.first {
+            if begins("\\Q") {
+                copy(through: "\\E")
+            } else if begins("\\") {
+                copy(begins("\\c") ? 3 : 2)
+            } else if isInClass {
+                isInClass = !begins("]")
+                let name = rest.dropFirst(2).prefix {
+                    Bytes.lowercased($0) >= 0x61 && $0 <= 0x7a || $0 == UInt8(ascii: "^")
+                }
+                copy(begins("[:") && rest.dropFirst(name.count + 2).starts(with: ":]".utf8) ? name.count + 4 : 1)
+            } else if begins("[") {
+                isInClass = true
+                copy(begins("[^]") ? 3 : begins("[]") ? 2 : 1)
+            } else if begins("(?#") {
+                copy(through: ")")
+            } else if begins("(?") || begins("(*") {
+                copy(3)
+            } else {
+                copy(1)
+                let isQuantified = ["*", "+", "?"].contains(where: begins) || byte == UInt8(ascii: "}") && begins("{")
+                if "|*+?}".utf8.contains(byte), !isQuantified { result += "(?C)".utf8 }
+            }
+        }
+        return String(decoding: result, as: UTF8.self)
+    }
 
     public static func == (left: RegularExpression, right: RegularExpression) -> Bool { left.text == right.text }
 
@@ -59,6 +112,7 @@ struct ExpressionTable {
     private var memory: Memory?
     private var matcher: OpaquePointer?
     private var codes: ContiguousArray<OpaquePointer> = []
+    private var steps = Self.stepsMax
 
     /// Returns the indexes of the added patterns.
     mutating func append(_ added: [RegularExpression]) -> Range<Int> {
@@ -66,12 +120,16 @@ struct ExpressionTable {
         memory.expressions += added
         (self.memory, matcher) = (memory, memory.matcher)
         codes += added.map(\.code)
+        // A list of words takes a step for each word at each position of the subject.
+        for expression in added where expression.text.utf8.count > RegularExpression.shortBytesMax {
+            steps = min(steps + 64 * Int64(expression.text.utf8.count), 4 * Self.stepsMax)
+        }
         return first..<codes.count
     }
 
     /// Gives the following matches a full budget of steps.
     @inline(__always) func renewBudget() {
-        if let matcher { clinux_matcher_allow(matcher, Self.stepsMax) }
+        if let matcher { clinux_matcher_allow(matcher, steps) }
     }
 
     /// Whether a match has hit a limit since `renewBudget`. From then on no pattern matches.

@@ -66,12 +66,8 @@ struct Exchange: BitwiseCopyable {
     var upgrades = false
     /// The request ID for logs; empty if there is none.
     var id = RequestID()
-    /// A bit for each matching rule that changes header fields, and the version of the rule set that the bits refer to.
-    var fitting: UInt64 = 0
-    var ruleset: Int32 = 0
-    var gates = PassedGates()
+    var rules = RuleProgress()
     var login = LoginState()
-    var kept = KeptTexts()
     /// The password check is pending. The head is still in the connection's `input`.
     var awaitsPassword = false
     /// The head has been parsed, and the request counts as in flight.
@@ -98,6 +94,7 @@ struct Exchange: BitwiseCopyable {
     var filter = BodyFilter.none
     /// What the request allows for compression, and the state of the filter `compress`.
     var offer = CompressionOffer()
+    var mayCompress = false
     var compressed = Slot<CompressedBody>.missing
 
     // The server.

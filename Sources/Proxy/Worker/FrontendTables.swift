@@ -1,6 +1,8 @@
-// FrontendTables: the networks, routes, rules and local responses of all frontends, in flat arrays for the request
-// path.
-// Rebuilt between events when the settings change. A removed frontend keeps its entries until its last request ends.
+// FrontendTables: the networks, routes, rules and local responses of all frontends, and the rules of their backends, in
+// flat arrays for the request path.
+//
+// Rebuilt between events when the settings change. A removed frontend keeps its entries, and those of its backends,
+// until its last request ends.
 
 struct FrontendTables {
     private(set) var networks: ContiguousArray<Network> = []
@@ -8,43 +10,66 @@ struct FrontendTables {
     private(set) var rules = RuleTable()
     private(set) var connectionRules = ConnectionRuleTable()
     private(set) var answers: ContiguousArray<AnswerText> = []
-    private(set) var userLists: ContiguousArray<UserList> = []
+    /// The settings of the backends that override their frontends' compression.
+    private(set) var compressions: ContiguousArray<CompressionRules> = []
     /// Indexed by frontend slot.
     private var sources: ContiguousArray<Source> = []
-    /// By frontend slot: a version number that increases whenever the frontend's rules change.
-    private var rulesets: ContiguousArray<Int32> = []
+    /// By slot, the backends that have rules or their own compression.
+    private var backendSources: [Int: BackendSource] = [:]
+    /// The latest `RuleList.version`.
+    private var version: Int32 = 0
     /// The pooled buffers that hold the tables' strings.
     private var buffers: [Int32] = []
 
     /// A frontend's entry without its socket, which would stay open.
     private struct Source {
         let settings: FrontendSettings
-        let routes: [Int]
-        let ruled: [Int]
-        let logins: [Int]
+        let backendSlots: [Int]
+        let version: Int32
+    }
+
+    private struct BackendSource {
+        let entry: BackendEntry
+        let version: Int32
     }
 
     mutating func adopt(_ entry: FrontendEntry) {
+        let known = entry.slot < sources.count ? sources[entry.slot] : nil
+        let isSame = known?.settings.requestRules == entry.settings.requestRules
+        let source = Source(
+            settings: entry.settings, backendSlots: entry.backendSlots, version: version(isSame ? known?.version : nil))
         // Slots are assigned in order. A skipped slot gets a placeholder, which is replaced before the slot is used.
-        let source = Source(settings: entry.settings, routes: entry.routes, ruled: entry.ruled, logins: entry.logins)
-        while sources.count <= entry.slot {
-            sources.append(source)
-            rulesets.append(1)
-        }
-        if sources[entry.slot].settings.requestRules != entry.settings.requestRules { rulesets[entry.slot] &+= 1 }
+        while sources.count <= entry.slot { sources.append(source) }
         sources[entry.slot] = source
     }
 
-    mutating func rebuild(_ frontends: inout ContiguousArray<FrontendState>, _ pool: borrowing BufferPool) {
+    mutating func adopt(_ entry: BackendEntry) {
+        let known = backendSources.removeValue(forKey: entry.slot)
+        if entry.settings.requestRules.isEmpty, entry.settings.compression == .inherited { return }
+        let isSame = known?.entry.settings.requestRules == entry.settings.requestRules
+        backendSources[entry.slot] = BackendSource(entry: entry, version: version(isSame ? known?.version : nil))
+    }
+
+    private mutating func version(_ kept: Int32?) -> Int32 {
+        if let kept { return kept }
+        version = version % (.max - 1) + 1
+        return version
+    }
+
+    mutating func rebuild(
+        _ frontends: inout ContiguousArray<FrontendState>, _ backends: inout ContiguousArray<BackendState>,
+        _ pool: borrowing BufferPool
+    ) {
         var writer = AnswerWriter()
         var texts = TextStore()
         networks = []
         routes = RouteTable()
         connectionRules = ConnectionRuleTable()
         rules = RuleTable()
-        userLists = []
+        compressions = []
+        for slot in backends.indices { (backends[slot].ruleList, backends[slot].compression) = (RuleList(), -1) }
         for slot in sources.indices where frontends.indices.contains(slot) {
-            let settings = sources[slot].settings
+            let (settings, slots) = (sources[slot].settings, sources[slot].backendSlots)
             frontends[slot].firstNetwork = Int32(networks.count)
             frontends[slot].networkCount = Int32(settings.trustedProxies.count)
             networks += settings.trustedProxies
@@ -54,41 +79,47 @@ struct FrontendTables {
             networks += settings.sources?.exempt ?? []
             frontends[slot].firstRoute = Int32(routes.count)
             frontends[slot].routeCount = Int32(settings.routes.count)
-            routes.append(settings.routes, backends: sources[slot].routes)
+            routes.append(settings.routes, backends: settings.routes.map { slots[$0.backend] })
             frontends[slot].connectionRules = TablePart(
-                connectionRules.append(settings.connectionRules, backends: sources[slot].ruled))
+                connectionRules.append(
+                    settings.connectionRules,
+                    backends: settings.connectionRules.map { $0.backend.map { slots[$0] } ?? -1 }))
             frontends[slot].firstAnswer = Int32(writer.add(settings.errorPages, &texts, pool))
             frontends[slot].compression =
                 settings.compression.map { CompressionRules($0, &texts, pool) } ?? CompressionRules()
-            addRules(of: slot, to: &frontends[slot], &texts, pool)
+            frontends[slot].ruleList = rules.append(settings.requestRules, slots: { slots[$0] }, &texts, pool)
+            frontends[slot].ruleList.version = sources[slot].version
+            var names = Set(settings.requestRules.flatMap(\.identityHeaders))
+            for index in backendSources.isEmpty ? [] : settings.reachedBackends {
+                guard let source = backendSources[slots[index]], slots[index] < backends.count else { continue }
+                names.formUnion(source.entry.settings.requestRules.flatMap(\.identityHeaders))
+                add(source, to: &backends[slots[index]], &texts, pool)
+            }
+            frontends[slot].identityNames = TablePart(rules.append(identityNames: Array(names), &texts, pool))
         }
         answers = writer.texts
         for buffer in buffers { pool.give(buffer) }
         buffers = texts.buffers
     }
 
-    private mutating func addRules(
-        of slot: Int, to frontend: inout FrontendState, _ texts: inout TextStore, _ pool: borrowing BufferPool
+    private mutating func add(
+        _ source: BackendSource, to backend: inout BackendState, _ texts: inout TextStore, _ pool: borrowing BufferPool
     ) {
-        let added = sources[slot].settings.requestRules
-        frontend.firstRule = Int32(rules.rules.count)
-        frontend.ruleCount = Int32(added.count)
-        let firstName = rules.identityNames.count
-        rules.append(
-            added, backends: sources[slot].ruled, logins: sources[slot].logins, users: &userLists, &texts, pool)
-        frontend.identityNames = TablePart(firstName..<rules.identityNames.count)
-        frontend.keepsCaptures = added.flatMap(\.responseFields).contains { !$0.value.captures.isEmpty }
-        frontend.requestChanges = TablePart(rules.append(\.requestFields, of: added, &texts, pool))
-        frontend.responseChanges = TablePart(rules.append(\.responseFields, of: added, &texts, pool))
-        frontend.commonRules = zip(added, rules.rules.suffix(added.count)).reduce(0) {
-            $0 | ($1.0.isCommon ? $1.1.bit : 0)
+        if backend.ruleList.version == source.version { return }
+        let (settings, slots) = (source.entry.settings, source.entry.backendSlots)
+        backend.ruleList = rules.append(settings.requestRules, slots: { slots[$0] }, &texts, pool)
+        backend.ruleList.version = source.version
+        if settings.compression == .inherited { return }
+        backend.compression = Int32(compressions.count)
+        if case .on(let own) = settings.compression {
+            compressions.append(CompressionRules(own, &texts, pool))
+        } else {
+            compressions.append(CompressionRules())
         }
-        frontend.compression.exemptingRules = zip(added, rules.rules.suffix(added.count)).reduce(0) {
-            $0 | ($1.0.forbidsCompression ? $1.1.bit : 0)
-        }
-        frontend.ruleset = rulesets[slot]
     }
 
     /// The most buffers that the strings can need, if every error page and list of media types nearly fills one.
-    static let buffersMax = ProxyLimits.frontendsMax * (LocalAnswer.allCases.count * 2 + 1) + RuleTable.buffersMax + 1
+    static let buffersMax =
+        ProxyLimits.frontendsMax * (LocalAnswer.allCases.count * 2 + 1) + ProxyLimits.backendsMax + RuleTable.buffersMax
+        + 1
 }

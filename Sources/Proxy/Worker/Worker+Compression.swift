@@ -22,13 +22,19 @@ struct CompressedBody: BitwiseCopyable {
 extension Worker {
     /// Request phase: records which encoding the client accepts.
     @inline(__always) mutating func negotiateEncoding(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
-        let frontend = Int(exchanges[slot].frontend)
-        guard frontends[frontend].compression.isOn else { return true }
-        let rules = frontends[frontend].compression
+        let rules = compression(slot)
+        guard rules.isOn else { return true }
+        exchanges[slot].mayCompress = true
         var offer = CompressionOffer()
         buffers.bytes(request.from) { offer.read($0, request.head, fields, rules) }
         exchanges[slot].offer = offer
         return true
+    }
+
+    /// The settings of the exchange's backend, or else of its frontend.
+    @inline(__always) private mutating func compression(_ slot: ExchangeSlot) -> CompressionRules {
+        let own = Int(backends[Int(exchanges[slot].backend)].compression)
+        return own < 0 ? frontends[Int(exchanges[slot].frontend)].compression : tables.compressions[own]
     }
 
     // MARK: the head
@@ -37,14 +43,15 @@ extension Worker {
     @inline(__always) mutating func compressResponse(
         _ slot: ExchangeSlot, _ response: inout IncomingResponse, _ head: inout HeadWriter
     ) {
-        if frontends[Int(exchanges[slot].frontend)].compression.isOn { changeHead(slot, &response, &head) }
+        if exchanges[slot].mayCompress { changeHead(slot, &response, &head) }
     }
 
     private mutating func changeHead(_ slot: ExchangeSlot, _ response: inout IncomingResponse, _ head: inout HeadWriter)
     {
         let needed = head.at + CompressibleHead.growthMax + Int(BodyFramer.roomBytes)
         guard !head.overflowed, needed <= Int(response.from.end) else { return }
-        let rules = frontends[Int(exchanges[slot].frontend)].compression
+        let rules = compression(slot)
+        guard rules.isOn else { return }
         let (offer, status) = (exchanges[slot].offer, response.head.status)
         let written = BufferRange(buffer: head.buffer, start: 0, end: Int32(head.at))
         let found = buffers.bytes(written) { CompressibleHead($0) }
@@ -80,11 +87,9 @@ extension Worker {
 
     /// Whether the server or a rule has said `no-transform`, which another rule may have removed from the head.
     private mutating func isExempt(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
-        let (frontend, fitting) = (Int(exchanges[slot].frontend), exchanges[slot].fitting)
-        // After a reload, the rules that the request matched are unknown.
-        if fitting != 0, exchanges[slot].ruleset != frontends[frontend].ruleset { return true }
-        if fitting & frontends[frontend].compression.exemptingRules != 0 { return true }
-        return fitting != 0
+        let edits = exchanges[slot].rules.responseEdits
+        if HeaderEdits(edits).forbidsCompression(buffers) { return true }
+        return !edits.isEmpty
             && buffers.bytes(response.from) { bytes in
                 for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "cache-control") {
                     if Bytes.hasElement(bytes, fields[index].value, "no-transform") { return true }

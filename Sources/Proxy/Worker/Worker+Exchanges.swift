@@ -51,8 +51,7 @@ extension Worker {
         buffers.release(&exchanges[slot].request)
         buffers.release(&exchanges[slot].response)
         if exchanges[slot].filter == .compress { endCompression(slot) }
-        buffers.release(&exchanges[slot].login.identity)
-        exchanges[slot].kept.release(buffers)
+        if exchanges[slot].rules.isActive { exchanges[slot].rules.release(buffers) }
         releasePipe(slot)
         timers.rest(slot.timer)
         connections[exchanges[slot].connection].exchange = .missing

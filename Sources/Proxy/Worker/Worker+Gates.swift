@@ -4,95 +4,94 @@
 // A request that has waited for a password check or a login service starts again from its head. `PassedGates` makes
 // sure that it is then neither counted nor authenticated a second time.
 
+/// A request's progress through the gates of one list of rules.
 struct PassedGates: BitwiseCopyable {
-    /// The version of the rule set that the indexes refer to; 0: the rules haven't seen the request.
-    var ruleset: Int32 = 0
-    /// The last rule whose rate limit has counted the request, and the last whose login service has allowed it. Both
-    /// are counted within the frontend.
+    /// The `RuleList.version` that the indexes refer to; 0: the rules haven't seen the request.
+    var version: Int32 = 0
+    /// The last rule whose rate limit has counted the request, and the last and first whose login service has allowed
+    /// it. All are counted within the list.
     var counted: Int16 = -1
     var authenticated: Int16 = -1
-    /// The credentials that those services supply in place of the client's.
-    var replacedCredentials: CredentialFields = []
+    var firstLogin = Int16.max
+    /// The headers that those services have supplied, as `HeaderEdits`.
+    var identity = BufferRange()
 }
 
 extension Worker {
-    /// Returns true if the request passes the rule. Otherwise it has been answered, or it waits.
-    /// - Parameter index: an index into the rule table.
+    /// Returns nil if the request passes the rule.
+    /// - Parameters:
+    ///   - index: an index into the rule table.
+    ///   - asked: the request as the rule sees it.
+    ///   - original: the request as the client sent it.
     mutating func passGates(
-        _ slot: ExchangeSlot, of index: Int, _ request: IncomingRequest, _ asked: RuleRequest
-    ) -> Bool {
-        let frontend = Int(exchanges[slot].frontend)
-        let (rule, number) = (tables.rules.rules[index], Int16(index - Int(frontends[frontend].firstRule)))
-        if rule.limit >= 0, number > exchanges[slot].gates.counted {
-            exchanges[slot].gates.counted = number
-            guard passLimit(slot, rule: Int(number), tables.rules.limits[Int(rule.limit)], request) else {
-                return false
+        _ slot: ExchangeSlot, of index: Int, in list: RuleList, _ stage: RuleStage, _ asked: RuleRequest,
+        original: RuleRequest
+    ) -> RuleStop? {
+        let (rule, number) = (tables.rules.rules[index], Int16(index - Int(list.rules.first)))
+        if rule.limit >= 0, number > exchanges[slot].rules[stage].counted {
+            exchanges[slot].rules[stage].counted = number
+            if let waitNs = count(slot, tables.rules.limits[Int(rule.limit)], of: index, stage, asked) {
+                return rateLimited(slot, rule: Int(number), waitNs: waitNs)
             }
         }
-        if rule.users >= 0, !passPassword(slot, rule: Int(number), rule, request) { return false }
-        guard rule.login >= 0, number > exchanges[slot].gates.authenticated else { return true }
-        let login = tables.rules.logins[Int(rule.login)]
-        guard passLogin(slot, rule: number, login, request, asked) else { return false }
-        exchanges[slot].gates.authenticated = number
-        exchanges[slot].gates.replacedCredentials.formUnion(login.credentials)
-        return true
-    }
-
-    /// Starts over if the rules have changed while the request waited.
-    @inline(__always) mutating func checkGates(_ slot: ExchangeSlot, ruleset: Int32) {
-        guard exchanges[slot].gates.ruleset != ruleset else { return }
-        exchanges[slot].gates = PassedGates(ruleset: ruleset)
-        exchanges[slot].login.rule = -1
-        buffers.release(&exchanges[slot].login.identity)
-    }
-
-    private mutating func passPassword(
-        _ slot: ExchangeSlot, rule number: Int, _ rule: RuleTable.Rule, _ request: IncomingRequest
-    ) -> Bool {
-        switch admission(slot, to: Int(rule.users), request.from) {
-        case .admitted: return true
-        case .awaited: break
-        case .unclear: refuseByRule(slot, .credentialsCount)
-        case .refused:
-            logRule(slot, number)
-            answer(slot, .unauthorized, request, line: rule.challenge)
-        case .busy: answer(slot, .tooManyRequests, request)
+        if rule.users >= 0 {
+            switch admission(slot, to: Int(rule.users), asked.head) {
+            case .admitted: break
+            case .awaited: return .passwordCheck
+            case .unclear: return .refusal(.credentialsCount)
+            case .busy: return .answer(.tooManyRequests, rule: -1)
+            case .refused:
+                var line = HeadWriter(buffers, buffers.take())
+                line.append(buffers, rule.challenge)
+                return .answer(.unauthorized, rule: Int(number), line: line.written())
+            }
         }
-        return false
+        guard rule.login >= 0, number > exchanges[slot].rules[stage].authenticated else { return nil }
+        if let stop = nextQuestion(slot, rule: number, of: stage, original) { return stop }
+        exchanges[slot].rules[stage].authenticated = number
+        return nil
+    }
+
+    /// Gives the rules the identity that login services have supplied, or starts over if the rules have changed while
+    /// the request waited.
+    mutating func resumeGates(_ slot: ExchangeSlot, of list: RuleList, _ stage: RuleStage, _ asked: inout RuleRequest) {
+        exchanges[slot].rules.isActive = true
+        if exchanges[slot].rules[stage].version != list.version {
+            buffers.release(&exchanges[slot].rules[stage].identity)
+            exchanges[slot].rules[stage] = PassedGates(version: list.version)
+        }
+        asked.identity = exchanges[slot].rules[stage].identity
+        asked.firstLogin = Int(list.rules.first) + Int(exchanges[slot].rules[stage].firstLogin)
+        if list.dropsTrailers { exchanges[slot].rules.dropsTrailers = true }
     }
 
     // MARK: rate limits
 
-    private mutating func passLimit(
-        _ slot: ExchangeSlot, rule: Int, _ limit: RuleTable.Limit, _ request: IncomingRequest
-    ) -> Bool {
-        guard let waitNs = count(slot, limit, request.from) else { return true }
+    private mutating func rateLimited(_ slot: ExchangeSlot, rule: Int, waitNs: UInt64) -> RuleStop {
         counters.add(.rateLimited, frontend: Int(exchanges[slot].frontend))
-        logRule(slot, rule)
         var line = HeadWriter(buffers, buffers.take())
         line.append(buffers, "Retry-After: ")
         line.append(buffers, number: max(1, Int((waitNs + 999_999_999) / 1_000_000_000)))
         line.append(buffers, "\r\n")
-        answer(slot, .tooManyRequests, request, line: line.written())
-        buffers.give(line.buffer)
-        return false
+        return .answer(.tooManyRequests, rule: rule, line: line.written())
     }
 
     /// Counts the request. Returns nil if it is within the rate, or else the time to wait in nanoseconds.
-    private mutating func count(_ slot: ExchangeSlot, _ limit: RuleTable.Limit, _ head: BufferRange) -> UInt64? {
+    private mutating func count(
+        _ slot: ExchangeSlot, _ limit: RuleTable.Limit, of rule: Int, _ stage: RuleStage, _ asked: RuleRequest
+    ) -> UInt64? {
         let frontend = Int(exchanges[slot].frontend)
+        // A backend's limit counts the requests from all frontends together.
+        let owner = stage == .frontend ? frontend : ProxyLimits.frontendsMax + Int(exchanges[slot].backend)
         // With the interval in the key, a debt doesn't outlast a change of the rate.
-        let realm = Bytes.mix(UInt64(frontend) << 32 | UInt64(limit.number), limit.rate.intervalNs) >> 2
+        let realm = Bytes.mix(UInt64(owner) << 32 | UInt64(limit.number), limit.rate.intervalNs) >> 2
         let (counts, hash, nowNs) = (sourceCounts, sourceHash, nowMs * 1_000_000)
         var hasHeader = false
         // Every line of the header counts, because a server may read any of them.
-        for index in 0..<(limit.header.isEmpty ? 0 : fields.count) {
-            let field = fields[index]
-            guard buffers.bytes(head, { RuleTable.isName($0, field.nameRange, limit.header, buffers) }) else {
-                continue
-            }
+        var values = HeaderValues(limit.header, at: rule, asked, buffers)
+        while !limit.header.isEmpty, let value = values.next(asked.head, fields, buffers) {
             hasHeader = true
-            let key = buffers.bytes(head.part(field.value)) { hash.source($0, realm: realm) }
+            let key = buffers.bytes(value) { hash.source($0, realm: realm) }
             if let waitNs = counts.take(key, .requests, limit.rate, nowNs: nowNs) { return waitNs }
         }
         if hasHeader { return nil }

@@ -159,7 +159,7 @@ extension Worker {
             writer.append(buffers, "Connection: keep-alive\r\n")
         }
         writer.append(buffers, "\r\n")
-        changeResponse(slot, &writer, bytesMax: buffers.smallBytes - text.body.count)
+        changeAnswer(slot, &writer, bodyBytes: exchanges[slot].isHeadMethod ? 0 : text.body.count)
         if !exchanges[slot].isHeadMethod { writer.append(buffers, text.body) }
         exchanges[slot].response.start = 0
         exchanges[slot].response.end = Int32(writer.at)

@@ -32,8 +32,8 @@ extension Worker {
         guard backends[backend].keyKind != .none else { return }
         var head = request.head
         // Nothing of the client's path is left if a rule has replaced all of it.
-        if let ruled = request.ruled, ruled.verdict.path?.isWhole == true {
-            head.path = ruled.asked.target.lowerBound..<head.path.upperBound
+        if let asked = request.asked, request.isPathReplaced {
+            head.path = asked.target.lowerBound..<head.path.upperBound
         }
         exchanges[slot].key = key(slot, backend, head, request.from)
     }

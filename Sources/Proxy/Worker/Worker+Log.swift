@@ -38,9 +38,11 @@ extension Worker {
     }
 
     /// Records the rule that responds or refuses.
-    /// - Parameter rule: an index into the frontend's rules.
-    @inline(__always) func logRule(_ slot: ExchangeSlot, _ rule: Int) {
-        log.note(exchanges[slot].logEntry) { $0.rule = UInt16(clamping: rule + 1) }
+    /// - Parameter rule: an index into the rules of the frontend or backend.
+    @inline(__always) func logRule(_ slot: ExchangeSlot, _ rule: Int, of stage: RuleStage) {
+        log.note(exchanges[slot].logEntry) {
+            ($0.rule, $0.isBackendRule) = (UInt16(clamping: rule + 1), stage == .backend)
+        }
     }
 
     /// Records the time until a login service allowed the request, and clears the steps of that question.

@@ -3,18 +3,23 @@
 // connections, retries, queues and timeouts.
 //
 //   the service's response   the client's request
-//   2xx                      starts again from its head, with the identity headers, and passes this rule
+//   2xx                      starts again from its head, with the identity headers, and passes this rule; the client
+//                            gets the service's cookies with the response
 //   any other status         ends with that response, which is streamed like a server's
 //   none, or an invalid one  ends with 503
 //
 // The service is asked about the path as it was sent, and then about each other reading of it. All must be allowed.
+// For a backend's rule too it is asked about the client's request, because it sends the client back to that URL.
 
 /// An exchange's progress through forward authentication.
 struct LoginState: BitwiseCopyable {
     /// The size of the client's head, which is still at the start of `input`; 0 while no service is involved.
     var headBytes: Int32 = 0
-    /// The rule whose service is being asked, counted within the frontend.
+    /// The rule whose service is being asked, counted within its list, and that list's `PassedGates.version`.
     var rule: Int16 = -1
+    var version: Int32 = 0
+    /// The slot of the backend that has the rule; -1 if the frontend has it.
+    var owner: Int32 = -1
     /// The questions for that rule that have been allowed. The first is about the path as it was sent.
     var step: Int8 = 0
     /// The service's final response hasn't arrived.
@@ -23,57 +28,66 @@ struct LoginState: BitwiseCopyable {
     var withholdsBody = false
     /// The request has been counted in the metrics.
     var isCounted = false
-    /// The header lines that the services have supplied for the server.
-    var identity = BufferRange()
+
+    var stage: RuleStage { owner < 0 ? .frontend : .backend }
 }
 
 extension Worker {
-    /// Asks the rule's service the next question. Returns true if it has allowed all, so that the request continues.
-    mutating func passLogin(
-        _ slot: ExchangeSlot, rule: Int16, _ login: RuleTable.Login, _ request: IncomingRequest, _ asked: RuleRequest
-    ) -> Bool {
-        if exchanges[slot].login.rule != rule { (exchanges[slot].login.rule, exchanges[slot].login.step) = (rule, 0) }
-        let target = request.from.part(asked.target)
+    /// The next question for a rule's service; nil if it has allowed all, so that the request continues.
+    /// - Parameter asked: the request as the client sent it.
+    mutating func nextQuestion(_ slot: ExchangeSlot, rule: Int16, of stage: RuleStage, _ asked: RuleRequest)
+        -> RuleStop?
+    {
+        let version = exchanges[slot].rules[stage].version
+        if exchanges[slot].login.rule != rule || exchanges[slot].login.version != version {
+            (exchanges[slot].login.rule, exchanges[slot].login.version, exchanges[slot].login.step) = (rule, version, 0)
+        }
+        exchanges[slot].login.owner = stage == .backend ? exchanges[slot].backend : -1
+        let target = asked.head.part(asked.target)
         let isOdd = buffers.bytes(target) { RequestPath.isOdd($0, 0..<$0.count) }
         guard let ambiguities = isOdd ? buffers.bytes(target, RequestPath.ambiguities) : [],
             ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax
-        else {
-            refuseByRule(slot, .pathReadings)
-            return false
-        }
-        guard exchanges[slot].login.step > 0 else {
-            ask(slot, login, request, asked, uri: target)
-            return false
-        }
-        guard isOdd else { return true }
+        else { return .refusal(.pathReadings) }
+        guard !asked.host.isEmpty else { return .refusal(.hostCount) }
+        guard exchanges[slot].login.step > 0 else { return .question(reading: BufferRange()) }
+        guard isOdd else { return nil }
         var reading = HeadWriter(buffers, buffers.take())
-        defer { buffers.give(reading.buffer) }
         while RuleTable.writeReading(
-            Int(exchanges[slot].login.step) - 1, of: ambiguities, asked, scratch: scratch, buffers, into: &reading)
+            Int(exchanges[slot].login.step) - 1, of: ambiguities, asked, scratch: scratch, buffers, into: &reading),
+            !reading.overflowed
         {
-            if reading.overflowed {
-                refuseByRule(slot, .targetLength)
-                return false
-            }
             guard buffers.bytes(target, { buffers.equals($0, 0..<$0.count, reading.written()) }) else {
-                ask(slot, login, request, asked, uri: reading.written())
-                return false
+                return .question(reading: reading.written())
             }
             exchanges[slot].login.step += 1
             reading.rewind(to: 0)
         }
-        return true
+        buffers.give(reading.buffer)
+        return reading.overflowed ? .refusal(.targetLength) : nil
     }
 
-    private mutating func ask(
-        _ slot: ExchangeSlot, _ login: RuleTable.Login, _ request: IncomingRequest, _ asked: RuleRequest,
-        uri: BufferRange
-    ) {
-        guard !asked.host.isEmpty else { return refuseByRule(slot, .hostCount) }
+    /// The service of the rule that `nextQuestion` has noted; nil if the rules have changed since.
+    private mutating func pendingLogin(_ slot: ExchangeSlot) -> RuleTable.Login? {
+        let state = exchanges[slot].login
+        let list =
+            state.owner < 0 ? frontends[Int(exchanges[slot].frontend)].ruleList : backends[Int(state.owner)].ruleList
+        guard list.version == state.version else { return nil }
+        return tables.rules.logins[Int(tables.rules.rules[Int(list.rules.first) + Int(state.rule)].login)]
+    }
+
+    /// Sends the question that `nextQuestion` has returned.
+    /// - Parameter reading: the path to ask about; without a buffer, the one that the client sent.
+    mutating func ask(_ slot: ExchangeSlot, about reading: BufferRange, _ request: IncomingRequest) {
+        guard let login = pendingLogin(slot) else { preconditionFailure("the rules changed within a turn") }
+        let asked = request.asked ?? ruleRequest(slot, request)
+        let uri = reading.hasBuffer ? reading : request.from.part(asked.target)
         exchanges[slot].backend = login.backend
-        dropClientIdentity(slot, request)
+        exchanges[slot].rules.hasWaited = true
+        // The service's own redirects aren't those of the application.
+        exchanges[slot].rules.forgetLocations(buffers)
         var writer = beginHead(slot)
-        tables.rules.writeQuestion(login, request, asked, uri: uri, fields, buffers, into: &writer)
+        tables.rules.writeQuestion(
+            login, request, asked, uri: uri, renewed: exchanges[slot].rules.cookies, fields, buffers, into: &writer)
         endHead(slot, &writer, writesID: exchanges[slot].id.count > 0)
         guard adoptRequest(slot, writer) else { return }
         adoptHead(slot, request.head)
@@ -93,16 +107,6 @@ extension Worker {
         findServer(slot)
     }
 
-    /// Removes the headers that a login service of this frontend may supply, also from requests that need no login: the
-    /// same application often serves those.
-    @inline(__always) mutating func dropClientIdentity(
-        _ slot: ExchangeSlot, _ request: IncomingRequest, credentials: CredentialFields = []
-    ) {
-        let names = frontends[Int(exchanges[slot].frontend)].identityNames
-        guard names.count > 0 else { return }
-        tables.rules.dropIdentity(names.range, credentials: credentials, request.from, &fields, buffers)
-    }
-
     // MARK: the service's response
 
     /// Response phase: acts on the final response of a login service. Returns true if it goes on to the client.
@@ -110,31 +114,42 @@ extension Worker {
         guard exchanges[slot].login.isPending else { return true }
         let status = response.head.status
         if status < 300 {
-            if keepIdentity(slot, response) { resumeAfterLogin(slot, response) }
+            if keepIdentity(slot, response), keepCookies(slot, response) { resumeAfterLogin(slot, response) }
             return false
         }
         exchanges[slot].login.isPending = false
         counters.add(status < 500 ? .loginsDenied : .loginsFailed, frontend: Int(exchanges[slot].frontend))
         if status < 500 { counters.ruleResponse(status: status, frontend: exchanges[slot].frontend) }
-        logRule(slot, Int(exchanges[slot].login.rule))
+        logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
         return true
     }
 
     /// Returns false if the request has ended, because the identity headers are invalid or too large.
     private mutating func keepIdentity(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
-        let frontend = frontends[Int(exchanges[slot].frontend)]
         // After a change of the rules, the request starts from the first rule again.
-        guard exchanges[slot].gates.ruleset == frontend.ruleset, exchanges[slot].login.step == 0 else { return true }
-        let rule = tables.rules.rules[Int(frontend.firstRule) + Int(exchanges[slot].login.rule)]
-        var writer = HeadWriter(buffers, buffers.take())
-        let isValid = tables.rules.writeIdentity(
-            tables.rules.logins[Int(rule.login)], response.from, fields, earlier: exchanges[slot].login.identity,
-            buffers, into: &writer)
-        buffers.release(&exchanges[slot].login.identity)
-        exchanges[slot].login.identity = writer.written()
+        guard exchanges[slot].login.step == 0, let login = pendingLogin(slot) else { return true }
+        let stage = exchanges[slot].login.stage
+        var writer = HeadWriter(buffers, continuing: exchanges[slot].rules[stage].identity)
+        let isValid = tables.rules.writeIdentity(login, response.from, fields, buffers, into: &writer)
+        exchanges[slot].rules[stage].identity = writer.written()
+        exchanges[slot].rules[stage].firstLogin = min(
+            exchanges[slot].rules[stage].firstLogin, exchanges[slot].login.rule)
         if isValid, !writer.overflowed { return true }
         badResponse(slot, isValid ? .headSize : .fieldLine)
         return false
+    }
+
+    /// Returns false if the request has ended, because the cookies are invalid or too large.
+    private mutating func keepCookies(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
+        let earlier = exchanges[slot].rules.cookies
+        var writer = HeadWriter(buffers, continuing: earlier)
+        let isValid = RuleTable.writeCookies(response.from, fields, buffers, into: &writer)
+        let isKept = isValid && !writer.overflowed
+        if !isKept { writer.rewind(to: earlier.count) }
+        exchanges[slot].rules.cookies = writer.written()
+        if writer.at == 0 { buffers.release(&exchanges[slot].rules.cookies) }
+        if !isKept { badResponse(slot, isValid ? .headSize : .fieldLine) }
+        return isKept
     }
 
     /// Returns the exchange to the state in which its head had just arrived.
@@ -162,7 +177,7 @@ extension Worker {
     mutating func failLogin(_ slot: ExchangeSlot) -> LocalAnswer {
         exchanges[slot].login.isPending = false
         counters.add(.loginsFailed, frontend: Int(exchanges[slot].frontend))
-        logRule(slot, Int(exchanges[slot].login.rule))
+        logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
         return .noServer
     }
 }

@@ -35,10 +35,12 @@ extension Worker {
         }
         if count > 1 { return .unclear }
         if credentials.isEmpty { return .refused }
-        let key = credentialsKey(credentials, from, list: tables.userLists[list].fingerprint)
+        let key = credentialsKey(credentials, from, list: tables.rules.userLists[list].fingerprint)
         switch passwords.outcome(key, nowMs: nowMs) {
         case .right: return .admitted
-        case .wrong: return .refused
+        case .wrong:
+            log.note(exchanges[slot].logEntry) { $0.isWrongPassword = true }
+            return .refused
         case .late: return .busy
         case nil: break
         }
@@ -46,13 +48,14 @@ extension Worker {
         let (exchange, generation) = (slot.index, exchanges.generation(slot))
         // An IPv6 client has a whole /64 of addresses.
         let question = PasswordQuestion(
-            users: tables.userLists[list], credentials: text, source: exchanges[slot].client.high
+            users: tables.rules.userLists[list], credentials: text, source: exchanges[slot].client.high
         ) { [mailbox] outcome in
             let answer = PasswordAnswer(key: key, outcome: outcome, slot: exchange, generation: generation)
             mailbox.post { $0.passwords.append(answer) }
         }
         guard passwordThread.ask(question) else { return .busy }
         exchanges[slot].awaitsPassword = true
+        exchanges[slot].rules.hasWaited = true
         return .awaited
     }
 

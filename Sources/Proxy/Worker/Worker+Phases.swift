@@ -18,20 +18,24 @@ extension Worker {
             var request = readHead(slot, headBytes),
             // Find the client's address, which a trusted proxy may report.
             findClient(slot, &request),
+            // Remove forged identity headers, and note the frontend's response headers, which refusals get too.
+            beginRules(slot, &request),
             // Refuse that client if it is banned.
             admitUnbanned(slot, request),
             // Apply the client's rate limit.
             admitRequest(slot, request),
             // Answer an ACME challenge.
             answerChallenge(slot, request),
-            // Evaluate the frontend's rules, and pass their gates: rate limits, passwords, login services.
-            askRules(slot, &request),
-            // Apply the result: a local response, a redirect, another backend or another path.
-            applyRules(slot, &request),
-            // Choose an encoding for the response, if the frontend compresses.
+            // Apply the frontend's rules: their gates, a local response, another backend or another path.
+            applyFrontendRules(slot, &request),
+            // Write the head for the server, with the frontend's header changes.
+            var head = writeHead(slot, &request),
+            // Apply the backend's rules to that head.
+            applyBackendRules(slot, request, &head),
+            // Make it the exchange's request.
+            adoptRequest(slot, head),
+            // Choose an encoding for the response, if the backend or the frontend compresses.
             negotiateEncoding(slot, request),
-            // Write the head for the server.
-            writeHead(slot, &request),
             // Append the body bytes that have already arrived.
             beginBody(slot, request)
         else { return }
@@ -62,18 +66,22 @@ extension Worker {
             refuse(slot, refusal)
             return nil
         case .success(let head):
-            exchanges[slot].backend = backend(of: head, Int(exchanges[slot].frontend), from)
-            return IncomingRequest(head: head, from: from, peer: connections[connection].peer)
+            let frontend = Int(exchanges[slot].frontend)
+            let routed = route(head, frontend, from)
+            exchanges[slot].backend = routed ?? frontends[frontend].backend
+            var request = IncomingRequest(head: head, from: from, peer: connections[connection].peer)
+            request.hasBackend = routed != nil || frontends[frontend].hasDefaultBackend
+            return request
         }
     }
 
-    /// The slot of the backend of the first matching route, or of the frontend's default backend.
+    /// The slot of the backend of the first matching route.
     @inline(__always)
-    private func backend(of head: RequestHead, _ frontend: Int, _ from: BufferRange) -> Int32 {
-        if frontends[frontend].routeCount == 0 { return frontends[frontend].backend }
+    private func route(_ head: RequestHead, _ frontend: Int, _ from: BufferRange) -> Int32? {
+        if frontends[frontend].routeCount == 0 { return nil }
         let first = Int(frontends[frontend].firstRoute)
         let rules = first..<first + Int(frontends[frontend].routeCount)
-        return buffers.bytes(from) { tables.routes.backend($0, head, of: rules) } ?? frontends[frontend].backend
+        return buffers.bytes(from) { tables.routes.backend($0, head, of: rules) }
     }
 
     // MARK: the client
@@ -134,20 +142,20 @@ extension Worker {
 
     // MARK: the head and the body
 
-    private mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
+    private mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> HeadWriter? {
+        guard request.hasBackend else {
+            answer(slot, .notFound, request)
+            return nil
+        }
         let backend = Int(exchanges[slot].backend)
         var writer = beginHead(slot)
         request.policy.writesID = request.head.id.isEmpty && exchanges[slot].id.count > 0
         (request.host, request.ownCookie) = (backends[backend].host, backends[backend].stickName)
         Rewrite.request(request, fields, buffers, into: &writer)
         writer.reopen()
-        if exchanges[slot].login.identity.hasBuffer {
-            writer.append(buffers, exchanges[slot].login.identity)
-            buffers.release(&exchanges[slot].login.identity)
-        }
         endHead(slot, &writer, writesID: request.policy.writesID)
-        if let ruled = request.ruled { changeRequest(slot, &writer, ruled.asked) }
-        return adoptRequest(slot, writer)
+        guard request.asked != nil else { return writer }
+        return changeRequest(slot, request, &writer) ? writer : nil
     }
 
     /// Takes a buffer for a request to the exchange's backend, and writes the PROXY header if its servers need one.
@@ -219,11 +227,7 @@ extension Worker {
         exchanges[slot].signsIn = head.signsIn
         exchanges[slot].upgrades = head.upgrades
         exchanges[slot].requestFramer = head.framing
-        // Some servers merge trailers into the headers, so a client could use trailers to override headers that rules
-        // set.
-        let frontend = Int(exchanges[slot].frontend)
-        let isRuled = frontends[frontend].requestChanges.count > 0 || frontends[frontend].identityNames.count > 0
-        exchanges[slot].requestFramer.trailers = isRuled ? .leftOut : .ofRequest
+        exchanges[slot].requestFramer.trailers = exchanges[slot].rules.dropsTrailers ? .leftOut : .ofRequest
         exchanges[slot].requestFramer.trailerBytesMax = UInt32(limits.headBytesMax)
         exchanges[slot].awaitsContinue = head.expectsContinue && !head.framing.isDone
         exchanges[slot].minimumRate = initialMinimumRate(slot)
@@ -233,10 +237,10 @@ extension Worker {
     /// Sends a local response to a request whose head has been parsed.
     mutating func answer(
         _ slot: ExchangeSlot, _ answer: LocalAnswer, _ request: IncomingRequest, line: BufferRange = BufferRange(),
-        text: AnswerText? = nil
+        text: AnswerText? = nil, isByRule: Bool = false
     ) {
         // A text that no rule chose is for an ACME challenge, and no configuration changes that response.
-        if text == nil || request.ruled != nil { sampleRequest(slot, request, status: answer.status) }
+        if text == nil || isByRule { sampleRequest(slot, request, status: answer.status) }
         counters.ruleResponse(status: answer.status, frontend: exchanges[slot].frontend)
         finishHead(slot, request)
         if answer.status >= 400 { logCause(slot, .proxy, .request) }

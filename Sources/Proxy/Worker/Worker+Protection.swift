@@ -40,7 +40,7 @@ extension Worker {
         guard frontends[frontend].limitsSources, let rate = sourceLimits[frontend].requestRate,
             !isExempt(client, from: frontend),
             // A request that has waited at a rule's gate was counted before.
-            exchanges[slot].gates.ruleset == 0
+            !exchanges[slot].rules.hasWaited
         else { return true }
         let name = source(frontend, client)
         guard sourceCounts.take(name, .requests, rate, nowNs: nowMs * 1_000_000) != nil else { return true }

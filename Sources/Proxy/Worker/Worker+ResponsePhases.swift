@@ -33,17 +33,17 @@ extension Worker {
         adoptResponse(slot, &response)
         // Write the head for the client.
         var head = writeResponseHead(slot, &response)
-        // Map a redirect back under the path prefix that the client used.
-        changeLocation(slot, &head)
-        // Apply the frontend's header rules.
-        changeResponse(slot, &head, bytesMax: Int(response.from.end))
+        // Map a redirect back under the client's path prefix, apply the header rules, and pass on renewed cookies.
+        changeResponse(slot, &head)
         // Decide whether to compress the body, and say so in the head.
         compressResponse(slot, &response, &head)
         // Put the head before the body bytes that have already arrived, so that one send carries both.
         guard placeHead(slot, head, replacing: response.from) else { return false }
         countResponse(slot, status: response.head.status)
         logResponse(slot, status: response.head.status)
-        return filterBody(slot, from: head.at)
+        guard filterBody(slot, from: head.at) else { return false }
+        if exchanges[slot].rules.isActive { exchanges[slot].rules.release(buffers) }
+        return true
     }
 
     /// Turns the received body bytes, which begin at offset `from` of `response`, into bytes that are ready to send.
@@ -214,7 +214,10 @@ extension Worker {
             return false
         }
         response.persistence = .switches
-        guard placeHead(slot, writeResponseHead(slot, &response), replacing: response.from) else { return false }
+        var head = writeResponseHead(slot, &response)
+        changeResponse(slot, &head)
+        guard placeHead(slot, head, replacing: response.from) else { return false }
+        exchanges[slot].rules.release(buffers)
         countResponse(slot, status: 101)
         logResponse(slot, status: 101)
         buffers.release(&exchanges[slot].request)

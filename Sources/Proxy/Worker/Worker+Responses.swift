@@ -195,10 +195,8 @@ extension Worker {
 
     /// The offset at which a head is received. The space before it lets the head grow when it is rewritten.
     private mutating func headStart(_ slot: ExchangeSlot) -> Int32 {
-        let changes = frontends[Int(exchanges[slot].frontend)].responseChanges
-        let growth = Rewrite.responseGrowthMax + (changes.count > 0 ? RequestRule.responseBytesMax : 0)
-        let prefix = exchanges[slot].kept.isEmpty ? 0 : PathChange.locationPrefixBytesMax
-        return Int32(growth + prefix + ProxyLimits.missingEndsMax) + BodyFramer.roomBytes
+        let ruled = exchanges[slot].rules.isActive ? min(exchanges[slot].rules.growth, buffers.smallBytes * 3 / 4) : 0
+        return Int32(Rewrite.responseGrowthMax + ruled + ProxyLimits.missingEndsMax) + BodyFramer.roomBytes
     }
 
     /// Whether the buffer has room for more of a head. A head that follows interim responses is moved to the front if

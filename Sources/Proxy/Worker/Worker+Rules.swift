@@ -1,179 +1,282 @@
-// Worker+Rules: evaluates a frontend's rules for each request and applies them. Rules can respond, redirect, choose a
-// backend, and rewrite paths and header fields.
+// Worker+Rules: evaluates rules for each request and applies them. Rules can respond, redirect, choose a backend, and
+// rewrite paths and header fields.
+//
+// The frontend's rules see the client's head. Then the head for the server is written and parsed again, and the
+// backend's rules see that one. So whichever way a request has come, they judge what the server would get.
+
+/// The owner of a list of rules.
+enum RuleStage: UInt8 { case frontend, backend }
+
+/// What rules have found out about a request. It outlasts a wait at a gate, and a change of the configuration.
+struct RuleProgress: BitwiseCopyable {
+    /// A rule has seen the request, so the following may hold buffers.
+    var isActive = false
+    /// The request has waited at a gate, and started again.
+    var hasWaited = false
+    var dropsTrailers = false
+    private var gates = InlineArray<2, PassedGates>(repeating: PassedGates())
+    /// The response's header changes, as `HeaderEdits`: the backend's, followed by the frontend's.
+    var responseEdits = BufferRange()
+    /// The Set-Cookie lines of the login services that have allowed the request.
+    var cookies = BufferRange()
+    /// By `RuleStage`: the texts for mapping a redirect back.
+    var locations = InlineArray<2, KeptTexts>(repeating: KeptTexts())
+
+    subscript(stage: RuleStage) -> PassedGates {
+        get { gates[Int(stage.rawValue)] }
+        set { gates[Int(stage.rawValue)] = newValue }
+    }
+
+    /// An upper bound on the bytes that rules add to the response's head.
+    var growth: Int {
+        let prefixes = (locations[0].isEmpty ? 0 : 1) + (locations[1].isEmpty ? 0 : 1)
+        return responseEdits.count + (cookies.isEmpty ? 0 : cookies.count + 128)
+            + prefixes * PathChange.locationPrefixBytesMax
+    }
+
+    mutating func forgetLocations(_ pool: borrowing BufferPool) {
+        for stage in locations.indices { locations[stage].release(pool) }
+    }
+
+    mutating func release(_ pool: borrowing BufferPool) {
+        for stage in gates.indices { pool.release(&gates[stage].identity) }
+        pool.release(&responseEdits)
+        pool.release(&cookies)
+        forgetLocations(pool)
+        isActive = false
+    }
+}
+
+/// Why a request doesn't continue past a list of rules. Rules are counted within the list, and each range owns its
+/// buffer.
+enum RuleStop {
+    case refusal(Refusal)
+    /// The regular expressions hit a limit, so it is unknown whether the rule applies.
+    case patternLimit(rule: Int)
+    /// `line` is an extra header line, and `body` is as in `RuleTable.Answer`.
+    case answer(LocalAnswer, rule: Int, line: BufferRange = BufferRange(), body: Int32 = -1)
+    /// The request waits for a password check.
+    case passwordCheck
+    /// A login service must be asked about this reading of the path.
+    case question(reading: BufferRange)
+}
 
 extension Worker {
-    /// Request phase: evaluates the rules, and passes the gates of those that match.
-    mutating func askRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
+    // MARK: the frontend's rules
+
+    /// Request phase: prepares the request for the frontend's rules, and notes their response headers.
+    @inline(__always) mutating func beginRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         let frontend = Int(exchanges[slot].frontend)
-        if frontends[frontend].ruleCount == 0 { return true }
+        if frontends[frontend].ruleList.isEmpty, frontends[frontend].identityNames.count == 0,
+            !exchanges[slot].rules.isActive
+        {
+            return true
+        }
+        return prepareRules(slot, &request)
+    }
+
+    private mutating func prepareRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
+        let frontend = Int(exchanges[slot].frontend)
+        let (list, names) = (frontends[frontend].ruleList, frontends[frontend].identityNames)
+        // The request may have waited at a gate.
+        buffers.release(&exchanges[slot].rules.responseEdits)
+        exchanges[slot].rules.forgetLocations(buffers)
+        exchanges[slot].rules.dropsTrailers = names.count > 0
+        if names.count > 0 || list.readsCertificate {
+            tables.rules.dropIdentity(names.range, request, &fields, buffers)
+        }
+        if list.isEmpty { return true }
+        var asked = ruleRequest(slot, request)
+        if list.readsCertificate { asked.certificate = certificateEdits(slot) }
+        resumeGates(slot, of: list, .frontend, &asked)
+        let stop = noteResponseEdits(slot, of: list, &asked)
+        request.asked = asked
+        return proceed(slot, unless: stop, of: .frontend, request)
+    }
+
+    /// The request as the client sent it.
+    mutating func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
         var asked = RuleRequest(request, client: exchanges[slot].client, fields, buffers)
         asked.id = exchanges[slot].id
-        let first = Int(frontends[frontend].firstRule)
-        let rules = first..<first + Int(frontends[frontend].ruleCount)
-        checkGates(slot, ruleset: frontends[frontend].ruleset)
-        var admitted = -1
-        while true {
-            guard let verdict = tables.rules.judge(rules, &asked, fields, admitted: admitted, scratch: scratch, buffers)
-            else {
-                refuseByRule(slot, .pathReadings)
-                return false
-            }
-            if verdict.isExhausted {
-                refuseAtLimit(slot, rule: Int(verdict.decider) - first, request)
-                return false
-            }
-            guard verdict.asking >= 0 else {
-                request.ruled = (asked, verdict)
-                return true
-            }
-            guard passGates(slot, of: verdict.asking, request, asked) else { return false }
-            admitted = verdict.asking
-        }
+        return asked
     }
 
-    /// Request phase: applies the result of `askRules`.
-    mutating func applyRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
-        guard let (asked, verdict) = request.ruled else { return true }
-        let frontend = Int(exchanges[slot].frontend)
-        exchanges[slot].fitting = verdict.fitting
-        exchanges[slot].ruleset = frontends[frontend].ruleset
-        if frontends[frontend].keepsCaptures {
-            var kept = exchanges[slot].kept
-            let changes = frontends[frontend].responseChanges.range
-            tables.rules.keepCaptures(changes, of: verdict.fitting, asked, fields, in: &kept, buffers)
-            exchanges[slot].kept = kept
-        }
-        if let ruled = verdict.answer {
-            logRule(slot, Int(verdict.decider - frontends[frontend].firstRule))
-            answer(slot, ruled, asked, request)
-            return false
-        }
-        if verdict.backend >= 0 { exchanges[slot].backend = verdict.backend }
-        dropClientIdentity(slot, request, credentials: exchanges[slot].gates.replacedCredentials)
-        guard let edit = verdict.path else { return true }
-        return changePath(slot, edit, asked, &request)
+    /// The headers that describe the client's certificate, as `HeaderEdits`.
+    private mutating func certificateEdits(_ slot: ExchangeSlot) -> BufferRange {
+        let connection = exchanges[slot].connection
+        guard connections[connection].hasCertificate else { return BufferRange() }
+        var (lines, edits) = (HeadWriter(buffers, scratch), HeadWriter(buffers, certificateScratch))
+        lines.append(buffers, certificates[connection.index].fields)
+        HeaderEdits.append(setting: lines.written(), buffers, to: &edits)
+        return edits.overflowed ? BufferRange() : edits.written()
     }
 
-    private mutating func changePath(
-        _ slot: ExchangeSlot, _ edit: RuleTable.PathEdit, _ asked: RuleRequest, _ request: inout IncomingRequest
-    ) -> Bool {
-        do throws(Refusal) {
-            guard let (start, rest) = try tables.rules.rewrite(edit, asked, fields, scratch: scratch, buffers) else {
-                return true
-            }
+    /// Request phase: evaluates the frontend's rules, and applies all but their header changes.
+    @inline(__always) mutating func applyFrontendRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
+        guard var asked = request.asked else { return true }
+        let list = frontends[Int(exchanges[slot].frontend)].ruleList
+        var decision = Decision()
+        let stop = decide(slot, by: list, .frontend, &asked, original: asked, &decision)
+        guard proceed(slot, unless: stop, of: .frontend, request) else { return false }
+        request.asked = asked
+        if decision.backend >= 0 { (exchanges[slot].backend, request.hasBackend) = (decision.backend, true) }
+        if let (start, rest) = decision.target {
             (request.pathStart, request.head.path) = (start, rest..<request.head.path.upperBound)
-        } catch {
-            refuseByRule(slot, error)
-            return false
+            request.isPathReplaced = decision.isPathReplaced
         }
-        guard !edit.locationPrefix.isEmpty, request.pathStart.count <= KeptTexts.textBytesMax else { return true }
-        exchanges[slot].kept.keep(asked.head.part(asked.host), in: KeptTexts.host, buffers)
-        exchanges[slot].kept.keep(edit.locationPrefix, in: KeptTexts.clientPrefix, buffers)
-        exchanges[slot].kept.keep(request.pathStart, in: KeptTexts.serverPrefix, buffers)
         return true
     }
 
-    /// Refuses a request that the frontend's rules cannot be applied to.
-    mutating func refuseByRule(_ slot: ExchangeSlot, _ refusal: Refusal) {
-        counters.ruleResponse(status: refusal.status, frontend: exchanges[slot].frontend)
-        refuse(slot, refusal)
+    /// Applies the frontend's header changes to the written head. If it returns false, it has released the head.
+    mutating func changeRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter) -> Bool {
+        guard let asked = request.asked else { return true }
+        let stop = change(slot, &head, by: frontends[Int(exchanges[slot].frontend)].ruleList, asked)
+        if stop != nil { buffers.give(head.buffer) }
+        return proceed(slot, unless: stop, of: .frontend, request)
     }
 
-    /// Refuses a request if a regular expression hit a limit, because it is unknown whether the rule applies.
-    private mutating func refuseAtLimit(_ slot: ExchangeSlot, rule: Int, _ request: IncomingRequest) {
-        counters.add(.refused)
-        counters.add(.patternLimits, frontend: Int(exchanges[slot].frontend))
-        notice(slot, .patternLimit(rule: rule + 1), line: request.from)
-        logRule(slot, rule)
-        answer(slot, .badRequest, request)
+    // MARK: the backend's rules
+
+    /// Request phase: applies the backend's rules to the written head. If it returns false, it has released the head.
+    @inline(__always) mutating func applyBackendRules(
+        _ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter
+    ) -> Bool {
+        if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
+        let original = request.asked ?? ruleRequest(slot, request)
+        swap(&fields, &sentFields)
+        let stop = judgeSent(slot, &head, original: original)
+        swap(&fields, &sentFields)
+        if stop != nil { buffers.give(head.buffer) }
+        return proceed(slot, unless: stop, of: .backend, request)
     }
 
-    /// Sends the response or redirect that a rule specifies.
-    private mutating func answer(
-        _ slot: ExchangeSlot, _ ruled: RuleTable.Answer, _ asked: RuleRequest, _ request: IncomingRequest
-    ) {
-        var line = BufferRange()
-        if ruled.target != nil {
-            if ruled.needsHost, asked.host.isEmpty { return refuseByRule(slot, .hostCount) }
-            line.buffer = buffers.take()
-            var writer = HeadWriter(buffers, line.buffer)
-            writer.append(buffers, "Location: ")
-            tables.rules.writeTarget(ruled, asked, fields, buffers, into: &writer)
-            writer.append(buffers, "\r\n")
-            line.end = Int32(writer.at)
-            // The Location line must fit into the buffer of the local response.
-            guard !writer.overflowed, writer.at <= buffers.smallBytes / 2 else {
-                buffers.release(&line)
-                return refuseByRule(slot, .targetLength)
-            }
+    private mutating func judgeSent(_ slot: ExchangeSlot, _ head: inout HeadWriter, original: RuleRequest) -> RuleStop?
+    {
+        let list = backends[Int(exchanges[slot].backend)].ruleList
+        switch original.asSent(head.written(from: Int(exchanges[slot].lineStart)), &fields, buffers) {
+        case .failure(let refusal): return .refusal(refusal)
+        case .success(var asked):
+            resumeGates(slot, of: list, .backend, &asked)
+            var decision = Decision()
+            if let stop = noteResponseEdits(slot, of: list, &asked) { return stop }
+            if let stop = decide(slot, by: list, .backend, &asked, original: original, &decision) { return stop }
+            return change(slot, &head, by: list, asked, target: decision.target)
         }
-        let text = ruled.body >= 0 ? tables.rules.bodies[Int(ruled.body)] : nil
-        answer(slot, ruled.answer, request, line: line, text: text)
-        buffers.release(&line)
     }
 
-    // MARK: fields
+    // MARK: either list
 
-    /// Applies the frontend's header rules to a request head. If the result does not fit, `writer` overflows.
-    mutating func changeRequest(_ slot: ExchangeSlot, _ writer: inout HeadWriter, _ asked: RuleRequest) {
-        let changes = frontends[Int(exchanges[slot].frontend)].requestChanges
-        guard changes.count > 0, exchanges[slot].fitting != 0 else { return }
-        let start = Int(exchanges[slot].lineStart)
+    /// Where a request goes that has passed a list of rules.
+    private struct Decision {
+        /// The slot of the backend that a rule chose; -1: none did.
+        var backend: Int32 = -1
+        /// The result of `RuleTable.rewrite`.
+        var target: (start: BufferRange, rest: Int)?
+        var isPathReplaced = false
+    }
+
+    /// Evaluates the rules, and passes the gates of those that match.
+    private mutating func decide(
+        _ slot: ExchangeSlot, by list: RuleList, _ stage: RuleStage, _ asked: inout RuleRequest, original: RuleRequest,
+        _ decision: inout Decision
+    ) -> RuleStop? {
+        var admitted = -1
+        while true {
+            guard let verdict = tables.rules.judge(list, &asked, fields, admitted: admitted, scratch: scratch, buffers)
+            else { return .refusal(.pathReadings) }
+            let decider = Int(verdict.decider - list.rules.first)
+            if verdict.isExhausted { return .patternLimit(rule: decider) }
+            if verdict.asking < 0 {
+                if let answer = verdict.answer { return stop(answer, rule: decider, asked) }
+                decision.backend = verdict.backend
+                guard let edit = verdict.path else { return nil }
+                decision.isPathReplaced = edit.isWhole
+                return changePath(slot, edit, stage, asked, &decision)
+            }
+            admitted = verdict.asking
+            if let stop = passGates(slot, of: admitted, in: list, stage, asked, original: original) { return stop }
+        }
+    }
+
+    private mutating func changePath(
+        _ slot: ExchangeSlot, _ edit: RuleTable.PathEdit, _ stage: RuleStage, _ asked: RuleRequest,
+        _ decision: inout Decision
+    ) -> RuleStop? {
+        do throws(Refusal) {
+            decision.target = try tables.rules.rewrite(edit, asked, fields, scratch: scratch, buffers)
+        } catch {
+            return .refusal(error)
+        }
+        guard !edit.locationPrefix.isEmpty, let start = decision.target?.start, start.count <= KeptTexts.textBytesMax
+        else { return nil }
+        var kept = KeptTexts()
+        kept.keep(asked.head.part(asked.authority), in: KeptTexts.host, buffers)
+        kept.keep(edit.locationPrefix, in: KeptTexts.clientPrefix, buffers)
+        kept.keep(start, in: KeptTexts.serverPrefix, buffers)
+        exchanges[slot].rules.locations[Int(stage.rawValue)] = kept
+        return nil
+    }
+
+    private mutating func change(
+        _ slot: ExchangeSlot, _ head: inout HeadWriter, by list: RuleList, _ asked: RuleRequest,
+        target: (start: BufferRange, rest: Int)? = nil
+    ) -> RuleStop? {
         let connection = exchanges[slot].connection
         let certificate = connections[connection].hasCertificate ? certificates[connection.index] : nil
-        change(
-            &writer, from: start, changes, of: exchanges[slot].fitting, asked, certificate: certificate, bytesMax: .max)
+        let exhausted = tables.rules.changeRequest(
+            &head, from: Int(exchanges[slot].lineStart), by: list, asked, fields, certificate: certificate, buffers,
+            target: target)
+        return exhausted.map { .patternLimit(rule: $0 - Int(list.rules.first)) }
     }
 
-    /// Response phase: maps a redirect back under the prefix that the client used, if a rule has `locationPrefix`.
-    @inline(__always) mutating func changeLocation(_ slot: ExchangeSlot, _ writer: inout HeadWriter) {
-        let kept = exchanges[slot].kept
-        guard !kept.text(in: KeptTexts.clientPrefix, buffers).isEmpty, !writer.overflowed else { return }
-        var changed = HeadWriter(buffers, buffers.take())
-        let server = servers[Int(links[exchanges[slot].link].server)].address
-        if Rewrite.location(writer.written(), kept, server: server, buffers, into: &changed), !changed.overflowed {
-            writer.rewind(to: 0)
-            writer.append(buffers, changed.written())
+    /// The response or redirect that a rule specifies.
+    private mutating func stop(_ ruled: RuleTable.Answer, rule: Int, _ asked: RuleRequest) -> RuleStop {
+        guard ruled.target != nil else { return .answer(ruled.answer, rule: rule, body: ruled.body) }
+        if ruled.needsHost, asked.host.isEmpty { return .refusal(.hostCount) }
+        var line = HeadWriter(buffers, buffers.take())
+        line.append(buffers, "Location: ")
+        tables.rules.writeTarget(ruled, asked, fields, buffers, into: &line)
+        line.append(buffers, "\r\n")
+        // The Location line must fit into the buffer of the local response.
+        if !line.overflowed, line.at <= buffers.smallBytes / 2 {
+            return .answer(ruled.answer, rule: rule, line: line.written())
         }
-        buffers.give(changed.buffer)
+        buffers.give(line.buffer)
+        return .refusal(.targetLength)
     }
 
-    /// Applies the header rules to a local or forwarded response. The head is left unchanged if the result would exceed
-    /// `bytesMax`.
-    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ writer: inout HeadWriter, bytesMax: Int) {
-        let changes = frontends[Int(exchanges[slot].frontend)].responseChanges
-        if changes.count > 0 { change(slot, &writer, changes, bytesMax: bytesMax) }
+    /// Returns true if there is no stop. Otherwise the request is answered, or it waits.
+    @inline(__always) private mutating func proceed(
+        _ slot: ExchangeSlot, unless stop: RuleStop?, of stage: RuleStage, _ request: IncomingRequest
+    ) -> Bool {
+        guard let stop else { return true }
+        perform(slot, stop, of: stage, request)
+        return false
     }
 
-    private mutating func change(_ slot: ExchangeSlot, _ writer: inout HeadWriter, _ changes: TablePart, bytesMax: Int)
-    {
-        let frontend = Int(exchanges[slot].frontend)
-        // If the request was refused early, or was matched against an older rule set, only unconditional rules apply.
-        let isAsked = exchanges[slot].ruleset == frontends[frontend].ruleset
-        let fitting = isAsked ? exchanges[slot].fitting : frontends[frontend].commonRules
-        if fitting == 0 { return }
-        var request = RuleRequest(client: exchanges[slot].client)
-        (request.id, request.kept) = (exchanges[slot].id, exchanges[slot].kept)
-        change(&writer, from: 0, changes, of: fitting, request, bytesMax: bytesMax)
-    }
-
-    /// Rewrites the head that begins at `start`. If the result does not fit, `writer` overflows when `bytesMax` is
-    /// `.max`, and is otherwise left unchanged.
-    private mutating func change(
-        _ writer: inout HeadWriter, from start: Int, _ changes: TablePart, of fitting: UInt64, _ request: RuleRequest,
-        certificate: ClientCertificate? = nil, bytesMax: Int
+    private mutating func perform(
+        _ slot: ExchangeSlot, _ stop: RuleStop, of stage: RuleStage, _ request: IncomingRequest
     ) {
-        guard !writer.overflowed else { return }
-        var changed = HeadWriter(buffers, buffers.take())
-        let head = BufferRange(buffer: writer.buffer, start: Int32(start), end: Int32(writer.at))
-        tables.rules.write(
-            head, with: changes.range, of: fitting, request, fields, certificate: certificate, buffers, into: &changed)
-        if changed.overflowed || changed.at > bytesMax {
-            if bytesMax == .max { writer.overflow() }
-        } else {
-            writer.rewind(to: start)
-            writer.append(buffers, changed.buffer, 0..<changed.at)
+        switch stop {
+        case .refusal(let refusal):
+            counters.ruleResponse(status: refusal.status, frontend: exchanges[slot].frontend)
+            refuse(slot, refusal)
+        case .patternLimit(let rule):
+            counters.add(.refused)
+            counters.add(.patternLimits, frontend: Int(exchanges[slot].frontend))
+            notice(slot, .patternLimit(rule: rule + 1), line: request.from)
+            logRule(slot, rule, of: stage)
+            answer(slot, .badRequest, request)
+        case .answer(let local, let rule, var line, let body):
+            logRule(slot, rule, of: stage)
+            answer(
+                slot, local, request, line: line, text: body >= 0 ? tables.rules.bodies[Int(body)] : nil, isByRule: true
+            )
+            buffers.release(&line)
+        case .passwordCheck: break
+        case .question(var reading):
+            ask(slot, about: reading, request)
+            buffers.release(&reading)
         }
-        buffers.give(changed.buffer)
     }
 }

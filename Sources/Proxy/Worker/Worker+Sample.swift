@@ -22,7 +22,7 @@ extension Worker {
         let connection = connections[stream].parent.isThere ? connections[stream].parent : stream
         // Rules may have changed `head.path`, and the sample needs the path that the client sent.
         var head = request.head
-        if let ruled = request.ruled { head.path = ruled.asked.target.lowerBound..<head.path.upperBound }
+        if let asked = request.asked { head.path = asked.target.lowerBound..<head.path.upperBound }
         let backend = status == 0 ? exchanges[slot].backend : -1
         let (kind, client) = (kind(connection, status: status, backend: backend), exchanges[slot].client)
         let keys = buffers.bytes(request.from) { bytes in

@@ -8,7 +8,10 @@
 extension Worker {
     /// Runs between events, so allocation is fine here.
     mutating func install(_ settings: WorkerSettings) {
-        if limits.fieldsMax != settings.limits.fieldsMax { fields = FieldTable(max: settings.limits.fieldsMax) }
+        if limits.fieldsMax != settings.limits.fieldsMax {
+            fields = FieldTable(max: settings.limits.fieldsMax)
+            sentFields = FieldTable(max: settings.limits.sentFieldsMax)
+        }
         limits = settings.limits
         log.isOn = settings.accessLog != nil
         log.keepsQuery = settings.accessLog?.keepsQuery ?? true
@@ -21,13 +24,14 @@ extension Worker {
         }
         for entry in settings.frontends { install(entry, settings.timeouts) }
         countPresent()
-        tables.rebuild(&frontends, buffers)
+        tables.rebuild(&frontends, &backends, buffers)
         counters.set(.generation, settings.generation)
     }
 
     private mutating func install(_ entry: BackendEntry, _ timeouts: ProxyTimeouts) {
         while backends.count <= entry.slot { addBackend(entry.settings) }
         backends[entry.slot].adopt(entry.settings, timeouts)
+        tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
         let (buffer, start) = (backends[entry.slot].host.buffer, Int(backends[entry.slot].host.start))
         backends[entry.slot].host = keep(entry.settings.name, buffer, at: start)
@@ -77,7 +81,7 @@ extension Worker {
     /// Drains a frontend that was added and removed again before this worker read its mailbox.
     mutating func installLeaving(_ entry: FrontendEntry) {
         install(entry, entry.settings.timeouts ?? ProxyTimeouts())
-        tables.rebuild(&frontends, buffers)
+        tables.rebuild(&frontends, &backends, buffers)
         leave(entry.slot)
     }
 

@@ -20,7 +20,8 @@
 //   Worker+HTTP2        HTTP/2 clients
 //   Worker+ServerHTTP2  HTTP/2 servers
 //   Worker+ServerName   rules and routes of TCP frontends
-//   Worker+Rules        applying a frontend's rules to a request
+//   Worker+Rules        applying the rules of a frontend and a backend to a request
+//   Worker+ResponseRules  applying them to its response
 //   Worker+Gates        the checks of a rule that a request must pass; rate limits
 //   Worker+Passwords    basic authentication
 //   Worker+Logins       forward authentication
@@ -152,7 +153,11 @@ struct Worker: ~Copyable {
     let buffers: BufferPool
     /// A buffer for rewriting response heads.
     let scratch: Int32
+    /// A buffer for the client's certificate as rules see it.
+    let certificateScratch: Int32
     var fields: FieldTable
+    /// For the head that a backend's rules see. It changes places with `fields` while they are evaluated.
+    var sentFields: FieldTable
     var timers: TimerWheel
     /// Owns the memory behind `sample`, which all workers share.
     let sampleStore: SampleStore
@@ -233,11 +238,13 @@ struct Worker: ~Copyable {
         http2 = HTTP2Shared(headBytesMax: settings.limits.headBytesMax)
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
-            smallMax: 7 * connections + 4 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax)
+            smallMax: 12 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax)
         scratch = pool.take()
+        certificateScratch = pool.take()
         date = BufferRange(buffer: pool.take(), start: 0, end: Int32(DateText.bytes))
         buffers = pool
         fields = FieldTable(max: settings.limits.fieldsMax)
+        sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         timers = TimerWheel(nowMs: nowMs, capacity: 2 * connections)
         pending.reserveCapacity(2 * connections)
         dueQueues.reserveCapacity(ProxyLimits.backendsMax)

@@ -32,19 +32,16 @@ struct WorkerShares: Sendable {
 struct FrontendEntry: Sendable {
     let slot: Int
     let settings: FrontendSettings
-    /// The slot of the default backend.
-    let backend: Int
-    /// The backend slot of each route and of each rule, in order; -1 for a rule without a backend.
-    let routes: [Int]
-    let ruled: [Int]
-    /// The backend slots of the rules' login services, in order.
-    let logins: [Int]
+    /// The slot of each backend, by its index in the settings.
+    let backendSlots: [Int]
     let socket: ListenerSocket
 }
 
 struct BackendEntry: Sendable {
     let slot: Int
     let settings: BackendSettings
+    /// As in `FrontendEntry`; empty if the backend has no rules.
+    var backendSlots: [Int] = []
 }
 
 /// A range of a table's elements.
@@ -66,6 +63,7 @@ struct FrontendState: BitwiseCopyable {
     var listener: Int32 = -1
     /// The slot of the backend that gets the requests.
     var backend: Int32 = 0
+    var hasDefaultBackend = true
     var rules = FrontendRules()
     /// Whether clients use TLS (see `Worker.secured`), and whether they are asked for certificates.
     var isSecure = false
@@ -93,21 +91,12 @@ struct FrontendState: BitwiseCopyable {
     /// The frontend's routes, as a range of `tables.routes`.
     var firstRoute: Int32 = 0
     var routeCount: Int32 = 0
-    /// The frontend's rules and their header changes, as ranges in `tables.rules`.
-    var firstRule: Int32 = 0
-    var ruleCount: Int32 = 0
-    var requestChanges = TablePart()
-    var responseChanges = TablePart()
-    /// The headers that the frontend's login services may supply, as a range of `tables.rules.identityNames`.
+    var ruleList = RuleList()
+    /// The headers that the login services of the frontend and of its backends may supply, as a range of
+    /// `tables.rules.identityNames`.
     var identityNames = TablePart()
-    /// A rule has a capture in a response header.
-    var keepsCaptures = false
     /// The rules of a TCP frontend, as a range in `tables.connectionRules`.
     var connectionRules = TablePart()
-    /// The bits of the rules that match every request.
-    var commonRules: UInt64 = 0
-    /// The version of the rule set. Starts at 1, because 0 marks an exchange for which no rules were evaluated.
-    var ruleset: Int32 = 1
     /// The index of the frontend's first local response in `tables.answers`.
     var firstAnswer: Int32 = 0
     var compression = CompressionRules()
@@ -115,7 +104,8 @@ struct FrontendState: BitwiseCopyable {
     /// Applies new settings. Open connections use them from their next request on.
     /// - Parameter common: the timeouts to use if the frontend has none of its own.
     mutating func adopt(_ entry: FrontendEntry, _ common: ProxyTimeouts) {
-        backend = Int32(entry.backend)
+        backend = Int32(entry.backendSlots[entry.settings.backend])
+        hasDefaultBackend = entry.settings.hasDefaultBackend
         rules = entry.settings.rules
         isLeaving = false
         limitsSources = entry.settings.sources != nil
@@ -136,6 +126,9 @@ extension BackendRules {
 struct BackendState {
     private(set) var rules: BackendRules
     var balancer: Balancer
+    var ruleList = RuleList()
+    /// The backend's entry in `tables.compressions`; -1: the frontend decides.
+    var compression: Int32 = -1
     /// The Host for HTTP/1.0 requests that have none: the backend's name, in a buffer that is never released.
     var host = BufferRange()
     /// The part of a request that hash balancing uses.

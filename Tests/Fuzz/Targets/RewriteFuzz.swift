@@ -68,16 +68,23 @@ enum RewriteFuzz {
         guard (try? ResponseHead.parse(head.span, into: &fields, isHead: false)) != nil else { return }
         let pool = BufferPool(smallBytes: 8 << 10, smallMax: 8)
         var (table, texts, rule) = (RuleTable(), TextStore(), RequestRule())
-        var users: ContiguousArray<UserList> = []
         rule.forwardAuth = ForwardAuth(backend: 0, path: "/", copiedHeaders: ["Remote-User"])
-        table.append([rule], backends: [-1], logins: [0], users: &users, &texts, pool)
+        _ = table.append([rule], &texts, pool)
+        var (identity, cookies) = (HeadWriter(pool, pool.take()), HeadWriter(pool, pool.take()))
+        let response = texts.store(head, pool)
+        guard table.writeIdentity(table.logins[0], response, fields, pool, into: &identity),
+            RuleTable.writeCookies(response, fields, pool, into: &cookies)
+        else { return }
         var writer = HeadWriter(pool, pool.take())
-        let (response, earlier) = (texts.store(head, pool), texts.store("Remote-User: earlier\0\r\n", pool))
-        guard table.writeIdentity(table.logins[0], response, fields, earlier: earlier, pool, into: &writer) else {
-            return
-        }
-        for line in bytes(writer.written(), pool).split(separator: Bytes.lf) {
-            let isValid = line.starts(with: "Remote-User: ".utf8) && line.dropLast().allSatisfy(Bytes.isValue)
+        writer.append(pool, "GET / HTTP/1.1\r\nRemote-User: earlier\0\r\n\r\n")
+        HeaderEdits(identity.written()).apply(to: &writer, pool)
+        writer.reopen()
+        Rewrite.appendCookies(of: response, fields, renewed: cookies.written(), pool, &writer)
+        // The input's own Cookie lines stand for the client's, but a response may have control characters in them.
+        let hasCookie = (0..<fields.count).contains { fields[$0].name == .cookie }
+        for line in bytes(writer.written(), pool).split(separator: Bytes.lf).dropFirst().dropLast(hasCookie ? 1 : 0) {
+            let isKnown = line.starts(with: "Remote-User: ".utf8) || line.starts(with: "Cookie: ".utf8)
+            let isValid = isKnown && line.dropLast().allSatisfy(Bytes.isValue)
             try require(isValid && line.last == Bytes.cr, "the server gets \(Array(line))")
         }
     }

@@ -7,6 +7,7 @@ enum RuleFuzz {
     static func run(_ input: [UInt8]) throws {
         try paths(input)
         try cookies(input)
+        try query(input)
         try credentials(input)
     }
 
@@ -18,22 +19,51 @@ enum RuleFuzz {
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 8)
         var table = RuleTable()
         var texts = TextStore()
-        var users: ContiguousArray<UserList> = []
         var rule = RequestRule()
         rule.conditions = [.text(.path, [TextPattern("/admin", .segments), TextPattern(".php", .end)])]
         rule.answer = .status(403)
-        table.append([rule], backends: [-1], users: &users, &texts, pool)
+        let list = table.append([rule], &texts, pool)
         let buffer = pool.take()
         pool.store(ContiguousArray(path), buffer, 0)
         var request = RuleRequest(client: SocketAddress(high: 0, low: 0, port: 0, isIPv6: false))
         request.head = BufferRange(buffer: buffer, start: 0, end: Int32(path.count))
         request.target = 0..<path.count
-        let verdict = table.judge(0..<1, &request, FieldTable(max: 1), scratch: pool.take(), pool)
+        let verdict = table.judge(list, &request, FieldTable(max: 1), scratch: pool.take(), pool)
         guard let verdict, verdict.answer == nil else { return }
         let text = String(decoding: path, as: UTF8.self)
         for (reader, segments) in PathReaders.all(path) {
             let names = segments.map { String(decoding: $0, as: UTF8.self).lowercased() }
             try require(names.first != "admin", "\(text) is served, and \(reader) reads \(names)")
+        }
+    }
+
+    // MARK: queries
+
+    /// `debug=1` is denied, in the query and as a cookie. The input's first line is both.
+    private static func query(_ input: [UInt8]) throws {
+        let line = input.prefix { Bytes.isTarget($0) && $0 < 128 }.prefix(2_000)
+        let address = SocketAddress(high: 0, low: 0, port: 80, isIPv6: false)
+        var frontend = FrontendSettings(name: "a", address: address, backend: 0)
+        let conditions: [RuleCondition] = [
+            .text(.parameter("debug"), [TextPattern("1")]), .text(.field("Cookie"), [TextPattern("debug=1")]),
+            .text(.method, [TextPattern("DELETE")]),
+        ]
+        frontend.requestRules = conditions.map {
+            var rule = RequestRule()
+            (rule.conditions, rule.answer) = ([$0], .status(403))
+            return rule
+        }
+        let text = String(decoding: line, as: UTF8.self)
+        var request = SampledRequest(local: address, client: address)
+        request.head = ["POST /?\(text) HTTP/1.1", "Host: a", "Cookie: \(text)"]
+        let dryRun = DryRun(ProxySettings(frontends: [frontend], backends: [BackendSettings(name: "a")]))
+        guard case .forwarded = dryRun.run(request, admits: { _ in false }).outcome else { return }
+        for separator in "&;".utf8 {
+            for pair in line.split(separator: separator) {
+                let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+                let decoded = parts.map { String(decoding: PathReaders.decode(Array($0)), as: UTF8.self) }
+                try require(decoded != ["debug", "1"], "\(text) is served")
+            }
         }
     }
 
@@ -101,7 +131,7 @@ private enum PathReaders {
 
     private static func bare(_ segment: [UInt8]) -> [UInt8] { Array(segment.prefix { $0 != UInt8(ascii: ";") }) }
 
-    private static func decode(_ path: [UInt8]) -> [UInt8] { decode(path, but: nil) }
+    static func decode(_ path: [UInt8]) -> [UInt8] { decode(path, but: nil) }
 
     private static func decode(_ path: [UInt8], but kept: UInt8?) -> [UInt8] {
         var (result, at) = ([UInt8](), 0)

@@ -25,11 +25,14 @@ extension Configuration {
                     asked: rule.asked, outcome: rule.outcome, backend: rule.backend.map { backends[$0].name })
             } + frontend.connectionRules.map(\.shown)
         let others = rules.isEmpty && frontend.routes.isEmpty ? "anything" : "anything else"
+        let isNotFound =
+            frontend.mode == .http && !frontend.hasDefaultBackend && !frontend.requestRules.contains(where: \.takesAll)
         let rest =
             frontend.redirects
             ? StatusReport.Rule(asked: others, outcome: "redirected to HTTPS")
             : StatusReport.Rule(
-                asked: others, outcome: "", backend: frontend.backendName.isEmpty ? nil : frontend.backendName)
+                asked: others, outcome: isNotFound ? "answered with 404" : "",
+                backend: frontend.backendName.isEmpty ? nil : frontend.backendName)
         return (rules, rest)
     }
 

@@ -97,7 +97,7 @@ extension Configuration {
             frontends.flatMap { frontend in
                 (frontend.backendName.isEmpty ? [] : [frontend.backend]) + frontend.routes.map(\.backend)
                     + frontend.settings.backendsOfRules
-            })
+            } + backends.flatMap { $0.loginBackends })
     }
 }
 

@@ -1,0 +1,219 @@
+// RuleTable+Building: adds configured rules to the table. Runs when the settings change, so it may allocate.
+
+extension RuleTable {
+    /// Adds the rules of one frontend or backend.
+    /// - Parameters:
+    ///   - slots: the slot of each backend, by its index in the settings.
+    ///   - texts: stores the rules' texts.
+    mutating func append(
+        _ added: [RequestRule], slots: (Int) -> Int = { $0 }, _ texts: inout TextStore, _ pool: borrowing BufferPool
+    ) -> RuleList {
+        var list = RuleList()
+        let (first, firstLimit) = (rules.count, limits.count)
+        for rule in added {
+            var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
+            entry.conditions = append(rule.conditions, &texts, pool)
+            entry.guarded =
+                rule.keepsOut ? append(rule.conditions, &texts, pool, pathsInAnyCase: true) : entry.conditions
+            let first = exceptions.count
+            for group in rule.exceptions { exceptions.append(append(group, &texts, pool)) }
+            entry.exceptions = first..<exceptions.count
+            if let path = rule.path { entry.path = edit(path, of: rule, entry, &texts, pool) }
+            entry.answer = answer(of: rule, entry, &texts, pool)
+            (entry.isGate, entry.isGuard) = (rule.isGate, rule.isGuard)
+            addGates(of: rule, to: &entry, firstLimit: firstLimit, slots, &texts, pool)
+            entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
+            entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
+            entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
+            let attention = Self.attention(of: rule)
+            entry.looksAtPaths = attention != .none
+            rules.append(entry)
+
+            if attention.rawValue > list.attention.rawValue { list.attention = attention }
+            if rule.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
+            list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
+            list.changesResponses = list.changesResponses || !rule.responseFields.isEmpty
+            let headers = rule.examinedHeaders
+            list.dropsTrailers = list.dropsTrailers || list.changesRequests || rule.isGuard && !headers.isEmpty
+            list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
+        }
+        list.rules = TablePart(first..<rules.count)
+        return list
+    }
+
+    /// Adds names to `identityNames`, and returns their range.
+    mutating func append(identityNames names: [String], _ texts: inout TextStore, _ pool: borrowing BufferPool)
+        -> Range<Int>
+    {
+        let first = identityNames.count
+        for name in names { identityNames.append(texts.store(name, pool)) }
+        return first..<identityNames.count
+    }
+
+    private mutating func addGates(
+        of rule: RequestRule, to entry: inout Rule, firstLimit: Int, _ slots: (Int) -> Int, _ texts: inout TextStore,
+        _ pool: borrowing BufferPool
+    ) {
+        if let limit = rule.rateLimit {
+            entry.limit = Int32(clamping: limits.count)
+            let header = texts.store(limit.header ?? "", pool)
+            limits.append(Limit(number: limits.count -| firstLimit, rate: limit.rate, header: header))
+        }
+        if let auth = rule.forwardAuth {
+            let names = append(identityNames: auth.copiedHeaders, &texts, pool)
+            entry.login = Int32(clamping: logins.count)
+            logins.append(
+                Login(backend: Int32(clamping: slots(auth.backend)), path: texts.store(auth.path, pool), names: names))
+        }
+        if let list = rule.users {
+            entry.users = Int32(clamping: userLists.count)
+            userLists.append(list)
+            entry.challenge = texts.store(
+                "WWW-Authenticate: Basic realm=\"\(list.realm)\", charset=\"UTF-8\"\r\n", pool)
+        }
+    }
+
+    private mutating func edit(
+        _ path: PathChange, of rule: RequestRule, _ entry: Rule, _ texts: inout TextStore, _ pool: borrowing BufferPool
+    ) -> PathEdit {
+        var edit = PathEdit(from: texts.store(path.from, pool), to: texts.store(path.to, pool))
+        (edit.isWhole, edit.endsInSegment) = (path.isWhole, path.endsInSegment)
+        edit.ignoresCase = entry.conditions.contains { conditions[$0].part == .path }
+        if let template = path.template {
+            edit.template = append(template, isURL: true, of: rule, entry, &texts, pool)
+        }
+        if let prefix = path.locationPrefix { edit.locationPrefix = texts.store(prefix, pool) }
+        return edit
+    }
+
+    private mutating func answer(
+        of rule: RequestRule, _ entry: Rule, _ texts: inout TextStore, _ pool: borrowing BufferPool
+    ) -> Answer? {
+        switch rule.answer {
+        case .status(let status):
+            guard let answer = LocalAnswer(status: status) else { return nil }
+            guard let body = rule.body else { return Answer(answer: answer) }
+            let text = answer.texts(html: false, body)
+            bodies.append(AnswerText(head: texts.store(text.head, pool), body: texts.store(text.body, pool)))
+            return Answer(answer: answer, body: Int32(clamping: bodies.count - 1))
+        case .redirection(let redirection):
+            guard let answer = LocalAnswer(status: redirection.status) else { return nil }
+            let target = redirection.target
+            return Answer(
+                answer: answer, target: append(target, isURL: true, of: rule, entry, &texts, pool),
+                needsHost: target.pieces.contains(.value(.host)), keepsPath: redirection.keepsPath,
+                keepsQuery: redirection.keepsQuery, hasCaptures: !target.captures.isEmpty)
+        case nil: return nil
+        }
+    }
+
+    private static func attention(of rule: RequestRule) -> Attention {
+        var attention = rule.path == nil ? Attention.none : .beginnings
+        for case .expression(.path, _) in rule.allConditions { return .ends }
+        for case .text(.path, let patterns) in rule.allConditions {
+            if patterns.contains(where: { $0.fit == .end || $0.fit == .within }) { return .ends }
+            attention = .beginnings
+        }
+        return attention
+    }
+
+    private mutating func append(
+        _ added: [FieldChange], of rule: RequestRule, _ entry: Rule, _ texts: inout TextStore,
+        _ pool: borrowing BufferPool
+    ) -> Range<Int> {
+        let first = changes.count
+        for change in added {
+            let value = append(change.value, isURL: false, of: rule, entry, &texts, pool)
+            let (name, fit) = (texts.store(change.names.text, pool), change.names.fit)
+            changes.append(Change(kind: change.kind, name: name, fit: fit, value: value))
+        }
+        return first..<changes.count
+    }
+
+    // MARK: conditions
+
+    private mutating func append(
+        _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, pathsInAnyCase: Bool = false
+    ) -> Range<Int> {
+        let first = conditions.count
+        for condition in added {
+            var entry: Condition
+            switch condition {
+            case .source(let ranges):
+                let first = networks.count
+                networks.append(contentsOf: ranges)
+                entry = Condition(part: .source, choices: first..<networks.count)
+            case .listed(let added): entry = Condition(part: .listed, choices: lists.append(added))
+            case .isSecure(let isSecure): entry = Condition(part: .scheme, isSecure: isSecure)
+            case .expression(let part, let choices):
+                entry = Self.condition(on: part, &texts, pool)
+                (entry.choices, entry.isExpression) = (expressions.append(choices), true)
+            case .text(let part, let choices):
+                entry = Self.condition(on: part, &texts, pool)
+                if part == .path { entry.ignoresCase = pathsInAnyCase }
+                entry.hasGet = choices.contains(TextPattern("GET"))
+                let first = patterns.count
+                for pattern in choices {
+                    patterns.append(Pattern(text: texts.store(pattern.text, pool), fit: pattern.fit))
+                    if part == .path, pathsInAnyCase, pattern.fit == .whole {
+                        patterns.append(Pattern(text: texts.store("\(pattern.text)/", pool), fit: .whole))
+                    } else if entry.part == .parameter, pattern.text.contains(where: "%+".contains) {
+                        // The value may be written as it stands in a URL.
+                        patterns.append(Pattern(text: texts.store(FormText.decoded(pattern.text), pool), fit: .whole))
+                    }
+                }
+                entry.choices = first..<patterns.count
+            }
+            entry.rule = rules.count
+            conditions.append(entry)
+        }
+        return first..<conditions.count
+    }
+
+    private static func condition(
+        on part: RequestPart, _ texts: inout TextStore, _ pool: borrowing BufferPool
+    ) -> Condition {
+        switch part {
+        case .host: Condition(part: .host, ignoresCase: true)
+        case .path: Condition(part: .path)
+        case .method: Condition(part: .method, name: texts.store("_method", pool))
+        case .field(let name) where name.lowercased() == "host": Condition(part: .authority, ignoresCase: true)
+        case .field(let name): Condition(part: .field, name: texts.store(name, pool), ignoresCase: true)
+        case .parameter(let name): Condition(part: .parameter, name: texts.store(FormText.decoded(name), pool))
+        }
+    }
+
+    /// - Parameter entry: the rule in the table, with its conditions.
+    private mutating func append(
+        _ text: RuleText, isURL: Bool, of rule: RequestRule, _ entry: Rule, _ texts: inout TextStore,
+        _ pool: borrowing BufferPool
+    ) -> Range<Int> {
+        let first = pieces.count
+        var start = ""
+        for piece in text.pieces {
+            switch piece {
+            case .text(let text):
+                // A header value may be longer than the smallest buffer.
+                for at in stride(from: 0, to: text.utf8.count, by: RequestRule.textBytesMax) {
+                    let part = ContiguousArray(text.utf8.dropFirst(at).prefix(RequestRule.textBytesMax))
+                    pieces.append(.text(texts.store(part, pool)))
+                }
+                start.append(text)
+            case .value(let value):
+                pieces.append(.value(value))
+                writesCertificates = writesCertificates || value.isCertificate
+                if value == .path { start.append("/") }
+            case .capture(let name):
+                guard let group = rule.group(name) else { continue }
+                let condition = entry.conditions.lowerBound +| group.condition
+                let place: URLPart =
+                    isURL ? URLPart(after: start) : conditions[condition].part == .path ? .path : .header
+                pieces.append(
+                    .capture(
+                        Capture(
+                            condition: Int32(clamping: condition), group: UInt8(clamping: group.number), place: place)))
+            }
+        }
+        return first..<pieces.count
+    }
+}

@@ -1,0 +1,77 @@
+// Worker+ResponseRules: applies rules to responses, a server's as well as Triad's own.
+//
+// The header changes are written down when the request is read, before anything can refuse it. The response gets those,
+// whatever happens to the configuration in between.
+
+extension Worker {
+    /// Notes the response headers of the matching rules. They are applied before those that were noted earlier.
+    mutating func noteResponseEdits(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest) -> RuleStop? {
+        guard list.changesResponses else { return nil }
+        _ = tables.rules.prepare(&asked, for: list, scratch: scratch, buffers)
+        var edits = HeadWriter(buffers, buffers.take())
+        let exhausted = tables.rules.writeEdits(list, ofResponse: true, asked, fields, buffers, into: &edits)
+        edits.append(buffers, exchanges[slot].rules.responseEdits)
+        // The server's own headers need room too.
+        guard !edits.overflowed, edits.at <= buffers.smallBytes * 3 / 4 else {
+            buffers.give(edits.buffer)
+            return .refusal(.ruleHeaders)
+        }
+        buffers.release(&exchanges[slot].rules.responseEdits)
+        if edits.at > 0 { exchanges[slot].rules.responseEdits = edits.written() } else { buffers.give(edits.buffer) }
+        return exhausted.map { .patternLimit(rule: $0 - Int(list.rules.first)) }
+    }
+
+    /// Response phase: applies the rules to the written head of a server's response. If the result does not fit,
+    /// `head` overflows.
+    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
+        guard exchanges[slot].rules.isActive else { return }
+        changeLocation(slot, &head, of: .backend)
+        changeLocation(slot, &head, of: .frontend)
+        changeHeaders(slot, &head)
+    }
+
+    /// Applies the rules to the head of a local response, and leaves room for the body.
+    mutating func changeAnswer(_ slot: ExchangeSlot, _ head: inout HeadWriter, bodyBytes: Int) {
+        let list = frontends[Int(exchanges[slot].frontend)].ruleList
+        if !exchanges[slot].rules.isActive, list.changesResponses {
+            // The request couldn't be read, so only the rules without conditions apply.
+            var unread = RuleRequest(client: exchanges[slot].client)
+            (unread.id, exchanges[slot].rules.isActive) = (exchanges[slot].id, true)
+            _ = noteResponseEdits(slot, of: list, &unread)
+        }
+        guard exchanges[slot].rules.isActive, exchanges[slot].rules.growth > 0 else { return }
+        var changed = HeadWriter(buffers, buffers.take())
+        changed.append(buffers, head.written())
+        changeHeaders(slot, &changed)
+        defer { buffers.give(changed.buffer) }
+        if changed.overflowed { return }
+        if changed.at + bodyBytes > buffers.size(head.buffer) {
+            guard changed.at + bodyBytes <= ProxyLimits.largeBufferBytes, let large = buffers.takeLarge() else {
+                return
+            }
+            buffers.give(head.buffer)
+            exchanges[slot].response.buffer = large
+        }
+        head = HeadWriter(buffers, exchanges[slot].response.buffer)
+        head.append(buffers, changed.written())
+    }
+
+    private mutating func changeHeaders(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
+        let (edits, cookies) = (exchanges[slot].rules.responseEdits, exchanges[slot].rules.cookies)
+        if !edits.isEmpty { HeaderEdits(edits).apply(to: &head, buffers) }
+        if !cookies.isEmpty { Rewrite.renew(cookies: cookies, in: &head, buffers) }
+    }
+
+    /// Maps a redirect back under the prefix that the client used, if a rule has `locationPrefix`.
+    private mutating func changeLocation(_ slot: ExchangeSlot, _ head: inout HeadWriter, of stage: RuleStage) {
+        let kept = exchanges[slot].rules.locations[Int(stage.rawValue)]
+        guard !kept.isEmpty, !head.overflowed else { return }
+        var changed = HeadWriter(buffers, buffers.take())
+        let server = servers[Int(links[exchanges[slot].link].server)].address
+        if Rewrite.location(head.written(), kept, server: server, buffers, into: &changed), !changed.overflowed {
+            head.rewind(to: 0)
+            head.append(buffers, changed.written())
+        }
+        buffers.give(changed.buffer)
+    }
+}
