@@ -43,16 +43,52 @@ import Testing
 
     @Test(arguments: [
         ("192.0.2.300", "has 192.0.2.300,"), ("192.0.2.0/33", "has 192.0.2.0/33,"), ("192.0.2.0/", "has 192.0.2.0/,"),
-        ("010.0.0.1", "has 010.0.0.1,"), ("192.0.2.1-192.0.2.9", "has 192.0.2.1-"),
-        ("192.0.2.7:80", "has 192.0.2.7:80"),
-        ("192.0.2.1 - 192.0.2.9", "has a range"), ("10.0.0.0 255.0.0.0", "has a range"), ("10.0.0.0 /8", "has a range"),
-        ("192.0.2.1;192.0.2.2", "has a range"), ("<!DOCTYPE html>", "is HTML"),
-        ("192.0.2.1 \u{2013} 192.0.2.9", "has a range"), ("192.0.2.1 -192.0.2.9", "has a range"),
+        ("010.0.0.1", "has 010.0.0.1,"), ("192.0.2.1-9", "has 192.0.2.1-"), ("192.0.2.7:80", "has 192.0.2.7:80"),
+        ("192.0.2.9 - 192.0.2.1", "has several"), ("192.0.2.1-::2", "has several"),
+        ("10.0.0.0 255.0.255.0", "has several"),
+        ("192.0.2.1;192.0.2.2", "has several"), ("192.0.2.0 bis 192.0.2.255", "has several"),
+        ("192.0.2.0 0.0.0.255", "has several"), ("192.0.2.0 netmask 0xffffff00", "has several"),
+        ("192.0.2.0 with subnet mask 255.255.255.0", "has several"), ("192.0.2.0/24 10.0.0.0/8", "has several"),
+        ("192.0.2.0,24", "has a number"), ("192.0.2.0 256", "has a number"), ("192.0.2.1 - 99", "has a number"),
+        ("<!DOCTYPE html>", "is HTML"), (#"{"error":"slow down"}"#, "is JSON"), (#"{"cidr":"192.0.2.0/2"#, "is JSON"),
         ("root:secret:19000", "isn't an address"),
     ]) func badLines(line: String, cause: String) {
         let problem = #expect(throws: AddressFile.Problem.self) { try read("# list\r\n10.0.0.1\r\n\(line)\r\n".utf8) }
         #expect(problem?.text.contains(": line 3 \(cause)") == true, "\(problem?.text ?? "")")
         #expect(problem?.text.contains("secret") == false)
+    }
+
+    @Test(arguments: [
+        "192.0.2.0-192.0.2.255", "192.0.2.0 \u{2013} 192.0.2.255", "192.0.2.0 -192.0.2.255 scanners",
+        "192.0.2.0 TO 192.0.2.255",
+        "192.0.2.0\t192.0.2.255\t24", "192.0.2.0 255.255.255.0", "192.0.2.0 netmask 255.255.255.0",
+        "192.0.2.0/255.255.255.0",
+        "192.0.2.0 /24", "192.0.2.0 / 24", "192.0.2.0 prefix 24",
+        #"{"cidr":"192.0.2.0\/24","sblid":"SBL1"}\#n{"type": "metadata", "terms": "https://example.com/"}"#,
+    ]) func otherSpellingsOfANetwork(text: String) throws {
+        let networks = try read(text.utf8).networks(isIPv6: false, notIn: .empty)
+        #expect(networks.map(\.description) == ["192.0.2.0/24"])
+    }
+
+    @Test func aRangeCoversExactlyItsAddresses() throws {
+        for (first, last) in [(0, 0), (1, 2), (3, 600), (255, 256), (256, 767), (700, 1_022)] {
+            for host in [{ "10.0.\($0 >> 8).\($0 & 255)" }, { "2001:db8::\(String($0, radix: 16))" }]
+                as [(Int) -> String]
+            {
+                let set = try read("\(host(first))-\(host(last))".utf8)
+                #expect((0..<1_024).filter { listed(set, host($0)) == [true] } == Array(first...last))
+            }
+        }
+        let wide = try read("::1-ffff::\n0.0.0.0-255.255.255.255".utf8)
+        #expect(
+            listed(wide, "::", "::1", "8000::", "ffff::", "ffff::1", "9.9.9.9") == [
+                false, true, true, true, false, true,
+            ])
+    }
+
+    @Test func otherColumnsAreIgnored() throws {
+        let text = "192.0.2.0\t24\n192.0.2.7\t3\n192.0.2.9,2026-01-01,seen by 198.51.100.1\n192.0.2.11 - a scanner"
+        #expect(try read(text.utf8).networks(isIPv6: false, notIn: .empty).map(\.prefix) == [32, 32, 32, 32])
     }
 
     @Test func contentIsSharedAndIsNoPartOfTheDigest() throws {
@@ -75,7 +111,7 @@ import Testing
         #expect(polls(after: "10.0.0.0/24\n10.1.0.0/24\n", 3) == [false, true, false])
         for damaged in ["10.0.0.0/24\n10.1.", "", "\u{feff}\r\n"] {
             #expect(polls(after: damaged) == [false, false])
-            #expect(throws: (any Error).self, "a reload must not empty the list either") { try load() }
+            #expect(throws: (any Error).self, "a check must not accept the list either") { try load() }
             #expect(watched.problem != nil && watched.file.list.set.count == 2)
         }
         #expect(polls(after: "# nobody\n") == [false, true])

@@ -96,6 +96,7 @@ enum Readers {
         "Proxy/Compression/CompressibleHead": "responses",
         "Proxy/Compression/CompressionOffer": "requests",
         "Proxy/HTTP/Accept": "requests",
+        "Proxy/HTTP/AddressListEntry": "address lists in files",
         "Proxy/HTTP/AddressListParser": "address lists in files",
         "Proxy/HTTP/AddressText": "addresses that proxies name",
         "Proxy/HTTP/Authentication": "requests",

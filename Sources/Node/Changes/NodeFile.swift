@@ -46,8 +46,12 @@ struct NodeFile: Sendable {
 
     /// Parses and validates the effective file.
     func load() -> Result<Configuration, ConfigurationProblems> {
-        guard let text = standInText(history.record) else { return Configuration.loadExplaining(usual) }
+        guard let text = standInText(history.record) else { return loadUsual() }
         return Configuration.read(text, of: usual, place: standIn)
+    }
+
+    private func loadUsual() -> Result<Configuration, ConfigurationProblems> {
+        Configuration.loadExplaining(usual, asNode: true)
     }
 
     /// nil: the usual file applies. Editing the usual file always overrides the stand-in.
@@ -105,11 +109,11 @@ extension NodeFile {
 
     /// - Parameter node: the node's id.
     static func start(_ usual: String, node: String) -> Start {
-        var found = Configuration.loadExplaining(usual)
+        var found = Configuration.loadExplaining(usual, asNode: true)
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
-        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil { found = Configuration.load(usual) }
+        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil { found = file.loadUsual() }
         if let text = file.standInText(record) {
             let standIn = Configuration.read(text, of: usual, place: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }
@@ -148,10 +152,13 @@ extension NodeFile {
 extension Configuration {
     /// Loads a file like `load`, and names the sandbox or the owner if that is why a file can't be read.
     /// - Parameter fallback: a directory in which to look for files that are missing beside the configuration.
-    package static func loadExplaining(_ file: String, fallback: String? = nil) -> Result<
-        Configuration, ConfigurationProblems
-    > {
+    /// - Parameter asNode: replace a damaged address list with the node's last good copy. That is the default inside the
+    ///   systemd service, where `triad check` precedes each reload.
+    package static func loadExplaining(
+        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn
+    ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
+        reader.allowsLastGoodList = { _ in asNode }
         reader.place = { path in
             guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
                 Disk.mode(of: "\(fallback)/\(name)") != nil
@@ -168,6 +175,7 @@ extension Configuration {
         _ text: [UInt8], of file: String, place: String? = nil
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
+        reader.allowsLastGoodList = { _ in true }
         return reader.read(text).map { configuration in
             var placed = configuration
             placed.source.place = place

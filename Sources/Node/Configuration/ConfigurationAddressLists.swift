@@ -18,6 +18,8 @@ package struct AddressFile: Sendable {
     package let path: String
     /// The file's state right before it was read.
     package let state: FileState
+    /// Why the file can't be used, if `list` has its last good copy instead.
+    package var problem: String?
 
     private static let bytesMax = 256 << 20
 
@@ -101,14 +103,21 @@ extension ConfigurationReader {
             report.add(setting, "exceeds the limit of \(Self.addressFilesMax) address lists; merge some files")
             return nil
         }
+        let (path, state) = (locate(name), FileState(locate(name)))
         do {
-            let state = FileState(locate(name))
             let list = AddressList(name: name, try AddressFile.read(resolve(name)))
-            addressFiles.append(AddressFile(list: list, path: locate(name), state: state))
-            return list
+            addressFiles.append(AddressFile(list: list, path: path, state: state))
         } catch {
-            report.add(setting, error.text)
-            return nil
+            guard allowsLastGoodList(path),
+                let set = try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path))
+            else {
+                report.add(setting, error.text)
+                return nil
+            }
+            report.warn(setting, "the last good copy of the list is used: \(error.text)")
+            addressFiles.append(
+                AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: error.text))
         }
+        return addressFiles.last?.list
     }
 }

@@ -1,8 +1,8 @@
 // AddressListParser: reads a list of networks in the forms in which people download them. Pure. It takes the file in
 // pieces, so the text is never in memory as a whole.
 //
-// A line has one address or network, perhaps in quotes. Comments begin with `#`, `;` or `//`. Further columns are
-// ignored, unless they look like a range, a netmask or a second address: ignoring those would silently shrink the list.
+// A line has one address or network, perhaps in quotes. Comments begin with `#`, `;` or `//`. `AddressListEntry`
+// interprets lines with anything more.
 
 public struct AddressListParser: ~Copyable {
     public static let networksMax = 4_000_000
@@ -20,6 +20,9 @@ public struct AddressListParser: ~Copyable {
     private var line: [UInt8] = []
     private var number = 1
     private var wasCR = false
+    /// The first line whose second column may be its network's size, and whether the same column of another line can't be.
+    private var sizeLine: Int?
+    private var hasOtherNumbers = false
     /// Some line had an entry or a comment.
     public private(set) var hasContent = false
 
@@ -39,34 +42,62 @@ public struct AddressListParser: ~Copyable {
     /// Call it once, after the last piece.
     public mutating func finish() throws(Problem) -> AddressSet {
         try endLine()
+        if let sizeLine, !hasOtherNumbers {
+            throw Problem(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
+        }
         return builder.finish()
     }
 
     private mutating func endLine() throws(Problem) {
-        hasContent = hasContent || Self.field(of: line.span, from: 0).lowerBound < line.count
-        if let network = try Self.network(in: line.span, number: number), !builder.add(network) {
-            throw Problem(line: number, text: "exceeds the limit of \(Self.networksMax) networks; split the list")
+        let first = Self.field(of: line.span, from: 0)
+        hasContent = hasContent || first.lowerBound < line.count
+        if Self.field(of: line.span, after: first).isEmpty, let network = Network(line.span, first) {
+            try add(network)
+        } else if !first.isEmpty {
+            switch Self.entry(line.span, first) {
+            case .networks(let networks): for network in networks { try add(network) }
+            case .numbered(let network, let meaning):
+                try add(network)
+                hasOtherNumbers = hasOtherNumbers || meaning == .other
+                if meaning == .maybeSize { sizeLine = sizeLine ?? number }
+            case .invalid: throw Problem(line: number, text: Self.problem(line.span, first))
+            case .unclear:
+                throw Problem(
+                    line: number, text: "has several addresses, or an invalid range or netmask; \(Self.remedy)")
+            }
         }
         line.removeAll(keepingCapacity: true)
         number += 1
     }
 
-    /// nil for a line without an entry.
-    private static func network(in line: Span<UInt8>, number: Int) throws(Problem) -> Network? {
-        let first = field(of: line, from: 0)
-        if first.isEmpty, isComment(line, first.lowerBound) { return nil }
-        guard let network = Network(line, first) else { throw Problem(line: number, text: problem(line, first)) }
-        var next = field(of: line, from: first.upperBound)
-        // A semicolon separates columns in spreadsheets, and begins a comment elsewhere.
-        if line[first.upperBound] == UInt8(ascii: ";") { next = field(of: line, from: first.upperBound + 1) }
-        let sign = line[next.lowerBound]
-        // Word processors replace a hyphen with a dash of three bytes.
-        let signBytes = sign == 0xe2 ? 3 : sign == UInt8(ascii: "-") ? 1 : 0
-        let second = next.count == signBytes ? field(of: line, from: next.upperBound) : next.dropFirst(signBytes)
-        if Network(line, second) != nil || sign == UInt8(ascii: "/") && !next.isEmpty {
-            throw Problem(line: number, text: "has a range, a netmask or several addresses; \(remedy)")
+    private mutating func add(_ network: Network) throws(Problem) {
+        if builder.add(network) { return }
+        throw Problem(line: number, text: "exceeds the limit of \(Self.networksMax) networks; split the list")
+    }
+
+    private static func entry(_ line: Span<UInt8>, _ first: Range<Int>) -> AddressListEntry {
+        if line[first.lowerBound] == UInt8(ascii: "{") { return AddressListEntry(json: text(line, line.indices)) }
+        var (columns, column) = ([text(line, first)], field(of: line, after: first))
+        while !column.isEmpty {
+            columns.append(text(line, column))
+            column = field(of: line, from: column.upperBound)
         }
-        return network
+        return AddressListEntry(columns: columns)
+    }
+
+    /// Turns dashes into the hyphens that a word processor has replaced.
+    private static func text(_ line: Span<UInt8>, _ range: Range<Int>) -> String {
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(range.count)
+        for at in range { bytes.append(line[at]) }
+        let text = String(decoding: bytes, as: UTF8.self)
+        guard bytes.contains(0xe2) else { return text }
+        return String(text.map { ("\u{2010}"..."\u{2015}").contains($0) || $0 == "\u{2212}" ? "-" : $0 })
+    }
+
+    /// The second column. A semicolon separates it in spreadsheets, and begins a comment elsewhere.
+    private static func field(of line: Span<UInt8>, after first: Range<Int>) -> Range<Int> {
+        field(of: line, from: line[first.upperBound] == UInt8(ascii: ";") ? first.upperBound + 1 : first.upperBound)
     }
 
     /// The next column at or after `start`. It is empty at a comment and at the end of the line.
@@ -97,11 +128,15 @@ public struct AddressListParser: ~Copyable {
             || byte == UInt8(ascii: "/") && line[at + 1] == byte
     }
 
-    private static let remedy = "write one address or network on each line, such as 192.0.2.7 or 2001:db8::/32"
+    private static let remedy =
+        "write one address, network or range on each line, such as 192.0.2.7, 2001:db8::/32 or 192.0.2.1-192.0.2.9"
 
     private static func problem(_ line: Span<UInt8>, _ field: Range<Int>) -> String {
-        var text: [UInt8] = []
-        for at in field { text.append(line[at]) }
+        let text = Array(text(line, field).utf8)
+        if text.first == UInt8(ascii: "{") {
+            return
+                "is JSON, but not one object with a network in \"cidr\"; download the list again, or convert it to text"
+        }
         if text.first == UInt8(ascii: "<") {
             return "is HTML, so the download may have failed; download the list again"
         }
