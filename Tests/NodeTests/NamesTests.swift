@@ -73,6 +73,42 @@ import Testing
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2]]))
     }
 
+    /// The last bytes of the addresses in use after each lookup; an empty response is a negative one.
+    private func inUse(after responses: [[Int]], isPartial: Bool = false) throws -> [[Int]] {
+        var memory = NameMemory()
+        return try responses.enumerated().map { turn, lasts in
+            let found = FoundServers(addresses: try lasts.map { try Self.address($0) }, isPartial: isPartial)
+            memory.record(
+                lasts.isEmpty ? .failure(LookupProblem(description: "", isNegative: true)) : .success(found),
+                nowMs: UInt64(turn) * LookupPlan.intervalMs)
+            #expect(memory.answer.isGone == memory.answer.recent.isEmpty)
+            return memory.answer.recent.map { Int($0.high >> 32 & 255) }.sorted()
+        }
+    }
+
+    @Test func anAddressIsDroppedAtTheSecondResponseWithoutIt() throws {
+        #expect(try inUse(after: [[1, 2], [1], [1], [], [], [3]]) == [[1, 2], [1, 2], [1], [1], [], [3]])
+        #expect(try inUse(after: [[1], [2], [2], [1], [1]]) == [[1], [1, 2], [2], [1, 2], [1]])
+    }
+
+    @Test func subsetsDoNotFlap() throws {
+        #expect(try inUse(after: [[1], [2], [3], [2], [3]], isPartial: true).last == [1, 2, 3])
+        // A cache keeps each subset for three lookups.
+        let cached = try inUse(after: (0..<60).map { [$0 / 3 % 3 + 1] })
+        #expect(cached.dropFirst(15).allSatisfy { $0 == [1, 2, 3] })
+    }
+
+    @Test func aFallbackResolverCannotRemoveAddresses() throws {
+        let (own, other) = (try Self.address(53), try Self.address(54))
+        var (memory, negative) = (NameMemory(), LookupProblem(description: "unknown", isNegative: true))
+        memory.record(.success(FoundServers(addresses: [try Self.address(1)], resolver: own)), nowMs: 0)
+        for (failed, isGone) in [(own, false), (other, true)] {
+            negative.failedResolvers = [failed]
+            memory.record(.failure(negative), nowMs: 60_000)
+            #expect(memory.answer.isGone == isGone)
+        }
+    }
+
     @Test func incompleteListsAreReported() throws {
         let configuration = try backend("discover: { name: \"web\", port: 80 }").load()
         let many = (1...257).map { SocketAddress(high: UInt64($0) << 32, low: 0, port: 80, isIPv6: false) }
@@ -119,6 +155,12 @@ import Testing
         let own = configuration.located(by: [database: NameAnswer(latest: [first])])
         let servers = ServerList(configuration: own, table: table).backends[0]
         #expect(servers.map(\.address.description) == ["10.0.0.9:5432", "10.0.0.2:80"])
+        answers = [database: NameAnswer(isGone: true), web: NameAnswer(problem: "timed out")]
+        agree()
+        #expect(table.added.compactMap(\.address) == ["10.0.0.2:80"])
+        answers[web] = NameAnswer(isGone: true)
+        agree()
+        #expect(table.added.isEmpty)
     }
 
     @Test("a server that is down is tried at its name's next address, and less and less often") func turns() throws {

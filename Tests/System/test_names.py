@@ -142,3 +142,45 @@ def test_a_silent_first_resolver_and_unusable_srv_records(cluster, tmp_path):
         wait("all servers", lambda: len(node.servers("api")) == 20)
         wait("a warning about the target", lambda: node.reports("_web._tcp.test", "x.test doesn't resolve"))
         wait("a warning about the port", lambda: node.reports("_zero._tcp.test", "port 0"))
+
+
+def test_only_a_negative_response_removes_the_last_address(cluster, tmp_path):
+    def publish(name, *addresses):
+        (tmp_path / "new").write_text(" ".join(socket.inet_aton(address).hex() for address in addresses))
+        (tmp_path / "new").rename(tmp_path / f"{name}.1")
+
+    def everywhere(backend, *addresses):
+        return all({one["address"].split(":")[0] for one in node.servers(backend)} == set(addresses) for node in nodes)
+
+    pool = [f"127.9.6.{number}" for number in range(1, 7)]
+    publish("api.test", A)
+    publish("web.test", A)
+    publish("pool.rotating.test", *pool)
+    cluster.start_api()
+    cluster.servers.spawn("dns", *program("name_server"), tmp_path).wait_for("ready")
+    backends = [
+        {"name": "api", "servers": [{"id": "a", "address": "api.test:8080"}]},
+        {"name": "web", "discover": {"name": "web.test", "port": 8080}},
+        {"name": "pool", "discover": {"name": "pool.rotating.test", "port": 8080}},
+    ]
+    # Two clusters of one node: the first has `resolvers`, and the second uses resolv.conf.
+    n1, n2 = nodes = cluster.add_nodes(2)
+    n1.configure(nodes=cluster.members([n1]), vip=None, backends=backends, resolvers={"servers": [f"{A}:53"]})
+    n1.start()
+    n2.configure(nodes=cluster.members([n2]), vip=None, backends=backends)
+    n2.write("resolv.conf", f"nameserver {A}\n")
+    n2.start("unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/resolv.conf; exec "$@"', n2.folder / "resolv.conf")
+    wait("all servers", lambda: everywhere("api", A) and everywhere("web", A) and everywhere("pool", *pool))
+
+    (tmp_path / "fail").touch()
+    wait("a failed lookup", lambda: all(node.reports("web.test can't be looked up") for node in nodes))
+    (tmp_path / "fail").unlink()
+    (tmp_path / "api.test.1").unlink()
+    publish("web.test")
+    publish("pool.rotating.test", *pool[1:])
+    wait("NXDOMAIN and no data", lambda: everywhere("api") and everywhere("web") and everywhere("pool", *pool[1:]))
+    assert all(node.reports("api.test has no address") and not cluster.serves(node.address) for node in nodes)
+    for node in nodes:
+        assert node.process.output.count("no name resolves to pool/") == 1
+    publish("api.test", A)
+    wait("the server to return", lambda: all(cluster.serves(node.address) for node in nodes))

@@ -26,8 +26,14 @@ package struct HostName: Sendable, Hashable, CustomStringConvertible {
 /// Why a name didn't resolve.
 package struct LookupProblem: Error, Equatable, CustomStringConvertible {
     package var description: String
+    /// The name servers responded, and the name has no address.
+    package var isNegative: Bool
+    /// The configured resolvers that failed before another one responded.
+    package var failedResolvers: [SocketAddress] = []
 
-    package init(description: String) { self.description = description }
+    package init(description: String, isNegative: Bool = false) {
+        (self.description, self.isNegative) = (description, isNegative)
+    }
 }
 
 /// The servers that a name resolves to.
@@ -38,17 +44,28 @@ package struct FoundServers: Sendable, Equatable {
     package var shares: [SocketAddress: ServerShare] = [:]
     /// Why the list may be incomplete.
     package var warning: String?
+    /// An address that is missing here may still exist.
+    package var isPartial = false
+    /// The configured resolver that returned the addresses.
+    package var resolver: SocketAddress?
 }
 
 package struct NameLookup {
     package static let resolversMax = 8
     /// The time for resolving all targets of a name's SRV records.
     private static let targetsTimeoutMs = 30_000
+    /// The lookups that show whether a name server returns subsets: at least, at most, and their total time.
+    private static let samples = (min: 8, max: 32, ms: 500)
 
     /// DNS servers to use instead of the system resolver, tried in order until one responds. A server that returns
     /// records moves to the front, so an unreachable one delays a lookup once, and not for each of its queries.
     var resolvers: [SocketAddress]
     private var isOverTCP = false
+    private var failedResolvers: Set<SocketAddress> = []
+    /// The name had only IPv4 addresses, so a failing query for IPv6 addresses doesn't matter.
+    private var wasIPv4 = false
+    /// A query has failed, and the lookup went on without its addresses.
+    private var hasGaps = false
 
     package init(resolvers: [SocketAddress] = []) { self.resolvers = resolvers }
 
@@ -60,30 +77,66 @@ package struct NameLookup {
 
     /// The addresses from the system resolver, sorted and never empty.
     package static func servers(of name: HostName) throws(LookupProblem) -> [SocketAddress] {
-        try NameLookup().find(name, previous: []).addresses
+        try NameLookup().find(name, previous: [], inUse: []).addresses
     }
 
     /// Resolves a name, and confirms over TCP any result that differs from the `previous` one. Over UDP, Consul returns
     /// a random subset of a long list without marking it as truncated. If TCP fails, the first result stands.
-    package func find(_ name: HostName, previous: [SocketAddress]) throws(LookupProblem) -> FoundServers {
+    /// - Parameter inUse: if the result lacks one of these addresses, further lookups search for it.
+    package func find(
+        _ name: HostName, previous: [SocketAddress], inUse: [SocketAddress]
+    ) throws(LookupProblem) -> FoundServers {
         var lookup = self
-        var found = try lookup.find(name)
-        if previous.isEmpty || found.addresses == previous { return found }
-        lookup.isOverTCP = true
-        if let confirmed = try? lookup.find(name) { return confirmed }
-        // A single address isn't a subset of a long list.
-        if found.addresses.count > 1 {
-            found.warning =
-                "its addresses changed, and the query for the full list failed over TCP; allow TCP to the name servers"
+        lookup.wasIPv4 = !inUse.isEmpty && !inUse.contains(where: \.isIPv6)
+        var found: FoundServers
+        do {
+            found = try lookup.find(name)
+        } catch var problem {
+            problem.failedResolvers = Array(lookup.failedResolvers)
+            throw problem
         }
+        if !previous.isEmpty, found.addresses != previous {
+            var overTCP = lookup
+            overTCP.isOverTCP = true
+            if let confirmed = try? overTCP.find(name) {
+                (found, lookup) = (confirmed, overTCP)
+            } else if found.addresses.count > 1 {
+                // A single address isn't a subset of a long list.
+                found.warning =
+                    "its addresses changed, and the query for the full list failed over TCP; allow TCP to the name servers"
+            }
+        }
+        lookup.complete(&found, of: name, seeking: Set(inUse))
+        found.isPartial = found.isPartial || lookup.hasGaps
+        found.resolver = lookup.resolvers.first
         return found
+    }
+
+    /// Repeats the lookup while addresses are missing, because some name servers return subsets over TCP too. After
+    /// 7·N/k random subsets of k out of N addresses, a given one is still missing once in a thousand times.
+    private mutating func complete(_ found: inout FoundServers, of name: HostName, seeking wanted: Set<SocketAddress>) {
+        let (size, deadline) = (found.addresses.count, HTTPCall.deadline(afterMs: Self.samples.ms))
+        var (all, count) = (Set(found.addresses), 1)
+        while !wanted.isSubset(of: all), count < max(Self.samples.min, 7 *| all.count / size) {
+            guard count < Self.samples.max, count == 1 || System.bootNanoseconds() < deadline,
+                let more = try? find(name)
+            else {
+                found.isPartial = all.count > size
+                break
+            }
+            all.formUnion(more.addresses)
+            found.shares.merge(more.shares) { first, _ in first }
+            count += 1
+        }
+        found.addresses = Self.sorted(all)
     }
 
     private mutating func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
         if let port = name.port { return FoundServers(addresses: try addresses(of: name.name, port: port)) }
         var targets: [(record: ServiceRecord, addresses: [SocketAddress])] = []
         let records = try services(of: name.name)
-        var overUDP = NameLookup(resolvers: resolvers)
+        let wasOverTCP = exchange(&isOverTCP, with: false)
+        defer { isOverTCP = wasOverTCP }
         let deadline = HTTPCall.deadline(afterMs: Self.targetsTimeoutMs)
         for record in records {
             guard System.bootNanoseconds() < deadline else {
@@ -93,11 +146,17 @@ package struct NameLookup {
                 )
             }
             // SRV targets are fully qualified. A target that doesn't resolve is skipped.
-            let addresses = (try? overUDP.addresses(of: record.target.lowercased() + ".", port: record.port)) ?? []
-            targets.append((record, addresses))
+            do {
+                targets.append((record, try addresses(of: record.target.lowercased() + ".", port: record.port)))
+            } catch {
+                targets.append((record, []))
+                hasGaps = hasGaps || !error.isNegative
+            }
         }
         let shares = ServerShare.all(targets)
-        if shares.isEmpty { throw LookupProblem(description: "its SRV records resolve to no address") }
+        if shares.isEmpty {
+            throw LookupProblem(description: "its SRV records resolve to no address", isNegative: !hasGaps)
+        }
         let missing = targets.filter { $0.addresses.isEmpty }.map { $0.record.target }.min()
         return FoundServers(
             addresses: Self.sorted(shares.keys), shares: shares,
@@ -114,7 +173,7 @@ package struct NameLookup {
         let usable = found.filter { $0.unusableKind == nil }.map {
             SocketAddress(high: $0.high, low: $0.low, port: port, isIPv6: $0.isIPv6)
         }
-        if usable.isEmpty { throw LookupProblem(description: "it has no usable address") }
+        if usable.isEmpty { throw LookupProblem(description: "it has no usable address", isNegative: true) }
         return Self.sorted(Set(usable))
     }
 
@@ -127,8 +186,15 @@ package struct NameLookup {
     private func resolve(_ name: String) throws(LookupProblem) -> [SocketAddress] {
         // AI_ADDRCONFIG omits IPv6 results if this machine has no IPv6 address. It ignores loopback addresses, so names
         // that resolve to loopback get both families.
-        let found = try resolve(name, AI_ADDRCONFIG)
-        return try found.allSatisfy(\.isLoopback) ? resolve(name, 0) : found
+        do {
+            let found = try resolve(name, AI_ADDRCONFIG)
+            return try found.allSatisfy(\.isLoopback) ? resolve(name, 0) : found
+        } catch var problem {
+            // The C library also reports an unknown name if only one of its queries or sources has failed.
+            let kinds: [DNSAnswer.Kind] = wasIPv4 ? [.address] : [.address, .addressV6]
+            problem.isNegative = problem.isNegative && kinds.allSatisfy { query(nil, name, $0).answer?.addresses == [] }
+            throw problem
+        }
     }
 
     private func resolve(_ name: String, _ flags: Int32) throws(LookupProblem) -> [SocketAddress] {
@@ -137,7 +203,11 @@ package struct NameLookup {
         hints.ai_flags = flags
         var first: UnsafeMutablePointer<addrinfo>?
         let code = clinux_resolve(name, &hints, isOverTCP, &first)
-        guard code == 0 else { throw LookupProblem(description: String(cString: gai_strerror(code)).lowercased()) }
+        guard code == 0 else {
+            throw LookupProblem(
+                description: String(cString: gai_strerror(code)).lowercased(),
+                isNegative: ![EAI_AGAIN, EAI_FAIL, EAI_SYSTEM, EAI_MEMORY].contains(code))
+        }
         defer { freeaddrinfo(first) }
         var all: [SocketAddress] = []
         var next = first
@@ -157,11 +227,15 @@ package struct NameLookup {
     /// Queries the configured DNS servers for a fully qualified name.
     private mutating func ask(_ name: String) throws(LookupProblem) -> [SocketAddress] {
         let found = try answer(name, .address).addresses
-        let others = (try? answer(name, .addressV6).addresses) ?? []
+        let response = try? answer(name, .addressV6)
+        let (others, isKnown) = (response?.addresses ?? [], response != nil || wasIPv4)
+        hasGaps = hasGaps || !isKnown
         // Like the system resolver, omits IPv6 addresses that this machine can't reach.
         let reachable = others.filter(Self.hasWay(to:))
         let all = [found, found.isEmpty && reachable.isEmpty ? others : reachable].flatMap(\.self)
-        if all.isEmpty { throw LookupProblem(description: "the name servers have no address for it") }
+        if all.isEmpty {
+            throw LookupProblem(description: "the name servers have no address for it", isNegative: isKnown)
+        }
         return all
     }
 
@@ -171,7 +245,7 @@ package struct NameLookup {
         throw LookupProblem(
             description: response.hasUnusableService
                 ? "its SRV records have port 0 or the target \".\"; publish them with a host name and a port"
-                : "it has no SRV records")
+                : "it has no SRV records", isNegative: true)
     }
 
     /// The first response. A negative response counts too.
@@ -180,7 +254,10 @@ package struct NameLookup {
         for resolver in resolvers {
             let reply = resolver.withSockaddr { server, _ in self.query(server, name, kind) }
             needsTCP = needsTCP || reply.needsTCP
-            guard let answer = reply.answer else { continue }
+            guard let answer = reply.answer else {
+                failedResolvers.insert(resolver)
+                continue
+            }
             if answer != DNSAnswer() { resolvers = [[resolver], resolvers.filter { $0 != resolver }].flatMap(\.self) }
             return answer
         }

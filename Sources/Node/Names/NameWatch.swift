@@ -1,54 +1,8 @@
 // NameWatch: resolves host names periodically on background threads, and signals its owner when a result changes.
-//
-// A DNS response never removes a server at once. After a failed lookup the previous addresses stay. An address that is
-// missing from a response stays for a while, because many name servers return a different subset of a long list each
-// time.
 
 import Glibc
 import Proxy
 import NodeBase
-
-/// The addresses that a name resolves to.
-struct NameAnswer: Sendable, Equatable {
-    /// The addresses in the last response.
-    var latest: [SocketAddress] = []
-    /// The addresses in any recent response.
-    var recent: [SocketAddress] = []
-    /// The SRV weights and priorities of `recent`.
-    var shares: [SocketAddress: ServerShare] = [:]
-    /// Why the last lookup failed; nil if it succeeded.
-    var problem: String?
-    /// Why the last response may be incomplete.
-    var warning: String?
-}
-
-/// Merges the successive lookup results for one name. Pure.
-struct NameMemory {
-    /// An address is dropped after it has been missing from responses for this long.
-    static let goneAfterMs: UInt64 = 30_000
-
-    private(set) var answer: NameAnswer
-    private var namedMs: [SocketAddress: UInt64]
-
-    /// - Parameter answer: the initial result.
-    init(_ answer: NameAnswer = NameAnswer(), nowMs: UInt64 = 0) {
-        self.answer = answer
-        namedMs = Dictionary(answer.recent.map { ($0, nowMs) }) { first, _ in first }
-    }
-
-    mutating func record(_ found: Result<FoundServers, LookupProblem>, nowMs: UInt64) {
-        switch found {
-        case .failure(let problem): answer.problem = problem.description
-        case .success(let found):
-            for address in found.addresses { namedMs[address] = nowMs }
-            namedMs = namedMs.filter { nowMs - $0.value < Self.goneAfterMs }
-            let late = answer.recent.filter { !found.addresses.contains($0) && namedMs[$0] != nil }
-            let shares = answer.shares.filter { late.contains($0.key) }.merging(found.shares) { $1 }
-            answer = NameAnswer(
-                latest: found.addresses, recent: found.addresses + late, shares: shares, warning: found.warning)
-        }
-    }
-}
 
 final class NameWatch: Sendable {
     private struct Shared {
@@ -122,9 +76,11 @@ final class NameWatch: Sendable {
     private func lookUp() {
         while let name = shared.withLock({ $0.plan.begin(nowMs: Self.nowMs) }) {
             let lookup = NameLookup(resolvers: shared.withLock { $0.resolvers })
-            let previous = shared.withLock { $0.memories[name]?.answer.latest ?? [] }
+            let previous = shared.withLock { $0.memories[name]?.answer } ?? NameAnswer()
             Work.name.begin(name.description)
-            let found = Result { () throws(LookupProblem) in try lookup.find(name, previous: previous) }
+            let found = Result { () throws(LookupProblem) in
+                try lookup.find(name, previous: previous.latest, inUse: previous.recent)
+            }
             Work.end()
             let isNew = shared.withLock { shared in
                 guard shared.plan.end(name, nowMs: Self.nowMs) else { return false }

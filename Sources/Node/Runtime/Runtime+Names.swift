@@ -40,6 +40,10 @@ extension Configuration {
     /// The warning about a name whose lookup failed, or whose servers may not all be in use.
     func problem(with name: HostName, _ answer: NameAnswer) -> String? {
         if let problem = answer.problem {
+            if answer.isGone {
+                return
+                    "\(name.name) has no address (\(problem)), so its servers get no requests; start them, or correct the name"
+            }
             return "\(name.name) can't be looked up: \(problem)"
                 + (answer.latest.isEmpty ? "" : "; its last addresses stay in use")
         }
@@ -65,12 +69,15 @@ extension Configuration {
                 }
             }
             for server in backend.servers {
-                if let name = server.hostName { place(server.id, answers[name]?.latest ?? []) }
+                guard let name = server.hostName, answers[name]?.isGone != true else { continue }
+                place(server.id, answers[name]?.latest ?? [])
             }
-            guard let name = backend.discovery else { continue }
+            guard let name = backend.discovery, answers[name]?.isGone != true else { continue }
             guard let answer = answers[name], !answer.recent.isEmpty else {
                 // Without an answer, keep the servers that the cluster has.
-                kept.formUnion(table.added.map(\.id).filter { $0.backend == backend.name })
+                let named = Set(backend.servers.map(\.id))
+                kept.formUnion(
+                    table.added.map(\.id).filter { $0.backend == backend.name && !named.contains($0.server) })
                 continue
             }
             for address in answer.recent.prefix(Self.locatedMax) { place(address.serverID, [address]) }
@@ -117,8 +124,20 @@ extension Runtime {
         if changes.wantsChecks { tellChanges(now: now) }
     }
 
+    /// A server without an address isn't checked, so its last result would stand for good.
+    private func reportServersWithoutAddress(now: Instant) {
+        guard names.answers.values.contains(where: \.isGone) else { return }
+        let observations = configuration.backends.flatMap { backend in
+            backend.servers.filter { $0.hostName.flatMap { names.answers[$0]?.isGone } ?? false }
+                .map { ServerID(backend: backend.name, server: $0.id) }.filter { servers.position(of: $0) == nil }
+                .map { Observation(server: $0, health: .down, reason: "its name has no address") }
+        }
+        if !observations.isEmpty { feed(.observed(observations), now: now) }
+    }
+
     /// On the leader, proposes changed addresses. Called repeatedly until the log has them.
     func tellPlaces(now: Instant) {
+        reportServersWithoutAddress(now: now)
         guard core.role == .leader, scout.hasNames || core.table.hasLocatedServers else { return }
         let places = configuration.places(by: names.answers, core.table)
         let others = names.turns.places(

@@ -24,6 +24,7 @@ extension ScoutCoder {
             }
             coder.text(&answer.problem)
             coder.text(&answer.warning)
+            coder.flag(&answer.isGone)
         }
     }
 

@@ -2,6 +2,7 @@
 
 It never responds to names below silent.test, and truncates UDP responses above 1,000 bytes. Like Consul, it returns three random
 records over UDP for names below consul. While the file `freeze` exists, it accepts TCP connections but never responds on them.
+Names below rotating.test get two random records over TCP too. While the file `fail` exists, queries for A records get SERVFAIL.
 """
 
 import random
@@ -25,8 +26,12 @@ def respond(query: bytes, size_max: int) -> bytes | None:
     records = [bytes.fromhex(word) for file in FOLDER.glob(f"{name}.{kind}") for word in file.read_text().split()]
     if name.endswith(".consul") and size_max <= 1_000:
         records = random.sample(records, min(3, len(records)))
+    if name.endswith(".rotating.test"):
+        records = random.sample(records, min(2, len(records)))
     body = b"".join(b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 5, len(data)) + data for data in records)
     flags = 0x8580 if any(FOLDER.glob(f"{name}.*")) else 0x8583
+    if kind == 1 and (FOLDER / "fail").exists():
+        flags, records, body = 0x8582, [], b""
     if len(body) > size_max:
         flags, records, body = flags | 0x200, [], b""
     return query[:2] + struct.pack(">HHHHH", flags, 1, len(records), 0, 0) + query[12 : at + 5] + body
