@@ -68,6 +68,8 @@ public enum Event: Sendable {
     case fence(FenceReport)
     /// This node's ability to serve clients, apart from reaching servers, which its view covers.
     case fitness(answersClients: Bool, reachesGateway: Bool)
+    /// Whether this node can use the cluster's last revision of the configuration.
+    case revision(isUsable: Bool)
     /// The members that have more or fewer of the kernel's flows than this node.
     case informed(FlowRanking)
     /// The result of this node's leadership checks, after each run.

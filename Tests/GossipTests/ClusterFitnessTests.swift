@@ -47,6 +47,24 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
+    @Test(arguments: 1...8 as ClosedRange<UInt64>) func aMemberWithoutTheRevisionLeadsOnlyIfNoOtherCanServe(
+        seed: UInt64
+    ) throws {
+        let world = ClusterWorld.settled(seed: seed, .allGated)
+        world.tellVersions()
+        let leader = try world.someLeader()
+        let (current, outdated) = ((leader + 1) % 3, (leader + 2) % 3)
+        world.step(outdated, .revision(isUsable: false))
+        world.run(.seconds(1))
+        world.crash(leader)
+        #expect(world.run(atMost: .milliseconds(500)) { $0.isOwner(current) })
+        world.isFit(current, false)
+        #expect(world.run(atMost: .seconds(3)) { $0.isOwner(outdated) })
+        world.isFit(current, true)
+        #expect(world.run(atMost: .seconds(15)) { $0.isOwner(current) })
+        #expect(world.violation == nil)
+    }
+
     @Test(arguments: 1...8 as ClosedRange<UInt64>) func aMemberThatWasCutOffDoesNotSucceedIt(seed: UInt64) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
         let leader = try world.someLeader()

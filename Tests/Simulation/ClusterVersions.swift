@@ -64,7 +64,8 @@ extension ClusterWorld {
             if nodes[node].wireVersion > 2, !isMended { step(node, .locate([LocatedServer(server, address: address)])) }
             if nodes[node].wireVersion > 3, !isMended { write(desired, at: node) }
             if nodes[node].wireVersion >= WireVersion.bans, !isMended, desired == 1 {
-                propose(.bans(BanChange(.ban(durationMs: 1_000, note: ""), ["192.0.2.\(node)"])), at: node)
+                let change = BanChange(.ban(durationMs: 1_000, note: ""), ["192.0.2.\(node % 2)"], owner: "n\(node)")
+                propose(.bans(change), at: node)
             }
         }
     }

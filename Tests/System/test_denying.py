@@ -152,8 +152,16 @@ def test_a_list_follows_its_file_and_survives_damage(site):
     node.write("blocked.txt", f"{BAD}\n198.18.300.1\n")
     wait("the problem", lambda: node.reports("previous content stays", "blocked.txt: line 2 has 198.18.300.1"))
     node.triad("check", node.file).expect("rules[0].fromFile", "blocked.txt: line 2", "write one address", code=1)
-    node.triad("restart").expect("wouldn't start again", "blocked.txt: line 2", code=1)
     assert is_blocked(other) and ask(site, BAD) == str(GOOD)
+    node.apply(timeouts={"server": "41s"}).expect("revision 2")
+    node.triad("reload").expect()
+    node.process.kill()
+    node.start()
+    wait("the last good list", lambda: is_blocked(other) and ask(site, BAD) == str(GOOD))
+    assert node.reports("previous content stays") and not node.reports("couldn't restart")
+    # A change must not bring a damaged list.
+    (cluster.save().parent / "blocked.txt").write_text("<html>\n")
+    node.apply("--with-files").expect("nothing changed", "is HTML", code=1)
 
     node.write("blocked.txt", f"{BAD}\n10.1.0.0/16\n10.2.0.0/16\n")
     wait("the rewritten list", lambda: is_blocked(BAD) and not node.reports("address list"))
@@ -247,6 +255,13 @@ def test_a_ban_ends_connections_and_goes_by_the_real_client(site):
     node.triad("ban", "192.0.2.7/8").expect("did you mean 192.0.0.0/8", code=2)
     node.triad("ban", BAD, "--for", "60").expect("isn't a valid duration", code=2)
     node.triad("unban", "2001:db8::5").expect("stays banned as a part of 2001:db8::/64", code=1)
+    node.triad("ban", BAD, "--owner", "tool", "--for", "1s").expect("another owner's ban")
+    node.triad("ban", BAD, "--owner", "other").expect("(owner other)")
+    node.triad("bans").expect("OWNER", "other")
+    node.triad("unban", BAD, "--owner", "").expect("isn't a valid owner", code=2)
+    node.triad("unban", BAD, "--owner", "other").expect("lifted the ban", "still holds")
+    wait("the tool's ban to expire", lambda: metric(node, "bans") == 2)
+    assert banned(node)[BAD]["owner"] is None and ask(site, BAD) == "reset"
     node.triad("unban", BAD, "192.0.2.99").expect(f"unbanned {BAD}", "192.0.2.99 had no ban")
     wait("the client to be served", lambda: ask(site, BAD) == str(GOOD))
 

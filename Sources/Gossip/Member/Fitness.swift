@@ -12,13 +12,15 @@ struct Fitness: Sendable {
     private var reach = 0
     /// A view, an agreed health or the server list changed since `reach` was computed.
     private(set) var isReachStale = true
+    var lacksRevision = false
     var informed = FlowRanking()
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
     func condition(fence: FenceOrders, isGateNeeded: Bool) -> Summary.Condition {
         Summary.Condition(
             answersClients: answersClients && hasLink && !fence.isFailing && (fence.hasGate || !isGateNeeded),
-            reachesGateway: reachesGateway, reach: reach, hasGate: fence.hasGate, isOffLink: isOffVIPLink)
+            reachesGateway: reachesGateway, reach: reach, hasGate: fence.hasGate, isOffLink: isOffVIPLink,
+            lacksRevision: lacksRevision)
     }
 
     mutating func learn(answersClients: Bool, reachesGateway: Bool) {

@@ -10,7 +10,7 @@
 //
 // Better owners. A member can't serve clients if its fence or interface fails, it is off the VIP's link, or it is a
 // witness. Such a member campaigns only if no member that can serve clients is elected within `deference`.
-// A member that fails its leadership checks waits likewise for one that passes them, and a member that lacks some of the
+// A member that fails its leadership checks or can't use the agreed revision waits likewise. One that lacks some of the
 // kernel's flows waits one election timeout for an equally good member that has more.
 
 extension Member {
@@ -84,7 +84,7 @@ extension Member {
     /// pre-vote request. A candidate that was cut off doesn't know what it lacks, so it can't defer by itself.
     func goesFirst(before candidate: MemberID, now: Instant) -> Bool {
         guard fitness.informed.worse.contains(candidate), mayCampaign,
-            toldCondition.ownerGrade >= peers[candidate.index].summary?.condition.ownerGrade ?? 2
+            toldCondition.ownerGrade >= peers[candidate.index].summary?.condition.ownerGrade ?? 3
         else { return false }
         return role == .follower || role == .preCandidate && ballot.isOpen(candidate)
     }
@@ -130,6 +130,7 @@ extension Member {
 }
 
 extension Summary.Condition {
-    /// 0: clients couldn't reach the VIP on that member, or wouldn't be served. 1: it fails its checks. 2: neither.
-    fileprivate var ownerGrade: Int { !answersClients || isOffLink ? 0 : failsChecks ? 1 : 2 }
+    /// 0: clients couldn't reach the VIP on that member, or wouldn't be served. 1: it fails its checks.
+    /// 2: it can't use the agreed revision. 3: none of these.
+    fileprivate var ownerGrade: Int { !answersClients || isOffLink ? 0 : failsChecks ? 1 : lacksRevision ? 2 : 3 }
 }

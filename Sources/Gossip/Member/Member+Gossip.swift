@@ -125,6 +125,7 @@ extension Member {
             var condition = toldCondition
             // An older version would read a leader with this flag as a follower.
             if role == .leader, last.wireVersion ?? 0 < WireVersion.checks { condition.failsChecks = false }
+            if last.wireVersion ?? 0 < WireVersion.revisionFitness { condition.lacksRevision = false }
             let summary = Summary(
                 term: term, role: role, leader: heardLeader(now: now), owner: owner(now: now), applied: appliedIndex,
                 configuration: configuration.digest, sections: configuration.sections, condition: condition,

@@ -69,14 +69,16 @@ extension Member {
     private mutating func dispatchProposal(now: Instant) {
         guard let head = proposals.first else { return }
         proposals[0].sentAt = now
+        let command = compatible(head.command, now: now)
+        if command.wireVersion > max(wireVersion, WireVersion.bans) { return }
         if role == .leader {
-            appendRequest(head.request, head.command, now: now)
+            appendRequest(head.request, command, now: now)
         } else if let leader = currentLeader, isHeard(leader, now: now) {
-            send(.request(head.request, head.command, hops: 2), to: leader)
+            send(.request(head.request, command, hops: 2), to: leader)
         } else {
             // A peer that knows the leader forwards the request. Duplicates are applied only once.
             for peer in configuration.peers where isHeard(peer, now: now) {
-                send(.request(head.request, head.command, hops: 2), to: peer)
+                send(.request(head.request, command, hops: 2), to: peer)
             }
         }
     }
@@ -104,7 +106,7 @@ extension Member {
     ) {
         guard peers.indices.contains(request.origin.index), request.origin != me else { return }
         if role == .leader {
-            appendRequest(request, command, now: now)
+            appendRequest(request, compatible(command, now: now), now: now)
         } else if hops > 0, let leader = currentLeader, leader != sender, leader != request.origin {
             send(.request(request, command, hops: hops - 1), to: leader)
         }
@@ -151,7 +153,7 @@ extension Member {
             return .unacknowledged("\(unknown); check \(id)")
         }
         if case .bans(let change) = command, change.action != .unban,
-            change.networks.contains(where: { table.bans[$0] == nil })
+            change.networks.contains(where: { table.bans[$0].isEmpty })
         {
             return .unacknowledged("\(unknown); check `triad bans`")
         }

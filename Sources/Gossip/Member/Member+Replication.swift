@@ -190,7 +190,7 @@ extension Member {
         var changed: [ServerID] = []
         var hasNewSet = false
         let revisions = table.documents.revisions
-        var newestVersion = WireVersion.oldest
+        var newestVersion = table.wireVersion
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest
             let roster = entry.command.roster

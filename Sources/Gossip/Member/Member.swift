@@ -223,6 +223,7 @@ public struct Member: Sendable {
         case .observed(let observations): observe(observations, now: now)
         case .suspect(let server): suspect(server, isOwn: true, now: now)
         case .fence(let report): fenceReported(report, now: now)
+        case .revision(let isUsable): fitness.lacksRevision = !isUsable
         case .fitness(let answersClients, let reachesGateway):
             fitness.learn(answersClients: answersClients, reachesGateway: reachesGateway)
         case .informed(let ranking): fitness.informed = ranking

@@ -2,10 +2,15 @@
 //
 // Times are milliseconds of the *ban clock*, which every change carries (Member+Bans). So all members remove an expired
 // ban at the same log entry, whatever their own clocks say.
+//
+// A network has at most one ban for each owner. The owner is stored at the start of the note, so the table keeps the format
+// of `WireVersion.bans` for as long as no network has several bans.
 
 public struct Ban: Equatable, Sendable {
     /// An address or a network, in the runtime's canonical spelling.
     public let network: String
+    /// The tool that the ban belongs to; empty for an operator's ban.
+    public let owner: String
     public let note: String
     public let sinceMs: UInt64
     /// 0: until an operator lifts it.
@@ -26,7 +31,7 @@ extension [Ban] {
 /// The content of a log entry about bans.
 public struct BanChange: Equatable, Sendable {
     public enum Action: Equatable, Sendable {
-        /// Replaces an existing ban of the same network.
+        /// Replaces the owner's ban of the same network.
         case ban(durationMs: UInt64, note: String)
         case unban
     }
@@ -34,14 +39,54 @@ public struct BanChange: Equatable, Sendable {
     public let action: Action
     /// At most `Limits.bansPerChangeMax`. Without any, the entry only advances the clock.
     public let networks: [String]
+    /// A name (`Limits.isName`); empty for an operator.
+    public private(set) var owner: String
+    /// The change spares the bans of other owners, which needs `WireVersion.banOwners`. Otherwise it removes them.
+    private(set) var sparesOthers: Bool
     /// The leader sets it when it appends the entry.
     var clockMs: UInt64 = 0
 
-    public init(_ action: Action, _ networks: [String]) { (self.action, self.networks) = (action, networks) }
+    /// An unban without an owner lifts all bans of its networks.
+    public init(_ action: Action, _ networks: [String], owner: String = "") {
+        (self.networks, self.owner, sparesOthers) = (networks, owner, action != .unban || !owner.isEmpty)
+        guard case .ban(let durationMs, let note) = action else {
+            self.action = action
+            return
+        }
+        self.action = .ban(durationMs: durationMs, note: BanLabel(BanLabel(owner: owner, note: note).text).note)
+    }
+
+    /// The change in the format of `WireVersion.bans`, for some of its networks.
+    fileprivate func removingOthers(from networks: [String]) -> BanChange {
+        var change = BanChange(action, networks, owner: action == .unban ? "" : owner)
+        (change.sparesOthers, change.clockMs) = (false, clockMs)
+        return change
+    }
+
+    /// Whether this change may give a network of `other` a ban of a different owner.
+    func competes(with other: BanChange) -> Bool {
+        action != .unban && owner != other.owner && networks.contains(where: other.networks.contains)
+    }
+}
+
+/// A ban's owner and note as one stored text. The separator is a tab, which no note contains.
+private struct BanLabel {
+    let owner: String
+    let note: String
+
+    init(owner: String, note: String) { (self.owner, self.note) = (owner, note) }
+
+    init(_ text: String) {
+        let name = text.prefix { $0 != "\t" }
+        let hasOwner = name.endIndex < text.endIndex && Limits.isName(name)
+        (owner, note) = hasOwner ? (String(name), String(text.dropFirst(name.count + 1))) : ("", text)
+    }
+
+    var text: String { Limits.cut(owner.isEmpty ? note : "\(owner)\t\(note)") }
 }
 
 public struct BanTable: Equatable, Sendable {
-    /// Sorted by `network`.
+    /// Sorted by `network`, then by `owner`.
     public private(set) var all: [Ban] = []
     /// The time of the latest change; 0 without bans.
     private(set) var clockMs: UInt64 = 0
@@ -49,15 +94,42 @@ public struct BanTable: Equatable, Sendable {
     public private(set) var nextEndMs = UInt64.max
     private var hashes: UInt64 = 0
     private var byteCount = 0
+    /// The number of bans that aren't the first of their network.
+    private(set) var extraCount = 0
 
     public init() {}
 
     public var isEmpty: Bool { all.isEmpty }
     public var digest: UInt64 { hashes &+ clockMs }
 
-    public subscript(network: String) -> Ban? {
-        let position = position(of: network)
-        return position < all.count && all[position].network == network ? all[position] : nil
+    /// The bans of exactly this network.
+    public subscript(network: String) -> ArraySlice<Ban> {
+        all.suffix(from: all.partitioningIndex { $0.network < network }).prefix { $0.network == network }
+    }
+
+    /// The networks that have several bans.
+    public var sharedNetworks: [String] {
+        all.indices.filter { self[all[$0].network].indices.dropFirst().first == $0 }.map { all[$0].network }
+    }
+
+    /// Whether another owner has banned one of the change's networks.
+    func hasOthers(than change: BanChange) -> Bool {
+        change.networks.contains { self[$0].contains { $0.owner != change.owner } }
+    }
+
+    /// The nearest change that leaves a network only one ban, as `WireVersion.bans` requires. It skips the networks where
+    /// it would lift or shorten another owner's ban. Unless `hasOthers`, its effect is the same.
+    public func keepingLongest(_ change: BanChange, at timeMs: UInt64) -> BanChange {
+        guard change.sparesOthers else { return change }
+        var endMs: UInt64 = 0
+        if case .ban(let durationMs, _) = change.action { endMs = durationMs == 0 ? .max : timeMs &+ durationMs }
+        // Of two bans without a limit, the operator's stays, because no tool can lift it.
+        return change.removingOthers(
+            from: change.networks.filter { network in
+                self[network].allSatisfy {
+                    $0.owner == change.owner || $0.endMs < endMs || $0.endMs == endMs && change.owner.isEmpty
+                }
+            })
     }
 
     /// The bans that haven't expired at this time. Without a quorum the table keeps expired ones.
@@ -73,11 +145,15 @@ public struct BanTable: Equatable, Sendable {
         if mustScan {
             for ban in all where ban.endMs <= clockMs { subtract(ban) }
             all.removeAll { [clockMs] in $0.endMs <= clockMs }
+            if extraCount > 0 { countExtras() }
         }
+        func isReplaced(_ ban: Ban) -> Bool { !change.sparesOthers || ban.owner == change.owner }
         var added: [Ban] = []
         if case .ban(let durationMs, let note) = change.action {
-            added = change.networks.map { Ban(network: $0, note: note, sinceMs: clockMs, durationMs: durationMs) }
-            let replaced = change.networks.compactMap { self[$0] }
+            added = change.networks.map {
+                Ban(network: $0, owner: change.owner, note: note, sinceMs: clockMs, durationMs: durationMs)
+            }
+            let replaced = change.networks.flatMap { self[$0].filter(isReplaced) }
             let growth = added.reduce(0) { $0 &+ $1.byteCount } &- replaced.reduce(0) { $0 &+ $1.byteCount }
             guard all.count &+ added.count &- replaced.count <= Limits.bansMax,
                 byteCount &+ growth <= Limits.bansBytesMax
@@ -86,19 +162,24 @@ public struct BanTable: Equatable, Sendable {
             }
         }
         for (index, network) in change.networks.enumerated() {
-            let position = position(of: network)
-            if position < all.count, all[position].network == network {
-                mustScan = mustScan || all[position].endMs == nextEndMs
-                subtract(all.remove(at: position))
+            let range = self[network].indices
+            var bans = range.map { all[$0] }
+            for ban in bans where isReplaced(ban) {
+                mustScan = mustScan || ban.endMs == nextEndMs
+                subtract(ban)
             }
-            guard index < added.count else { continue }
-            all.insert(added[index], at: position)
-            add(added[index])
+            bans.removeAll(where: isReplaced)
+            if index < added.count {
+                bans.insert(added[index], at: bans.partitioningIndex { $0.owner < change.owner })
+                add(added[index])
+            }
+            extraCount &+= max(1, bans.count) &- max(1, range.count)
+            all.replaceSubrange(range, with: bans)
         }
         return .done
     }
 
-    private func position(of network: String) -> Int { all.partitioningIndex { $0.network < network } }
+    private mutating func countExtras() { extraCount = zip(all, all.dropFirst()).count { $0.network == $1.network } }
 
     private mutating func add(_ ban: Ban) {
         (hashes, byteCount, nextEndMs) = (hashes &+ ban.hash, byteCount &+ ban.byteCount, min(nextEndMs, ban.endMs))
@@ -121,15 +202,17 @@ extension BanTable {
         clockMs = reader.ordinal()
         all = reader.list { Ban(from: &$0) }
         for ban in all { add(ban) }
-        if all.count > Limits.bansMax || zip(all, all.dropFirst()).contains(where: { $0.network >= $1.network }) {
-            reader.fail()
-        }
+        countExtras()
+        let isSorted = zip(all, all.dropFirst()).allSatisfy { ($0.network, $0.owner) < ($1.network, $1.owner) }
+        if all.count > Limits.bansMax || !isSorted { reader.fail() }
     }
 }
 
 extension Ban {
     /// Its share of a snapshot.
-    fileprivate var byteCount: Int { network.utf8.count &+ note.utf8.count + 14 }
+    fileprivate var byteCount: Int { network.utf8.count &+ label.utf8.count + 14 }
+
+    private var label: String { BanLabel(owner: owner, note: note).text }
 
     fileprivate var hash: UInt64 {
         var writer = ByteWriter(reserving: byteCount)
@@ -139,14 +222,15 @@ extension Ban {
 
     fileprivate func write(to writer: inout ByteWriter) {
         writer.string(network)
-        writer.string(note)
+        writer.string(label)
         writer.varint(sinceMs)
         writer.varint(durationMs)
     }
 
     fileprivate init(from reader: inout ByteReader) {
         network = reader.string(limit: Limits.networkBytesMax)
-        note = reader.string(limit: Limits.reasonBytesMax)
+        let label = BanLabel(reader.string(limit: Limits.reasonBytesMax))
+        (owner, note) = (label.owner, label.note)
         sinceMs = reader.ordinal()
         durationMs = reader.ordinal()
     }
@@ -157,17 +241,24 @@ extension BanChange {
         writer.varint(clockMs)
         writer.list(networks) { $0.string($1) }
         writer.flag(action != .unban)
-        guard case .ban(let durationMs, let note) = action else { return }
+        guard case .ban(let durationMs, let note) = action else {
+            if sparesOthers { writer.string(owner) }
+            return
+        }
         writer.varint(durationMs)
-        writer.string(note)
+        writer.string(BanLabel(owner: owner, note: note).text)
     }
 
-    init(from reader: inout ByteReader) {
+    init(from reader: inout ByteReader, sparesOthers: Bool) {
+        self.sparesOthers = sparesOthers
         clockMs = reader.ordinal()
         networks = reader.list { $0.string(limit: Limits.networkBytesMax) }
         if networks.count > Limits.bansPerChangeMax { reader.fail() }
-        action =
-            reader.flag()
-            ? .ban(durationMs: reader.ordinal(), note: reader.string(limit: Limits.reasonBytesMax)) : .unban
+        guard reader.flag() else {
+            (action, owner) = (.unban, sparesOthers ? reader.name() : "")
+            return
+        }
+        let (durationMs, label) = (reader.ordinal(), BanLabel(reader.string(limit: Limits.reasonBytesMax)))
+        (action, owner) = (.ban(durationMs: durationMs, note: label.note), label.owner)
     }
 }

@@ -88,7 +88,7 @@ public enum Command: Equatable, Sendable {
     case enlarge
     /// The leader's choice of the one server that a backend uses; nil lifts that limit. Since wire version 6.
     case select(backend: String, SelectedServer?)
-    /// Bans or unbans clients, and removes the bans that have expired. Since wire version 6.
+    /// Bans or unbans clients, and removes the bans that have expired. Since wire version 6, or 7 if it spares other owners.
     case bans(BanChange)
 }
 
@@ -271,7 +271,7 @@ extension Command {
         switch self {
         case .establish: writer.byte(0)
         case .bans(let change):
-            writer.byte(12)
+            writer.byte(change.sparesOthers ? 13 : 12)
             change.write(to: &writer)
         case .setAdmin(let id, let state):
             writer.byte(1)
@@ -361,7 +361,8 @@ extension Command {
         case 11:
             let backend = reader.name()
             self = .select(backend: backend, reader.flag() ? SelectedServer(from: &reader) : nil)
-        case 12: self = .bans(BanChange(from: &reader))
+        case 12: self = .bans(BanChange(from: &reader, sparesOthers: false))
+        case 13: self = .bans(BanChange(from: &reader, sparesOthers: true))
         default:
             reader.fail()
             self = .establish

@@ -96,6 +96,8 @@ public struct Summary: Equatable, Sendable {
         public var canWrite = true
         /// The member fails a leadership check, or has yet to run one. A leader sends false to older versions.
         public var failsChecks = false
+        /// The member can't use the agreed revision, so it serves an outdated configuration. Older versions aren't told.
+        public var lacksRevision = false
 
         /// The member can serve clients, passes its checks and reaches at least one server.
         public var serves: Bool { answersClients && !failsChecks && reach > 0 }
@@ -104,7 +106,8 @@ public struct Summary: Equatable, Sendable {
 
         private var rank: Int {
             let owning = (answersClients ? 4 : 0) | (isOffLink ? 0 : 2) | (failsChecks ? 0 : 1)
-            return owning << 5 | (reach > 0 ? 16 : 0) | (reachesGateway ? 8 : 0) | reach << 1 | (canWrite ? 1 : 0)
+            let serving = (reach > 0 ? 4 : 0) | (reachesGateway ? 2 : 0) | (lacksRevision ? 0 : 1)
+            return owning << 6 | serving << 3 | reach << 1 | (canWrite ? 1 : 0)
         }
     }
 
@@ -479,12 +482,15 @@ extension Summary {
     private static var offLinkBit: UInt8 { 0x10 }
     private static var noDiskBit: UInt8 { 0x20 }
     private static var failsChecksBit: UInt8 { 0x40 }
+    private static var lacksRevisionBit: UInt8 { 0x80 }
 
     fileprivate func write(to writer: inout ByteWriter) {
         writer.varint(term)
         // Older versions read an unknown role as follower, so a leader must not set these bits.
         let bits = (condition.isOffLink ? Self.offLinkBit : 0) | (condition.canWrite ? 0 : Self.noDiskBit)
-        writer.byte(role.code | (role == .leader ? 0 : bits) | (condition.failsChecks ? Self.failsChecksBit : 0))
+        let later =
+            (condition.failsChecks ? Self.failsChecksBit : 0) | (condition.lacksRevision ? Self.lacksRevisionBit : 0)
+        writer.byte(role.code | (role == .leader ? 0 : bits) | later)
         writer.member(leader)
         writer.member(owner)
         writer.varint(applied)
@@ -506,7 +512,9 @@ extension Summary {
     fileprivate init(from reader: inout ByteReader) {
         term = reader.ordinal()
         let standing = reader.byte()
-        role = Role(code: standing & ~(Self.offLinkBit | Self.noDiskBit | Self.failsChecksBit)) ?? .follower
+        role =
+            Role(code: standing & ~(Self.offLinkBit | Self.noDiskBit | Self.failsChecksBit | Self.lacksRevisionBit))
+            ?? .follower
         leader = reader.member()
         owner = reader.member()
         applied = reader.ordinal()
@@ -516,6 +524,7 @@ extension Summary {
         condition.isOffLink = role != .leader && standing & Self.offLinkBit != 0
         condition.canWrite = role == .leader || standing & Self.noDiskBit == 0
         condition.failsChecks = standing & Self.failsChecksBit != 0
+        condition.lacksRevision = standing & Self.lacksRevisionBit != 0
         isRecovering = reader.flag()
         drainedTerm = reader.ordinal()
         released = reader.ordinal()

@@ -8,10 +8,15 @@
 //   5   membership changes (Message.wanted), and lease terms in heartbeats (LeaseTerms)
 //   6   a larger table (Command.enlarge), more than 16 VIPs, selected servers (Command.select), bans (Command.bans),
 //       and leadership checks (Message.checkRequest)
+//   7   several bans of one network (BanChange.sparesOthers), and Summary.Condition.lacksRevision
 
 public enum WireVersion {
     /// The newest version that this code writes, once all members can read it.
-    public static let current = 6
+    public static let current = 7
+    /// The first version in which a network has one ban for each owner.
+    public static let banOwners = 7
+    /// The first version whose summaries tell that a member can't use the agreed revision.
+    public static let revisionFitness = 7
     /// The first version with leadership checks.
     public static let checks = 6
     /// The first version with bans.
@@ -37,7 +42,7 @@ extension Command {
         case .stage, .publish, .discard: WireVersion.documents
         case .enlarge: WireVersion.largeTables
         case .select: WireVersion.selections
-        case .bans: WireVersion.bans
+        case .bans(let change): change.sparesOthers ? WireVersion.banOwners : WireVersion.bans
         default: 1
         }
     }
@@ -46,6 +51,7 @@ extension Command {
 extension BackendTable {
     /// The first version that can read a snapshot of this table.
     package var wireVersion: Int {
+        if bans.extraCount > 0 { return WireVersion.banOwners }
         if !bans.isEmpty { return WireVersion.bans }
         if capacity == .large { return WireVersion.largeTables }
         if !selections.isEmpty { return WireVersion.selections }
@@ -55,6 +61,37 @@ extension BackendTable {
 
     /// Some server has its address from a DNS lookup.
     public var hasLocatedServers: Bool { records.contains { $0.origin == .name } }
+}
+
+extension RecoveredState {
+    /// The first version that can read this state. A snapshot begins with its version.
+    public var wireVersion: Int {
+        entries.reduce(Int(snapshot?.bytes.first ?? 1)) { max($0, $1.command.wireVersion) }
+    }
+
+    /// The stored features that a version can't read, each with the way to remove it.
+    public func features(after version: Int) -> [String] {
+        var table = snapshot.flatMap { BackendTable.decode($0.bytes) } ?? BackendTable()
+        for entry in entries { _ = table.apply(entry) }
+        let shared = table.bans.sharedNetworks
+        let names = shared.prefix(5).joined(separator: ", ") + (shared.count > 5 ? " and \(shared.count - 5) more" : "")
+        let features: [(version: Int, isUsed: Bool, text: String)] = [
+            (
+                WireVersion.banOwners, !shared.isEmpty,
+                "bans of several owners for \(names) (`triad unban` each, and ban it once)"
+            ),
+            (WireVersion.bans, !table.bans.isEmpty, "bans (lift them with `triad unban`)"),
+            (WireVersion.selections, !table.selections.isEmpty, "selected servers (remove `balance: \"single\"`)"),
+            (
+                WireVersion.largeTables, table.capacity == .large,
+                "a table beyond that version's limits (it can't shrink)"
+            ),
+            (WireVersion.documents, !table.documents.isEmpty, "shared certificates, revisions or the list of members"),
+            (3, table.hasLocatedServers, "resolved host names (give the servers IP addresses)"),
+            (2, !table.scalings.isEmpty, "autoscaling decisions (remove `autoscale`)"),
+        ]
+        return features.filter { $0.version > version && $0.isUsed }.map(\.text)
+    }
 }
 
 extension Member {

@@ -42,29 +42,46 @@ extension Runtime {
                 networks.append(network.shortText)
             }
         }
-        if !isBan, request.networks.count == 1, let network = request.networks.first,
+        // A tool only withdraws its own ban, so other bans are no failure for it.
+        if !isBan, request.owner.isEmpty, request.networks.count == 1, let network = request.networks.first,
             let wider = widerBan(than: network)
         {
             objections.append("\(network.shortText) stays banned as a part of \(wider); run `triad unban \(wider)`")
-            if core.table.bans[network.shortText] == nil { networks = [] }
+            if core.table.bans[network.shortText].isEmpty { networks = [] }
         }
         if networks.isEmpty { return respond(409, objections.joined(separator: "\n")) }
-        let (id, change) = (nextRequest(), BanChange(request.action, networks))
+        let (id, change) = (nextRequest(), BanChange(request.action, networks, owner: request.owner))
         proposals.waiting[id] = ticket
-        let lines = objections + describe(change)
+        let lines = objections + describe(change, timeMs: core.banTime(now: now))
         banning.responses[id] = (objections.isEmpty ? 200 : 409, lines.joined(separator: "\n"))
         feed(.propose(.bans(change), id), now: now)
     }
 
     /// The effect of a change on the current bans.
-    private func describe(_ change: BanChange) -> [String] {
-        let known = change.networks.filter { core.table.bans[$0] != nil }
-        guard change.action == .unban else {
-            return [change.text] + (known.isEmpty ? [] : ["this replaces the earlier ban of \(known.listed)"])
+    private func describe(_ change: BanChange, timeMs: UInt64) -> [String] {
+        let bans = core.table.bans
+        func networks(with condition: (Ban) -> Bool) -> [String] {
+            change.networks.filter { bans[$0].contains { $0.endMs > timeMs && condition($0) } }
         }
-        let unknown = change.networks.filter { !known.contains($0) }
-        return (known.isEmpty ? [] : [BanChange(.unban, known).text])
-            + (unknown.isEmpty ? [] : ["\(unknown.listed) had no ban"])
+        func line(_ networks: [String], _ text: (String) -> String) -> [String] {
+            networks.isEmpty ? [] : [text(networks.listed)]
+        }
+        let liftsAll = change.action == .unban && change.owner.isEmpty
+        let own = networks { liftsAll || $0.owner == change.owner }
+        let shared = networks { !liftsAll && $0.owner != change.owner }
+        if change.action == .unban {
+            let whose = liftsAll ? "" : " that belongs to \(change.owner)"
+            return line(own) { _ in BanChange(.unban, own, owner: change.owner).text }
+                + line(change.networks.filter { !own.contains($0) }) { "\($0) had no ban\(whose)" }
+                + line(shared) { "another owner's ban of \($0) still holds; see `triad bans`" }
+        }
+        let isKept = core.wireVersion >= WireVersion.banOwners
+        return [change.text] + line(own) { "this replaces the earlier ban of \($0)" }
+            + line(shared) {
+                isKept
+                    ? "another owner's ban of \($0) holds too"
+                    : "another owner has banned \($0) too; until all nodes are upgraded, only the longer ban is kept"
+            }
     }
 
     /// Why the cluster can't store bans; nil if it can. A node that has just started announces its version in a moment.
@@ -82,7 +99,7 @@ extension Runtime {
 
     private func widerBan(than network: Network) -> String? {
         (0..<network.prefix).lazy.map { Network(network.address, prefix: $0).shortText }.first {
-            self.core.table.bans[$0] != nil
+            !self.core.table.bans[$0].isEmpty
         }
     }
 

@@ -347,6 +347,7 @@ final class Runtime {
         feed(
             .fitness(answersClients: answersClients && isReachable, reachesGateway: gateway?.isReachable ?? true),
             now: now)
+        feed(.revision(isUsable: changes.follower.problem == nil), now: now)
     }
 
     /// Does the work that the turn's events caused, once for all of them.

@@ -16,9 +16,11 @@ package enum BanCommands {
             .value(
                 "for", "DURATION", "lift the ban after this time, such as 1h; by default it lasts until `triad unban`"),
             .value("note", "TEXT", "record the reason, for `triad bans`"),
+            .value("owner", "NAME", "name the tool that the ban belongs to, such as fail2ban"),
         ] + AdminCommands.options,
         details: [
-            "Works through any node. A ban survives failovers and restarts, and replaces an earlier ban of the same address.",
+            "Works through any node. A ban survives failovers and restarts, and replaces the same owner's ban of the address.",
+            "An address stays banned while any of its bans holds.",
             "Nodes, VIPs and trusted proxies can't be banned.",
         ],
         run: { (arguments) throws(UsageProblem) in
@@ -28,7 +30,9 @@ package enum BanCommands {
         })
 
     private static let unban = Subcommand(
-        name: "unban", summary: "lift bans", positionals: addresses, options: AdminCommands.options,
+        name: "unban", summary: "lift bans", positionals: addresses,
+        options: [.value("owner", "NAME", "lift only this tool's bans; by default all bans of the address are lifted")]
+            + AdminCommands.options,
         details: ["Works through any node. An address that isn't banned is no error."],
         run: { (arguments) throws(UsageProblem) in try send("unban", arguments) { .unban } })
 
@@ -61,15 +65,23 @@ package enum BanCommands {
         let words = arguments.required("ADDRESS[/N]").split(whereSeparator: \.isWhitespace).map(String.init)
         let whole: BanRequest
         do throws(AdminRequest.Problem) {
-            whole = BanRequest(try action(), try (words.isEmpty ? [""] : words).map(BanRequest.network))
+            let networks = try (words.isEmpty ? [""] : words).map(BanRequest.network)
+            whole = BanRequest(try action(), networks, owner: try BanRequest.owner(arguments["owner"]))
         } catch {
             throw UsageProblem(error.text)
         }
         var code: Int32 = 0
         for start in stride(from: 0, to: whole.networks.count, by: Limits.bansPerChangeMax) {
-            let part = BanRequest(whole.action, Array(whole.networks[start...].prefix(Limits.bansPerChangeMax)))
+            let part = BanRequest(
+                whole.action, Array(whole.networks[start...].prefix(Limits.bansPerChangeMax)), owner: whole.owner)
             do throws(HTTPProblem) {
                 let response = try AdminResponse(to: .bans(part), name, arguments, url)
+                if response.text.contains("unknown key \"owner\"") {
+                    throw HTTPProblem(
+                        description:
+                            "the node runs an earlier version of Triad without --owner; upgrade it, or name another node with --url"
+                    )
+                }
                 code = max(code, response.print())
                 if !response.isOK, response.status != 409 { break }
             } catch {
@@ -86,12 +98,13 @@ package enum BanCommands {
             [
                 ban["address"].text ?? "", StatusText.date(WallTime.ms(ban["since"].text ?? "") ?? 0),
                 ban["until"].text == nil ? "never" : "in \(StatusText.span(ban["remainingSeconds"].number))",
-                ban["note"].text ?? "",
+                ban["owner"].text ?? "-", ban["note"].text ?? "",
             ]
         }
         if rows.isEmpty { return "nobody is banned\n" }
-        let widths: [Int] = [max(7, rows.map { $0[0].count }.max() ?? 0), 19, 10, 0]
-        return ([["ADDRESS", "SINCE (UTC)", "EXPIRES", "NOTE"]] + rows).map { row in
+        func width(_ column: Int, atLeast least: Int) -> Int { rows.reduce(least) { max($0, $1[column].count) } }
+        let widths: [Int] = [width(0, atLeast: 7), 19, 10, width(3, atLeast: 5), 0]
+        return ([["ADDRESS", "SINCE (UTC)", "EXPIRES", "OWNER", "NOTE"]] + rows).map { row in
             let cells = zip(row, widths).map { (text: String, width: Int) in
                 text.printable + String(repeating: " ", count: max(0, width - text.count))
             }

@@ -43,6 +43,7 @@ struct BanList: Sendable, Equatable {
                     writer.field("until", ban.durationMs == 0 ? nil : WallTime.text(ms: wallTime(ban.endMs)))
                     writer.field("remainingSeconds", remainingSeconds(ban), decimals: 1)
                     writer.field("note", ban.note)
+                    writer.field("owner", ban.owner.isEmpty ? nil : ban.owner)
                 }
             }
         }
@@ -67,13 +68,14 @@ struct BanList: Sendable, Equatable {
         page.raw("</p><ul id=\"banned\"></ul>")
         let shown = latest
         guard !shown.isEmpty else { return }
-        page.table("Latest bans", [("client", ""), ("when", ""), ("expires", ""), ("note", "wide"), ("", "acts")]) {
-            page in
+        let columns = [("client", ""), ("when", ""), ("expires", ""), ("owner", ""), ("note", "wide"), ("", "acts")]
+        page.table("Latest bans", columns) { page in
             for ban in shown {
-                page.open("tr", ["id": "ban-\(ban.network)", "role": "row"])
+                page.open("tr", ["id": "ban-\(ban.network)\(ban.owner.isEmpty ? "" : "@")\(ban.owner)", "role": "row"])
                 page.element("th", ban.network, ["role": "rowheader", "scope": "row"])
                 page.cell("when", "\(StatusText.date(wallTime(ban.sinceMs))) UTC")
                 page.cell("expires", remainingSeconds(ban).map { "in \(StatusText.shortSpan($0))" } ?? "never")
+                page.cell("owner", ban.owner)
                 page.cell("note", ban.note, "wide")
                 page.cell("", "acts") { page in
                     page.raw("<span class=\"act\">")

@@ -7,6 +7,8 @@ package import Proxy
 package struct BanRequest: Sendable, Equatable {
     package let action: BanChange.Action
     package let networks: [Network]
+    /// Empty for an operator's request.
+    package let owner: String
 
     /// Reads the body of `/admin/ban` or `/admin/unban`.
     init(_ fields: inout AdminFields, isBan: Bool) throws(AdminRequest.Problem) {
@@ -18,9 +20,21 @@ package struct BanRequest: Sendable, Equatable {
         }
         action = try isBan ? Self.ban(for: fields.text("for"), note: fields.text("note")) : .unban
         networks = try texts.map(Self.network)
+        owner = try Self.owner(fields.text("owner"))
     }
 
-    init(_ action: BanChange.Action, _ networks: [Network]) { (self.action, self.networks) = (action, networks) }
+    init(_ action: BanChange.Action, _ networks: [Network], owner: String = "") {
+        (self.action, self.networks, self.owner) = (action, networks, owner)
+    }
+
+    /// An empty name is an error: from a script with an unset variable, it would lift everybody's bans.
+    static func owner(_ name: String?) throws(AdminRequest.Problem) -> String {
+        guard let name, !Limits.isName(name) else { return name ?? "" }
+        throw AdminRequest.Problem(
+            text:
+                "\"\(name.prefix(80).printable)\" isn't a valid owner; use 1 to \(Limits.nameBytesMax) letters, digits, -, _ and ."
+        )
+    }
 
     /// - Parameter duration: nil for a ban that doesn't expire.
     static func ban(for duration: String?, note: String?) throws(AdminRequest.Problem) -> BanChange.Action {
@@ -51,6 +65,7 @@ package struct BanRequest: Sendable, Equatable {
 
     func write(to writer: inout JSONWriter) {
         writer.array("addresses") { writer in for network in networks { writer.element(network.shortText) } }
+        if !owner.isEmpty { writer.field("owner", owner) }
         guard case .ban(let durationMs, let note) = action else { return }
         if durationMs > 0 { writer.field("for", "\(durationMs)ms") }
         writer.field("note", note)
