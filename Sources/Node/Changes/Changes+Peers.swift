@@ -107,6 +107,7 @@ extension Changes {
                         throw NodeProblem(description: "it wouldn't start again: \(obstacle)")
                     }
                     if fileDigest() == used.source.hash { try InstalledBinary.checkSettings(in: used.file) }
+                    try InstalledBinary.checkData(in: used.data)
                     return .text(version)
                 }
             }

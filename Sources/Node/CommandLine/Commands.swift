@@ -14,7 +14,7 @@ enum Commands {
         [
             InitCommand.command(advice), JoinCommand.command(advice), InviteCommand.command,
             RunCommand.command,
-            CheckCommand.command,
+            CheckCommand.command, DataCheck.command,
             ImportCommand.command,
             StatusCommand.command,
             WatchCommand.command,

@@ -85,12 +85,7 @@ extension Runtime {
         let storage = try Storage(directory: configuration.data, identity: "\(configuration.cluster)/\(node)")
         try reactor.registerForReading(storage.eventDescriptor, Token(kind: ControlToken.storage, slot: 0))
 
-        if let snapshot = storage.recovered.snapshot, !BackendTable.isReadable(snapshot.bytes) {
-            throw RuntimeProblem(
-                description: "\(configuration.data): the snapshot was written by another version of Triad and can't be "
-                    + "read by \(Version.text): run that version, or move the directory away so that the node rejoins empty "
-                    + "and syncs from its peers")
-        }
+        try storage.recovered.requireReadableSnapshot(in: configuration.data)
 
         let (roster, me) = seat(node, file, storage.recovered)
         configuration.nodes = file.nodes.seated(roster)

@@ -19,6 +19,22 @@ struct StorageProblem: Error, Equatable, Sendable, CustomStringConvertible {
     var description: String
 }
 
+extension StorageProblem {
+    fileprivate init(newerDataIn directory: String, _ detail: String) {
+        description =
+            "\(directory)/log was written by a newer version of Triad than \(Version.text) (\(detail)); leave the "
+            + "directory as it is, and run the newer version. To downgrade, stop using its new features first"
+    }
+}
+
+extension RecoveredState {
+    /// Storage doesn't look into the snapshot, so check it before it is used.
+    func requireReadableSnapshot(in directory: String) throws(StorageProblem) {
+        guard let snapshot, !BackendTable.isReadable(snapshot.bytes) else { return }
+        throw StorageProblem(newerDataIn: directory, "its snapshot has an unknown format")
+    }
+}
+
 struct StorageFile {
     /// The log is rewritten after it has grown by this much.
     static let growthBytesMax = 4 << 20
@@ -78,6 +94,20 @@ struct StorageFile {
         } catch {
             disk.unlock(lock)
             throw error
+        }
+    }
+
+    /// Reads a directory without locking or changing it, so its node may be running.
+    /// - Returns: nil if the directory has no log.
+    static func inspect(_ directory: String) throws(StorageProblem) -> RecoveredState? {
+        while true {
+            let before = Disk.identity(of: "\(directory)/log")
+            do {
+                return try read(directory, identity: "", Disk()).image?.state
+            } catch {
+                // A node that rewrites its log overwrites the file that was open here.
+                if Disk.identity(of: "\(directory)/log") == before { throw error }
+            }
         }
     }
 
@@ -262,6 +292,7 @@ struct StorageFile {
         do {
             return try StorageFormat.recover(bytes)
         } catch {
+            if error.isNewer { throw StorageProblem(newerDataIn: directory, "byte \(error.offset): \(error.text)") }
             throw StorageProblem(
                 description:
                     "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node may have lost "

@@ -37,10 +37,12 @@ enum StorageFormat {
     private static let magic = Array("TRFR".utf8)
     private static let entryBytesMax = 4096
 
-    /// Corruption of data that was once durable.
+    /// Why a file can't be read: corruption of data that was once durable, unless `isNewer`.
     struct Damage: Error, Equatable {
         var offset: Int
         var text: String
+        /// The data is intact, but has a format that this version doesn't know.
+        var isNewer = false
     }
 
     struct Recovery: Equatable {
@@ -142,9 +144,12 @@ enum StorageFormat {
 
     static func recover(_ bytes: [UInt8]) throws(Damage) -> Recovery {
         guard bytes.starts(with: preamble) else {
-            let isOther = bytes.starts(with: Array("triad log ".utf8))
+            // A later format has a higher number. In front of this format's frames, such a number is a changed byte.
+            var isOther = bytes.starts(with: Array("triad log ".utf8)) && (50...57).contains(bytes.byte(10) ?? 0)
+            if case .good = read(bytes, at: preamble.count, sequence: 0) { isOther = false }
             throw Damage(
-                offset: 0, text: isOther ? "it has an unsupported format version" : "it is not a Triad log file")
+                offset: 0, text: isOther ? "it has an unsupported format version" : "it is not a Triad log file",
+                isNewer: isOther)
         }
         var offset = preamble.count
         // A file gets its name only once its first frame is durable, so that one can't be torn.
@@ -241,7 +246,8 @@ enum StorageFormat {
             default: reader.fail()
             }
         }
-        if reader.failed { throw Damage(offset: offset, text: "the record there is malformed") }
+        // The record has passed its checksum, so it is what some version wrote.
+        if reader.failed { throw Damage(offset: offset, text: "the record there has an unknown format", isNewer: true) }
     }
 
     private static func apply(
