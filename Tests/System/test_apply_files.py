@@ -104,3 +104,44 @@ def test_a_node_refuses_what_it_could_not_restart_with_and_reports_a_replaced_re
     n1.triad("rollback", "--overwrite").expect("configuration of revision 2")
     wait("the end of the warning", lambda: not any(node.reports("no longer") for node in cluster.nodes))
     assert contents(cluster, "triad.json5") == [cluster.text(timeouts={"server": "41s"})] * 3
+
+
+def test_a_file_that_was_changed_in_place_is_rolled_back_and_refused_texts_are_removed(cluster):
+    n1, _, n3 = nodes = cluster.add_nodes()
+    for node in nodes:
+        node.write("busy.html", "right")
+    cluster.start_api()
+    cluster.start(vip=None, frontends=[{"name": "http", "port": 80, "backend": "api", "errorPages": {"503": "./busy.html"}}])
+    refused = n1.folder / "data/history" / ("0" * 64 + ".json5")
+    refused.touch()
+    os.utime(refused, (0, 0))
+    n1.apply(mistake=1).expect("nothing changed", code=1)
+    wait("the old text to be removed", lambda: not refused.exists())
+
+    n1.write("busy.html", "wrong")
+    n1.triad("apply", n1.file, "--with-files", "--yes").expect("busy.html")
+    assert contents(cluster, "busy.html") == ["wrong"] * 3
+    n3.triad("rollback").expect()
+    assert contents(cluster, "busy.html") == ["right"] * 3
+
+    windows = cluster.folder / "windows.json5"
+    windows.write_bytes(b"\xef\xbb\xbf" + n1.file.read_bytes() + b"\r\n")
+    n1.triad("apply", windows).expect()
+    assert n1.triad("diff", windows).expect() == ""
+
+
+def test_a_node_that_cannot_use_the_revision_gives_leadership_away(cluster):
+    cluster.start_api()
+    cluster.start()
+    owner, (current, outdated) = cluster.owner(), cluster.standbys()
+    outdated.process.kill()
+    for node in (owner, current):
+        node.write("busy.html", "busy")
+    frontend = {"name": "http", "port": 80, "backend": "api", "errorPages": {"503": "./busy.html"}}
+    wait("the node to count as unreachable", lambda: owner.reports(outdated.name))
+    owner.apply("--at-once", frontends=[frontend]).expect()
+    outdated.start()
+    wait("the problem", lambda: outdated.reports("isn't used here"))
+    owner.triad("handover", "--to", outdated.name).expect()
+    wait("the node to give leadership away", lambda: "it can't use the agreed revision" in outdated.process.output)
+    wait("another owner", lambda: cluster.owners() in ([owner], [current]))

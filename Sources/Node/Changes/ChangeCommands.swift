@@ -43,7 +43,8 @@ package enum ChangeCommands {
         run: { (arguments) throws(UsageProblem) in
             let file = arguments.required("FILE")
             do {
-                let fresh = try read(file)
+                // The node shows its text without a byte-order mark.
+                let fresh = try SavedText.decode(Array(read(file).utf8))
                 guard let text = try text(of: nil, "diff", arguments) else { return 1 }
                 if text == fresh { return 0 }
                 return try TextComparison.print(text, named: "in use", with: fresh, named: name(file))

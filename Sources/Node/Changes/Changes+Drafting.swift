@@ -73,7 +73,8 @@ extension Changes {
         fresh.fileNames = Self.shortened(changed)
         let sent = try carried(by: fresh)
         let replaces = target == nil && !sent.isEmpty
-        next.add(fresh, replacing: replaces ? try keepReplaced(by: sent, after: log.last, text, snapshot) : nil)
+        let edited = replaces ? formerVersions(findings) : []
+        next.add(fresh, replacing: replaces ? try keepReplaced(by: sent, edited, after: log.last, text, snapshot) : nil)
 
         var notes = Self.notes(findings, isRollback: target != nil)
         if fresh.fileNames != changed { notes.append("all changed files: \(changed.joined(separator: ", "))") }
@@ -169,12 +170,31 @@ extension Changes {
 
     /// Stores this node's current version of the files that are sent, and of those that came with the last revision
     /// (`Revision.files`).
+    /// - Parameter former: versions to store instead of this node's.
     private func keepReplaced(
-        by sent: [CarriedFile], after last: Revision?, _ text: [UInt8], _ snapshot: NodeSnapshot
+        by sent: [CarriedFile], _ former: [CarriedFile], after last: Revision?, _ text: [UInt8],
+        _ snapshot: NodeSnapshot
     ) throws -> String {
         let known = try last.map { try carried(by: $0) } ?? []
-        let present = try CarriedFiles(known + sent).present(in: snapshot.file.folder).files
+        let present = try former + CarriedFiles(known + sent).present(in: snapshot.file.folder).files
         return try snapshot.file.history.keep(CarriedFiles(withoutSecrets(present, text, snapshot)).bytes, as: .files)
+    }
+
+    /// The former content of files that the operator has changed in place: this node has the new content already, and
+    /// all other nodes have the same different one. Without it, a rollback would leave this node with the new content.
+    private func formerVersions(_ findings: [String: Examination]) -> [CarriedFile] {
+        guard let own = findings[snapshot.node] else { return [] }
+        let others = findings.filter { $0.key != snapshot.node }
+        if others.values.allSatisfy({ Set($0.changedFiles).isSubset(of: own.changedFiles) }) { return [] }
+        let replaced = others.map { node, found -> [CarriedFile] in
+            guard History.isHash(found.replacedFiles), let bytes = try? content(found.replacedFiles, .files, from: node)
+            else { return [] }
+            return CarriedFiles(bytes)?.files ?? []
+        }
+        return (replaced.first ?? []).filter { file in
+            !own.changedFiles.contains(file.path)
+                && replaced.allSatisfy { $0.contains { ($0.path, $0.bytes) == (file.path, file.bytes) } }
+        }
     }
 
     /// File names within the limits of a revision.

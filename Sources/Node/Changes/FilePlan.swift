@@ -118,20 +118,23 @@ struct FilePlan {
     /// The files that a revision changed on this node.
     private mutating func changes(by revision: Revision) -> FileChanges {
         let number = revision.number
-        if let known = planned[number] ?? record.fileChanges[number].flatMap(file.history.changes) { return known }
-        var changes = FileChanges()
+        let known = planned[number] ?? record.fileChanges[number].flatMap(file.history.changes)
+        var changes = known ?? FileChanges()
+        // The log has the former content of files that were changed in place on the coordinator.
+        if known != nil, revision.node != record.node || revision.origin > 0 { return changes }
         guard let sent = revision.ownFiles, let replaced = log.revisions.last(where: { $0.number < number })?.files
         else { return changes }
         guard let before = try? fetch(replaced, revision.node), let after = try? fetch(sent, revision.node) else {
+            if known != nil { return changes }
             warnings.append(
                 "the files that revision \(number) replaced are not restored, because no reachable node has them")
             return changes
         }
         let logged = FileChanges(before: CarriedFiles(before), after: CarriedFiles(after))
-        for (path, change) in logged.byPath {
+        for (path, change) in logged.byPath where changes.byPath[path] == nil {
             // Older versions replaced a symlink with a regular file, so they haven't changed a file that still is one.
             let mode = Disk.mode(of: "\(file.folder)/\(path)", followsSymlink: false) ?? 0
-            guard let old = change.before, let new = change.after, mode & S_IFMT != S_IFLNK,
+            guard let old = change.before, let new = change.after, known != nil || mode & S_IFMT != S_IFLNK,
                 !secrets.includes(new, in: file.folder)
             else { continue }
             changes.append(path, from: old, to: new)

@@ -18,6 +18,8 @@ struct RevisionFollower {
         static let pauseMs = 500
         /// The exponential backoff between reloads of a file that this node can't use yet.
         static let retryNs: ClosedRange<UInt64> = 5_000_000_000...3_600_000_000_000
+        /// The interval at which unused content is removed from the history.
+        static let pruneMs = 600_000
     }
 
     private let changes: Changes
@@ -41,8 +43,10 @@ struct RevisionFollower {
         let hasQuorum: Bool
         let readings: Int
         let expiredRevision: Int?
+        let hasExamined: Bool
 
-        init(_ snapshot: NodeSnapshot) {
+        init(_ snapshot: NodeSnapshot, _ changes: Changes) {
+            hasExamined = changes.askedAt != nil
             (last, isReadable, hasQuorum) = (snapshot.log?.last, snapshot.log != nil, snapshot.hasQuorum)
             (readings, expiredRevision) = (snapshot.readings, snapshot.expiredRevision)
         }
@@ -51,11 +55,21 @@ struct RevisionFollower {
     mutating func run() {
         while true {
             let snapshot = changes.snapshot
+            let inputs = Inputs(snapshot, changes)
             let mustRetry = follow(snapshot)
-            _ = changes.wait(mustRetry ? Limit.pauseMs : .max) {
-                Inputs(changes.snapshot) == Inputs(snapshot) ? nil : true
+            let hasChanged = changes.wait(mustRetry ? Limit.pauseMs : Limit.pruneMs) {
+                Inputs(changes.snapshot, changes) == inputs ? nil : true
             }
+            // Right after its start a node hasn't replayed the log, so it doesn't know which content is in use.
+            if !mustRetry, hasChanged == nil || changes.askedAt != nil { prune(changes.snapshot) }
         }
+    }
+
+    /// Removes old content that no revision names, such as refused configurations.
+    private func prune(_ snapshot: NodeSnapshot) {
+        guard let log = snapshot.log, snapshot.hasQuorum, log.last?.number ?? 0 >= record.taken ?? 0 else { return }
+        let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
+        snapshot.file.history.forget(allBut: Set(hashes + record.hashes))
     }
 
     /// - Returns: whether something failed and has to be retried.
@@ -168,8 +182,6 @@ struct RevisionFollower {
         }
         (next.taken, next.left) = (revision.number, nil)
         try write(text, plan, next, snapshot) { $0.tell(revision.news) }
-        let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
-        snapshot.file.history.forget(allBut: Set(hashes + record.hashes))
     }
 
     /// Returns to the last confirmed configuration without the other nodes.
