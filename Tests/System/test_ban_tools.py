@@ -6,12 +6,12 @@ import re
 import pytest
 
 from harness import ROOT, wait
-from harness.cluster import TOKEN
+from harness.cluster import TOKEN, VIP
 from harness.network import run
 from harness.site import GOOD, backend
-from test_denying import BAD, ask, banned
+from test_denying import BAD, FRIEND, ask, banned
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("apt-get", "dpkg-deb")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("curl", "apt-get", "dpkg-deb")]
 
 
 def install(folder, *packages):
@@ -37,6 +37,10 @@ def start(site, root, **frontend):
     return node, {"PATH": f"{root}/usr/bin:/usr/bin:/bin", "TRIAD_URL": node.url, "TRIAD_TOKEN": TOKEN}
 
 
+def owners(node):
+    return [ban["owner"] for ban in json.loads(node.triad("bans", "--json").expect())["bans"]]
+
+
 def test_fail2ban_bans_a_client_that_guesses_passwords(site, tmp_path):
     root = install(tmp_path / "root", "fail2ban")
     (root / "users").write_text("anna:{PLAIN}secret\n")
@@ -50,13 +54,23 @@ def test_fail2ban_bans_a_client_that_guesses_passwords(site, tmp_path):
     server = node.spawn("fail2ban", "fail2ban-server", "-c", etc, "-f", "start", **environment)
     server.wait_for("Server ready")
 
-    def guess_until_banned():
-        wait("the ban", lambda: ask(site, BAD) == "reset")
-        assert 3000 < banned(node)[BAD]["remainingSeconds"] <= 3600 and banned(node)[BAD]["note"] == "fail2ban triad"
+    def log_in(source, password=""):
+        user = ["-u", f"anna:{password}"] if password else []
+        options = ["-so", "/dev/null", "-w", "%{http_code}", "--interface", source, *user]
+        return int(site.cluster.client.run("curl", *options, f"http://{VIP}/").out)
 
+    def guess_until_banned():
+        wait("the ban", lambda: log_in(BAD, "wrong") == 0)
+        assert 3000 < banned(node)[BAD]["remainingSeconds"] <= 3600 and banned(node)[BAD]["owner"] == "fail2ban-triad"
+
+    # Clients such as git send the password only after a 401.
+    assert [(log_in(FRIEND), log_in(FRIEND, "secret")) for _ in range(12)] == [(401, 200)] * 12
     guess_until_banned()
+    assert FRIEND not in banned(node)
+    node.triad("ban", BAD).expect()
     node.run("fail2ban-client", "-c", etc, "unban", BAD, **environment).expect()
-    wait("the unban", lambda: not banned(node))
+    wait("the unban", lambda: owners(node) == [None])
+    node.triad("unban", BAD).expect()
     guess_until_banned()
     node.run("fail2ban-client", "-c", etc, "stop", **environment).expect()
     wait("fail2ban to stop", lambda: not server.running)
@@ -96,6 +110,9 @@ def test_crowdsec_decisions_become_bans(site, tmp_path):
     cscli("decisions", "add", "--ip", BAD, "--duration", "1h", "--reason", "probing")
     cscli("decisions", "add", "--range", "2001:db8::/64")
     wait("the bans", lambda: set(banned(node)) == {BAD, "2001:db8::/64"} and ask(site, BAD) == "reset")
-    assert 3000 < banned(node)[BAD]["remainingSeconds"] <= 3600 and banned(node)[BAD]["note"] == "crowdsec probing"
+    assert 3000 < banned(node)[BAD]["remainingSeconds"] <= 3600 and banned(node)[BAD]["note"] == "probing"
+    node.triad("ban", "2001:db8::/64").expect()
+    cscli("decisions", "delete", "--range", "2001:db8::/64")
     cscli("decisions", "delete", "--ip", BAD)
     wait("the unban", lambda: ask(site, BAD) == str(GOOD))
+    wait("only the operator's ban", lambda: owners(node) == [None])
