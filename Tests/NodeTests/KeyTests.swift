@@ -15,11 +15,16 @@ import Testing
     }
 
     private static let table = KeyTable("lamp", "A lamp.", Lamp()) {
-        Key("color", \Lamp.color, .name("a color"), "Its color.", required: "a color: color: \"red\"")
-        Key("watts", \Lamp.watts, .number(1...100, "watts"), "Its power.")
-        Key("isDimmed", \Lamp.isDimmed, .flag, "Half of it.").unless { $0.watts < 5 ? "is too dark" : nil }
-        Key("password", optional: \Lamp.password, .name("a password"), "Who may switch it.").ownToNode
-        Key("socket", \Lamp.socket, .port, "Where it is plugged in.").afterRestart
+        Key(
+            "color", \Lamp.color, .name("a color"), "Its color.", onChange: .harmless,
+            required: "a color: color: \"red\"")
+        Key("watts", \Lamp.watts, .number(1...100, "watts"), "Its power.", onChange: .harmless)
+        Key("isDimmed", \Lamp.isDimmed, .flag, "Half of it.", onChange: .harmless).unless {
+            $0.watts < 5 ? "is too dark" : nil
+        }
+        Key("password", optional: \Lamp.password, .name("a password"), "Who may switch it.", onChange: .harmless)
+            .ownToNode
+        Key("socket", \Lamp.socket, .port, "Where it is plugged in.", onChange: .harmless).afterRestart
     }
 
     private func read(_ text: String) throws -> (lamp: Lamp?, problems: [String]) {

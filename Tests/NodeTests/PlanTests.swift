@@ -57,6 +57,7 @@ import Testing
         ("path: \"/staff\", ", "", "would need a password (401) instead of backend web"),
         ("\"10.0.0.23:80\"", "\"10.0.0.23:80\", weight: 0", "would go to backend api, which has no server"),
         ("/*http*/", "perSource: { requestRate: \"1/h\" },", "would get 429"),
+        (admin + ",", "", "would get through to backend web instead of 403 (GET /admin/flush)"),
         ("/*top*/", "limits: { requestBody: \"1KiB\" },", "would get 413"),
     ]
 
@@ -73,7 +74,6 @@ import Testing
         ("/*http*/", "perSource: { requestRate: \"1000/s\" },", ""), ("/*https*/", "http2: false", ""),
         ("id: \"b\"", "id: \"c\"", ""), ("\"10.0.0.22:80\"", "\"10.0.0.22:80\", weight: 0", ""),
         ("answer: 403", "answer: 404", "would get 404 instead of 403"),
-        (admin + ",", "", "would get through to backend web instead of 403 (GET /admin/flush)"),
         ("path: \"/api\"", "path: \"/v2\"", "would go to backend web instead of backend api (GET /api/users)"),
         ("/*rule*/", "{ path: \"/cart\", replacePath: \"/basket\" },", "(POST /cart -> /basket)"),
         (
@@ -160,7 +160,7 @@ import Testing
 
     @Test(arguments: [
         ("", "r1", true), ("r1", "r1 r2", true), ("a1 r2", "r2", true), ("a1 r2", "r2 a1", true),
-        ("r1", "r1", false), ("r1", "", false), ("r1 a2 r3", "r1 a2", false), ("r1", "r1 a2", false),
+        ("r1", "r1", false), ("r1", "", true), ("r1 a2 r3", "r1 a2", true), ("r1", "r1 a2", false),
     ])
     func rulesOfAKernelFrontend(before: String, after: String, needsConsent: Bool) throws {
         // `r1` rejects the network 10.1.0.0/16, and `a1` accepts it.
@@ -193,6 +193,9 @@ import Testing
               ! 31% of requests to shop.example would get 403 instead of backend web (POST /cart, rule 1)
               - 9% of requests to shop.example would go to backend api instead of backend web (GET /reset/…/?, rule 2)
               - file users would be written
+            Changed keys:
+                frontends[http].rules[0]: added (answer, method) (sample)
+                frontends[http].rules[1]: added (backend, path) (sample)
             Lines with ! affect traffic that is served today.
             """
         #expect(plan.text == expected)
@@ -239,7 +242,7 @@ import Testing
             let moved = try load(
                 "/*rule*/", "{ \(condition), backend: \"api\" }, { from: [\"0.0.0.0/0\"], answer: 403 },")
             #expect(plan(requiring, requiring, request).changes.isEmpty)
-            #expect(plan(requiring, moved, request).changes.map(\.isCertain) == [true])
+            #expect(plan(requiring, moved, request).changes.filter { $0.kind != .setting }.map(\.isCertain) == [true])
         }
         #expect(
             plan(old, try load("/*rule*/", "{ header: { Cookie: \"*other=on*\" }, answer: 403 },"), request).changes

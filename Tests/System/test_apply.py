@@ -56,12 +56,12 @@ WRONG = [
     (frontends(port=81), "port-closed!", "port 80 had"),
     (frontends(db=DB | {"port": 5423}), "port-closed!", "port 5432 had"),
     (frontends(tls=True), "protocol-changed!", "rejected on port 80"),
-    (frontends(acceptProxy=["0.0.0.0/0"]), "protocol-changed!", "rejected on port 80"),
+    (frontends(acceptProxy=["0.0.0.0/0"]), "protocol-changed! setting!", "rejected on port 80"),
     (frontends(perSource={"requestRate": "1/m"}), "rate-limited!", "would get 429"),
     ({"certificates": [SHOP]}, "no-certificate!", "no certificate would cover blog.example"),
     ({"vip": {"address": "10.80.0.110/32", "interface": "eth0"}}, "vip-removed!", "10.80.0.100 is in use and would go"),
     (api(servers=[{"id": "a", "address": f"{SERVERS}:{GOOD}", "weight": 0}]), "no-servers!", "no server that is ready"),
-    (frontends(rules=[]), "allowed", "get through to backend api instead of 403 (GET /admin/flush)"),
+    (frontends(rules=[]), "allowed! setting!", "get through to backend api instead of 403 (GET /admin/flush)"),
     (frontends(routes=[{"host": "blog.example", "backend": "old"}]), "rerouted", "blog.example would go to backend old"),
     (rule(path="/", replacePath="/v2/"), "rewritten", "-> /v2/"),
     (api(spare="reserve"), "server-state", "server spare/a leaves maintenance"),
@@ -146,6 +146,47 @@ def test_twenty_wrong_and_twenty_intended_changes(cluster, site, kind, scale):
     assert len(site.seen) > len(VISIT) and not site.unsolicited() and "/admin/flush" not in dict(site.seen).values()
 
 
+def test_twenty_harmless_changes_need_no_consent_and_raise_no_problem(cluster, site):
+    cluster.certify("shop", "DNS:shop.example")
+    second = {"id": "b", "address": f"{SERVERS}:{OTHER}"}
+    http, api = HTTP | {"rules": [ADMIN], "perSource": {"connections": 500}}, backend("api")
+    backends, frontends = [api, backend("db", balance="single")], [http, DB]
+    site.start(frontends=frontends, backends=backends)
+    config = cluster.config
+    edits = [
+        lambda: config.update(timeouts={"server": "40s"}),
+        lambda: config["timeouts"].update(tunnel="2h", connect="2s"),
+        lambda: config.update(log={"level": "debug", "access": {"to": "stdout"}}),
+        lambda: config.update(limits={"headers": 200}),
+        lambda: config.update(notify={"command": ["/bin/true"]}),
+        lambda: config.update(leadership={"checks": [{"name": "port", "type": "tcp", "address": "127.0.0.1:8084"}]}),
+        lambda: api["servers"].append(second),
+        lambda: second.update(weight=3),
+        lambda: api.update(balance="leastconn", slowStart="1s"),
+        lambda: api.update(check=CHECK | {"interval": "2s"}),
+        lambda: api.update(retries={"max": 3}, outlier={}),
+        lambda: api["servers"].pop(0),
+        lambda: http.update(compress=True),
+        lambda: http["rules"].append({"setResponseHeaders": {"X-Frame-Options": "DENY"}}),
+        lambda: http["rules"].insert(0, {"path": "/.git", "answer": 404}),
+        lambda: http["perSource"].update(connections=900),
+        lambda: http.update(name="www"),
+        lambda: (backends.append(backend("blog")), http.update(routes=[{"host": "blog.example", "backend": "blog"}])),
+        lambda: backends[-1].update(rules=[{"path": "/wp-admin", "answer": 403}]),
+        lambda: (
+            config.update(certificates=[SHOP]),
+            frontends.append({"name": "tls", "port": 443, "tls": True, "backend": "blog"}),
+        ),
+    ]
+    for edit, node in zip(edits, cluster.nodes * 7, strict=False):
+        assert site.ask() in (str(GOOD), str(OTHER)) and site.ask(path="/admin") == "403"
+        edit()
+        text = node.apply().expect("Changed keys:", "is in use on n1, n2 and n3")
+        assert "!" not in text and "Warning" not in text, text
+    # The certificate of the test expires soon.
+    wait("a status without problems", lambda: all("certificate" in problem for problem in node.status()["problems"]))
+
+
 @pytest.fixture
 def nodes(site):
     return site.start(frontends=[HTTP], **api())
@@ -154,7 +195,9 @@ def nodes(site):
 def test_a_change_its_history_and_the_rollback(cluster, site, nodes):
     n1, n2, n3 = nodes
     opened = {"frontends": [HTTP | {"rules": []}]}
-    assert "restart" not in n1.apply("--note", "open", **opened).expect("revision 2 is in use on n1, n2 and n3: frontends")
+    assert "restart" not in n1.apply("--yes", "--note", "open", **opened).expect(
+        "revision 2 is in use on n1, n2 and n3: frontends"
+    )
     assert cluster.uses(**opened) and site.ask(path="/admin") == str(GOOD)
     n2.triad("history").expect("open", "initial configuration", "in use")
     assert n2.triad("show", "1").out == cluster.text()

@@ -7,6 +7,7 @@
 
 import Gossip
 import NodeBase
+import NodeConfiguration
 
 enum CanaryResult: Sendable, Equatable {
     case passed(node: String, requests: Int)
@@ -38,11 +39,6 @@ struct CanaryRun: ChangeProcedure {
         /// For the canary node to load the configuration and check its servers.
         static let start = Duration.seconds(20)
     }
-
-    /// Sections that can't make a difference to a client of the canary node.
-    private static let invisibleSections: Set = [
-        "comments", "nodes", "data", "gossip", "leadership", "status", "notify", "log", "vip", "acme", "workers",
-    ]
 
     /// One of the two nodes.
     private struct Side: Sendable {
@@ -87,8 +83,8 @@ struct CanaryRun: ChangeProcedure {
             return "clients have to connect in another way after the change"
         }
         if !revision.fileNames.isEmpty { return "the change adds or replaces files, which a canary can't test" }
-        return invisibleSections.isSuperset(of: revision.sections)
-            ? "the change doesn't affect how requests are served" : nil
+        return revision.sections.contains { $0 != "comments" && ConfigurationDifference.affectsRequests($0) }
+            ? nil : "the change doesn't affect how requests are served"
     }
 
     /// The canary node, once it gets clients.

@@ -87,6 +87,10 @@ extension TrafficStats {
             var backends = Set(frontend.routes.map(\.backend))
             backends.formUnion(frontend.settings.requestRules.flatMap(\.backends))
             if !frontend.backendName.isEmpty { backends.insert(frontend.settings.backend) }
+            backends.formUnion(
+                backends.filter(configuration.backends.indices.contains).flatMap {
+                    configuration.backends[$0].loginBackends
+                })
             for index in backends where configuration.backends.indices.contains(index) {
                 for (_, server) in servers[configuration.backends[index].name[...]] ?? [] {
                     counts.latency.counts = zip(counts.latency.counts, server.latency.counts).map { $0 +| $1 }

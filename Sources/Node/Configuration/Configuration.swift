@@ -63,62 +63,69 @@ extension Configuration {
     static let keyTable = KeyTable("", "The file contains one object with these keys.", Configuration()) {
         Key(
             "cluster", \.cluster, .name("a cluster"),
-            "The name of the cluster. Nodes ignore gossip from clusters with another name.",
+            "The name of the cluster. Nodes ignore gossip from clusters with another name.", onChange: .trial,
             required: "a name for the cluster: cluster: \"web\""
         ).afterRestart
         Key(
             "nodes", \.nodes, Form("[ NODE… ]", digested: { .objects(NodeEntry.keyTable, $0) }),
-            "The nodes of the cluster: 1, 3, 5 or 7. A majority of them is the quorum.",
+            "The nodes of the cluster: 1, 3, 5 or 7. A majority of them is the quorum.", onChange: .trial,
             required: "the machines of the cluster: nodes: [{ id: \"n1\", address: \"10.0.0.11\" }, …]")
         Key(
             "vip", \.vip, Form("VIP | [ VIP… ]", digested: { $0.digested }),
-            "The virtual IP address (VIP) that the leader owns, or a list of VIPs. Without one, the nodes only balance traffic."
+            "The virtual IP address (VIP) that the leader owns, or a list of VIPs. Without one, the nodes only balance traffic.",
+            onChange: .trial
         ).afterRestart(telling: { $0.fencing == $1.fencing || $1.vips.isEmpty ? [] : ["vip.fencing"] })
         Key(
             "gossip", object: \.gossip, GossipSection.keyTable,
             "Heartbeats and leader election between nodes. A cluster of several nodes needs `gossip.keyFile`.",
+            onChange: .trial,
             read: { $1.gossip($0) }
         ).privileged
         Key(
             "status", object: \.status, StatusSection.keyTable,
-            "The port for the status page, metrics and admin commands.", read: { $1.status($0) }
+            "The port for the status page, metrics and admin commands.", onChange: .trial, read: { $1.status($0) }
         ).privileged
         Key(
             "data", \.data, Form("PATH", files: .data, written: { "\"\($0)\"" }, digested: { .text($0) }),
-            "The directory where the node stores its votes and the replicated state. `TRIAD_DATA` overrides it."
+            "The directory where the node stores its votes and the replicated state. `TRIAD_DATA` overrides it.",
+            onChange: .trial
         ).privileged.ownToNode.afterRestart
         Key(
             "certificates", elsewhere: "[ CERTIFICATE… ]", standard: "[]",
-            "TLS certificates for frontends with `tls`, from files or ordered through ACME.")
+            "TLS certificates for frontends with `tls`, from files or ordered through ACME.", onChange: .sample)
         Key(
             "acme", object: \.acme, ACMESection.keyTable,
-            "The certificate authority (CA) for automatic certificates. By default Let's Encrypt.")
+            "The certificate authority (CA) for automatic certificates. By default Let's Encrypt.", onChange: .trial)
         Key(
             "frontends", \.frontends, Form("[ FRONTEND… ]", digested: { .objects(Frontend.keyTable, $0) }),
-            "The ports that clients connect to. Omit `frontends` and `backends` to only float a VIP for other services."
+            "The ports that clients connect to. Omit `frontends` and `backends` to only float a VIP for other services.",
+            onChange: .sample
         )
         Key(
             "backends", \.backends, Form("[ BACKEND… ]", digested: { .objects(Backend.keyTable, $0) }),
-            "The pools of servers that traffic is forwarded to. Required with `frontends`.")
+            "The pools of servers that traffic is forwarded to. Required with `frontends`.", onChange: .canary)
         Key(
             "resolvers", object: \.resolvers, ResolversSection.keyTable,
-            "DNS servers for resolving the host names of servers."
+            "DNS servers for resolving the host names of servers.", onChange: .canary
         ).ownToNode
         Key(
             "leadership", object: \.leadership, LeadershipSection.keyTable,
-            "When the leader hands over to a healthier or preferred node.")
+            "When the leader hands over to a healthier or preferred node.", onChange: .trial)
         Key(
             "workers", optional: \.workers, .number(1...ConfigurationReader.Bound.workers, "a number of threads"),
-            "The number of threads that forward traffic. By default one per core. `TRIAD_WORKERS` overrides it."
+            "The number of threads that forward traffic. By default one per core. `TRIAD_WORKERS` overrides it.",
+            onChange: .harmless
         ).ownToNode.afterRestart
-        Key("timeouts", object: \.timeouts, Timeouts.keyTable, "Timeouts for clients and servers.")
+        Key("timeouts", object: \.timeouts, Timeouts.keyTable, "Timeouts for clients and servers.", onChange: .canary)
         Key(
             "limits", object: \.limits, ProxyLimits.keyTable,
-            "Limits on request sizes, connections and retries.", read: { $1.limits($0) })
-        Key("log", object: \.log, LogSection.keyTable, "The node's event log and the access log.").ownToNode
+            "Limits on request sizes, connections and retries.", onChange: .canary, read: { $1.limits($0) })
+        Key("log", object: \.log, LogSection.keyTable, "The node's event log and the access log.", onChange: .trial)
+            .ownToNode
         Key(
             "notify", \.notify, .notifications,
-            "A command to run on events such as a failover, or a list of commands for different events.")
+            "A command to run on events such as a failover, or a list of commands for different events.",
+            onChange: .trial)
     }
 }
 

@@ -36,27 +36,31 @@ extension Configuration {
             Key(
                 "directory", \.directory,
                 Form("URL", written: { "\"\($0)\"" }, digested: { .text($0) }, read: { $1.directory($0) }),
-                "The URL of the CA's ACME directory. By default that of Let's Encrypt.")
+                "The URL of the CA's ACME directory. By default that of Let's Encrypt.", onChange: .harmless)
             Key(
                 "staging", \.isStaging, .flag,
-                "Uses the Let's Encrypt staging CA, for tests. Its rate limits are higher, and browsers reject its certificates."
+                "Uses the Let's Encrypt staging CA, for tests. Its rate limits are higher, and browsers reject its certificates.",
+                onChange: .harmless.consent(if: .gainsEntry, "replace certificates with ones that browsers reject")
             ).unless { $0.directory == production ? nil : "applies only to Let's Encrypt; remove staging or directory" }
             Key(
                 "caFile", optional: \.authorities, .authorities,
-                "A PEM file with the CAs that verify the ACME server's own HTTPS certificate. By default the system's CAs."
+                "A PEM file with the CAs that verify the ACME server's own HTTPS certificate. By default the system's CAs.",
+                onChange: .trial
             )
             Key(
                 "account", optionalObject: \.account, ExternalAccount.keyTable,
-                "External account binding (EAB), for CAs that require an existing account.",
+                "External account binding (EAB), for CAs that require an existing account.", onChange: .trial,
                 read: { $1.externalAccount($0) })
             Key(
                 "dns", optionalObject: \.dns, DNSCommand.keyTable,
-                "A command that publishes DNS-01 challenges. Wildcard names require it. When set, it is used for the other names too."
+                "A command that publishes DNS-01 challenges. Wildcard names require it. When set, it is used for the other names too.",
+                onChange: .trial
             )
             Key(
                 "profile", optional: \.profile,
                 Form("NAME", digested: { .text($0) }) { $0.name("a profile", &$1.report) },
-                "The certificate profile, if the CA offers several, such as `shortlived` at Let's Encrypt.")
+                "The certificate profile, if the CA offers several, such as `shortlived` at Let's Encrypt.",
+                onChange: .harmless)
         }
 
         /// The URL of the directory in use.
@@ -73,10 +77,10 @@ extension Configuration {
         static let keyTable = KeyTable("acme.account", "The EAB credentials that the CA issued.", ExternalAccount()) {
             Key(
                 "id", \.id, Form("TEXT", digested: { .text($0) }) { $0.string("the key's id", &$1.report) },
-                "The EAB key id.", required: "the key id from the CA: id: \"…\"")
+                "The EAB key id.", onChange: .harmless, required: "the key id from the CA: id: \"…\"")
             Key(
                 "keyFile", elsewhere: "PATH", files: .confidential,
-                "A file with the EAB HMAC key, in base64url as the CA shows it.")
+                "A file with the EAB HMAC key, in base64url as the CA shows it.", onChange: .trial)
         }
     }
 
@@ -96,10 +100,10 @@ extension Configuration {
                 """
                 The absolute path of the command, and its arguments. Triad appends three arguments: `present` or
                 `cleanup`, the record's name with a trailing dot, and the record's value.
-                """, required: commandExample)
+                """, onChange: .trial, required: commandExample)
             Key(
                 "wait", \.wait, .duration(.zero...Duration.seconds(3_600)),
-                "How long to wait for a new record to propagate to all of your name servers.")
+                "How long to wait for a new record to propagate to all of your name servers.", onChange: .harmless)
         }
 
         private static let commandExample = "the command and its arguments: command: [\"/usr/local/bin/dns\"]"

@@ -24,11 +24,13 @@ extension Configuration {
                 """
                 A PEM file with the certificate, its chain and, unless `keyFile` is set, its private key. Or a directory
                 of such files (`shop.pem`, with the key inside or in `shop.key`), or of certbot's subdirectories.
-                """)
-            Key("keyFile", optional: \.keyFile, .file, "A PEM file with the private key, if `file` doesn't contain it.")
+                """, onChange: .sample)
+            Key(
+                "keyFile", optional: \.keyFile, .file, "A PEM file with the private key, if `file` doesn't contain it.",
+                onChange: .trial)
             Key(
                 "names", \.names, .certificateNames,
-                "The host names of a certificate to order. Use it with `acme`, instead of `file`."
+                "The host names of a certificate to order. Use it with `acme`, instead of `file`.", onChange: .sample
             ).unless {
                 $0.file.isEmpty
                     ? nil : "can't be combined with file, whose certificate has its own names; remove names or file"
@@ -38,7 +40,7 @@ extension Configuration {
                 """
                 Orders the certificate automatically. The leader orders and renews it, and replicates it to all nodes.
                 `email` is the contact address for the CA.
-                """
+                """, onChange: .sample
             ).unless { $0.file.isEmpty ? nil : "can't be combined with file; remove acme or file" }
         }
     }

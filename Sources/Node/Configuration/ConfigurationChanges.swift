@@ -21,6 +21,8 @@ extension Configuration {
         }
         let gone = Set(servedCertificates.flatMap(\.names)).subtracting(after.servedCertificates.flatMap(\.names))
         if !gone.isEmpty { parts.append("certificates removed for \(gone.sorted().listed(atMost: 10))") }
+        if gone.isEmpty, certificates != after.certificates { parts.append("changed certificates") }
+        if status.names != after.status.names { parts.append("changed status.names") }
         if let problem = after.source.certificateProblem {
             parts.append("new certificates were rejected, and the previous ones stay in use: \(problem)")
         }

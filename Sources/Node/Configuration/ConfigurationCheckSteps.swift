@@ -7,12 +7,17 @@ extension ServiceCheck.Step {
         "backends[].check.steps[]", "One step of a `tcp` check. It sends first, and then waits for the response.",
         ServiceCheck.Step()
     ) {
-        Key("send", \.send, .stepText, "Text to send.")
-        Key("sendHex", \.send, .stepDigits, "Bytes to send, as hexadecimal digits.")
+        Key("send", \.send, .stepText, "Text to send.", onChange: .trial)
+        Key("sendHex", \.send, .stepDigits, "Bytes to send, as hexadecimal digits.", onChange: .trial)
             .unless { $0.send.isEmpty ? nil : "can't be combined with send; use two steps" }
-        Key("receive", \.receive, .stepText, "Text that the response to the last `send` must contain.")
-        Key("receiveHex", \.receive, .stepDigits, "Bytes that the response must contain, as hexadecimal digits.")
-            .unless { $0.receive.isEmpty ? nil : "can't be combined with receive; use two steps" }
+        Key(
+            "receive", \.receive, .stepText, "Text that the response to the last `send` must contain.", onChange: .trial
+        )
+        Key(
+            "receiveHex", \.receive, .stepDigits, "Bytes that the response must contain, as hexadecimal digits.",
+            onChange: .trial
+        )
+        .unless { $0.receive.isEmpty ? nil : "can't be combined with receive; use two steps" }
     }
 }
 

@@ -52,28 +52,30 @@ extension ProbeSettings {
             """
             `http` sends a request, `tcp` opens a connection, `tls` completes a handshake and `icmp` pings. The other
             types check the server in its own protocol.
-            """,
+            """, onChange: .trial,
             required: "the check type: type: \"http\" or \"tcp\"")
-        Key("method", \.http.method, .checkMethod, "For `http` checks: the request method.").unless(needsHTTP)
+        Key("method", \.http.method, .checkMethod, "For `http` checks: the request method.", onChange: .trial).unless(
+            needsHTTP)
         Key(
             "path", \.http.path,
             Form("PATH", written: { "\"\($0)\"" }, digested: { .text($0) }, read: { $1.checkPath($0) }),
-            "For `http` checks: the path to request."
+            "For `http` checks: the path to request.", onChange: .trial
         ).unless(needsHTTP)
         Key(
             "host", optional: \.http.host,
             Form("NAME", digested: { .text($0) }, read: { $1.visible($0, "a host name") }),
-            "For `http` checks: the Host header. By default the server's host name or address."
+            "For `http` checks: the Host header. By default the server's host name or address.", onChange: .trial
         ).unless(needsHTTP)
-        Key("expect", \.http.expect, .statuses, "For `http` checks: the status codes that pass.").unless(needsHTTP)
+        Key("expect", \.http.expect, .statuses, "For `http` checks: the status codes that pass.", onChange: .trial)
+            .unless(needsHTTP)
         Key(
             "expectBody", optional: \.http.expectBody,
             Form("TEXT", digested: { .text($0) }, read: { $1.bodyText($0) }),
-            "For `http` checks: text that the first 256KiB of the body must contain."
+            "For `http` checks: text that the first 256KiB of the body must contain.", onChange: .trial
         ).unless(needsHTTP)
         Key(
             "sameContent", \.http.sameContent, .flag,
-            "For `http` checks: the body must be identical to that of the majority of servers."
+            "For `http` checks: the body must be identical to that of the majority of servers.", onChange: .trial
         ).unless(needsHTTP)
         Key(
             "headers", \.http.headers,
@@ -81,19 +83,20 @@ extension ProbeSettings {
             Form(
                 "{ NAME: TEXT … }", written: { $0.isEmpty ? "{}" : nil },
                 digested: { .named($0.map { ("header", $0.name) }) }, read: { $1.checkFields($0) }),
-            "For `http` checks: additional request headers, such as `Authorization`."
+            "For `http` checks: additional request headers, such as `Authorization`.", onChange: .trial
         ).unless(needsHTTP)
         Key(
             "send", optional: \.service.send, .checkText,
-            "For `tcp` checks: text to send after connecting, such as `\"PING\\r\\n\"`."
+            "For `tcp` checks: text to send after connecting, such as `\"PING\\r\\n\"`.", onChange: .trial
         ).unless(needs(.text))
         Key(
             "receive", optional: \.service.receive, .checkText,
-            "For `tcp` checks: text that the server's response must contain."
+            "For `tcp` checks: text that the server's response must contain.", onChange: .trial
         ).unless(needs(.text))
         Key(
             "steps", \.service.steps, .checkSteps,
-            "For `tcp` checks: up to 16 steps that send and receive, in place of `send` and `receive`."
+            "For `tcp` checks: up to 16 steps that send and receive, in place of `send` and `receive`.",
+            onChange: .trial
         ).unless {
             needs(.text)($0)
                 ?? ($0.service == ServiceCheck(.text)
@@ -101,64 +104,71 @@ extension ProbeSettings {
         }
         Key(
             "query", optional: \.service.query, Form("NAME", digested: { .text($0) }, read: { $1.queryName($0) }),
-            "For `dns` checks: a name that must exist. By default the server only has to respond."
+            "For `dns` checks: a name that must exist. By default the server only has to respond.", onChange: .trial
         ).unless(needs(.dns))
         Key(
             "transport", \.service.usesTCP, .words("udp", "tcp", "transport"),
-            "For `dns` checks: the protocol of the query. By default `udp`. With TLS or `sendProxy`, it is always `tcp`."
+            "For `dns` checks: the protocol of the query. By default `udp`. With TLS or `sendProxy`, it is always `tcp`.",
+            onChange: .trial
         ).unless(needs(.dns)).defaultInMeaning
         Key(
             "user", optional: \.service.user, .checkText,
             """
             The user name for `postgresql` (by default `postgres`), `mysql` (by default `triad`; it should have no
             password and no privileges) or `redis` checks.
-            """
+            """, onChange: .trial
         ).unless(needs(.postgresql, .mysql, .redis))
         Key(
             "database", optional: \.service.database, .checkText,
-            "For `postgresql` checks: the database to connect to. By default `postgres`."
+            "For `postgresql` checks: the database to connect to. By default `postgres`.", onChange: .trial
         )
         .unless(needs(.postgresql))
         Key(
             "hello", optional: \.service.hello,
             Form("NAME", digested: { .text($0) }, read: { $1.visible($0, "a host name") }),
-            "For `smtp` checks: the name to send in EHLO. By default the node's address."
+            "For `smtp` checks: the name to send in EHLO. By default the node's address.", onChange: .trial
         ).unless(needs(.smtp))
         Key(
             "passwordFile", optional: \.service.password,
             Form("PATH", files: .exposed, digested: { _ in .text("") }, read: { $1.checkPassword($0) }),
-            "For `redis` checks: a file with the password."
+            "For `redis` checks: a file with the password.", onChange: .trial
         ).unless(needs(.redis)).ownToNode
         Key(
             "role", \.service.role, .choice("role"),
-            "For `redis` checks: the replication role that passes. By default `master`, so that replicas get no writes."
+            "For `redis` checks: the replication role that passes. By default `master`, so that replicas get no writes.",
+            onChange: .trial.consent(if: .becomes("any"), Impact.addsWriter)
         ).unless(needs(.redis)).defaultInMeaning
         Key(
             "service", optional: \.service.name, .checkText,
-            "For `grpc` checks: the service whose health is queried. By default the whole server."
+            "For `grpc` checks: the service whose health is queried. By default the whole server.", onChange: .trial
         ).unless(needs(.grpc))
-        Key("port", optional: \.port, .port, "The port to check. By default the server's port.")
+        Key("port", optional: \.port, .port, "The port to check. By default the server's port.", onChange: .trial)
             .unless { $0.kind == .icmp ? "an icmp check has no port" : nil }
-        Key("address", optional: \.address, .host, "The IP address to check. By default the server's address.")
+        Key(
+            "address", optional: \.address, .host, "The IP address to check. By default the server's address.",
+            onChange: .trial)
         Key(
             "tls", elsewhere: "true | false | { … }",
             """
             Whether the check uses TLS. An object takes the keys of `backends[].tls`. By default the check uses the
             backend's `tls`, or no TLS if `port` or `address` is set.
-            """)
-        Key("interval", \.interval, .duration(.milliseconds(50)...spanMax), "The time between checks.")
+            """, onChange: .trial)
+        Key(
+            "interval", \.interval, .duration(.milliseconds(50)...spanMax), "The time between checks.",
+            onChange: .harmless)
         Key(
             "timeout", \.timeout, .duration(.milliseconds(10)...spanMax),
             """
             The time limit for a whole check, including the response. If it exceeds `interval`, a slow check delays the
             next one, and connecting is limited to `interval` (at least 1s).
-            """)
+            """, onChange: .trial)
         Key(
-            "rise", \.rise, .number(1...100, "a count"), "The number of consecutive successes that mark a server as up."
+            "rise", \.rise, .number(1...100, "a count"),
+            "The number of consecutive successes that mark a server as up.", onChange: .harmless
         )
         Key(
             "fall", \.fall, .number(1...100, "a count"),
-            "The number of consecutive failures that mark a server as down.")
+            "The number of consecutive failures that mark a server as down.", onChange: .harmless)
     }
 
     private static let spanMax = Duration.seconds(3600)

@@ -10,13 +10,15 @@ extension CompressionSettings {
     ) {
         Key(
             "encodings", \.encodings, .encodings,
-            "The encodings to offer. The client's weights choose among them, and this order breaks ties.")
+            "The encodings to offer. The client's weights choose among them, and this order breaks ties.",
+            onChange: .canary)
         Key(
             "types", \.types, .mediaTypes,
-            "The media types to compress. One `*` in a type matches any text. The list replaces the default.")
+            "The media types to compress. One `*` in a type matches any text. The list replaces the default.",
+            onChange: .canary)
         Key(
             "minSize", \.bytesMin, .size(1...1 << 30),
-            "The smallest body to compress. A streamed body of unknown size is always compressed.")
+            "The smallest body to compress. A streamed body of unknown size is always compressed.", onChange: .canary)
     }
 
     /// Whether `types` accepts this text: a media type in lower case, without parameters and with at most one `*`.

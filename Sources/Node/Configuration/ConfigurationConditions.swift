@@ -52,58 +52,65 @@ extension Configuration {
             [
                 Key(
                     "host", \.conditions.hosts, .oneOrMore("NAME") { $1.routeHost($0) },
-                    "Matches the requested host. `*.example.com` matches all subdomains."
+                    "Matches the requested host. `*.example.com` matches all subdomains.", onChange: .condition
                 ),
                 Key(
                     "path", \.conditions.paths, .oneOrMore("PATH") { $1.rulePath($0) },
                     """
                     Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`. `/v1*`
                     also matches `/v10`. `*login*` matches any path that contains `login`.
-                    """),
+                    """, onChange: .condition),
                 Key(
                     "pathIs", \.conditions.wholePaths, .oneOrMore("PATH") { $1.routePath($0) },
-                    "Matches the exact path."),
+                    "Matches the exact path.", onChange: .condition),
                 Key(
                     "pathEnds", \.conditions.pathEnds, .oneOrMore("TEXT") { $1.pathEnd($0) },
-                    "Matches a path suffix, such as `[\".css\", \".js\"]`."),
+                    "Matches a path suffix, such as `[\".css\", \".js\"]`.", onChange: .condition),
                 Key(
                     "method", \.conditions.methods, .oneOrMore("METHOD") { $1.ruleMethod($0) },
-                    "Matches the request method."),
+                    "Matches the request method.", onChange: .condition),
                 Key(
                     "header", \.conditions.headers, .conditionHeaders,
                     """
                     Matches header values, ignoring case: `{ "User-Agent": "*bot*" }`. `*` at either end is a wildcard.
                     A list matches any of its values, and `true` matches any value.
-                    """),
+                    """, onChange: .condition),
                 Key(
                     "query", \.conditions.parameters, .conditionParameters,
-                    "Matches decoded query parameters: `{ debug: \"1\" }`. A list matches any of its values, and `true` matches any value."
+                    "Matches decoded query parameters: `{ debug: \"1\" }`. A list matches any of its values, and `true` matches any value.",
+                    onChange: .condition
                 ),
                 Key(
                     "pathMatches", \.conditions.pathPatterns, .patterns(),
                     """
                     Matches the decoded path, without the query, against a regular expression (PCRE2): `"^/u/([0-9]+)$"`.
                     It is case-sensitive unless it begins with `(?i)`.
-                    """),
+                    """, onChange: .condition),
                 Key(
                     "hostMatches", \.conditions.hostPatterns, .patterns(ignoresCase: true),
-                    "Matches the requested host, without its port, against a regular expression. Host names have no case."
+                    "Matches the requested host, without its port, against a regular expression. Host names have no case.",
+                    onChange: .condition
                 ),
                 Key(
                     "headerMatches", \.conditions.headerPatterns, .headerPatterns,
-                    "Matches header values against regular expressions: `{ \"User-Agent\": \"(?i)bot|crawler\" }`."),
-                Key("from", \.conditions.from, .clients, "Matches clients in these networks."),
-                Key("notFrom", \.conditions.notFrom, .clients, "Matches clients outside these networks."),
+                    "Matches header values against regular expressions: `{ \"User-Agent\": \"(?i)bot|crawler\" }`.",
+                    onChange: .condition),
+                Key("from", \.conditions.from, .clients, "Matches clients in these networks.", onChange: .condition),
+                Key(
+                    "notFrom", \.conditions.notFrom, .clients, "Matches clients outside these networks.",
+                    onChange: .exception),
                 Key(
                     "fromFile", \.conditions.fromFiles, .addressLists,
-                    "Matches clients on a list: a file with one address or network on each line. It is reread when it changes."
+                    "Matches clients on a list: a file with one address or network on each line. It is reread when it changes.",
+                    onChange: .condition
                 ),
                 Key(
                     "notFromFile", \.conditions.notFromFiles, .addressLists,
-                    "Matches clients that are on none of these lists."),
+                    "Matches clients that are on none of these lists.", onChange: .exception),
                 Key(
                     "scheme", \.conditions.scheme, .scheme,
-                    "Matches the scheme that the client used to reach Triad or a trusted proxy in front of it."),
+                    "Matches the scheme that the client used to reach Triad or a trusted proxy in front of it.",
+                    onChange: .condition),
             ]
         }
 

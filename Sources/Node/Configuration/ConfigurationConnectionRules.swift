@@ -25,15 +25,18 @@ extension Configuration {
             (Conditions.keys() as [Key<ConnectionRule>]).filter { addressKeys.contains($0.name) }
             Key(
                 "sni", \.serverNames, .oneOrMore("NAME") { $1.routeHost($0) },
-                "Matches the TLS server name (SNI). `*.example.com` matches all subdomains.")
+                "Matches the TLS server name (SNI). `*.example.com` matches all subdomains.", onChange: .condition)
             Key(
                 "alpn", \.protocols, .oneOrMore("PROTOCOL") { $1.applicationProtocol($0) },
-                "Matches an ALPN protocol that the client offers, such as `h2`. With `tls`, matches the negotiated one."
+                "Matches an ALPN protocol that the client offers, such as `h2`. With `tls`, matches the negotiated one.",
+                onChange: .condition
             )
-            Key("reject", \.rejects, .flag, "Resets the connection.")
+            Key(
+                "reject", \.rejects, .flag, "Resets the connection.",
+                onChange: .sample.consent(if: .removed, Impact.weakensGuard))
             Key(
                 "backend", optional: \.backendName, Form("NAME", digested: { .text($0) }),
-                "Sends the connection to this backend.")
+                "Sends the connection to this backend.", onChange: .sample)
         }
 
         private static let addressKeys = ["from", "notFrom", "fromFile", "notFromFile"]

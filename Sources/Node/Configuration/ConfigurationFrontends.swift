@@ -53,91 +53,111 @@ extension Configuration {
         static let keyTable = KeyTable("frontends[]", "A port that clients connect to.", Frontend()) {
             Key(
                 "name", \.settings.name, .name("a frontend"), "The name of the frontend in the status and in logs.",
+                onChange: .harmless,
                 required: "a name for this frontend: name: \"http\"")
             Key(
                 "address", optional: \.address, .listenAddress,
-                "The IP address to listen on. By default all addresses of the machine.")
-            Key("port", \.port, .port, "The port to listen on.", required: "the port to listen on: port: 80")
+                "The IP address to listen on. By default all addresses of the machine.",
+                onChange: .sample.consent(if: .altered, Impact.altersGuard))
+            Key(
+                "port", \.port, .port, "The port to listen on.", onChange: .sample,
+                required: "the port to listen on: port: 80")
             Key(
                 "mode", \.trafficMode, .choice("mode", instead: otherModes),
-                "`http` balances requests (layer 7). `tcp` balances connections (layer 4). `udp` balances flows of datagrams, in the kernel."
+                "`http` balances requests (layer 7). `tcp` balances connections (layer 4). `udp` balances flows of datagrams, in the kernel.",
+                onChange: .sample
             )
             Key(
                 "forward", \.isForwardedByKernel, .words("proxy", "kernel", "value of forward"),
-                "With `kernel`, nftables forwards the connections of a `tcp` frontend, and they survive the loss of the leader."
+                "With `kernel`, nftables forwards the connections of a `tcp` frontend, and they survive the loss of the leader.",
+                onChange: .trial.consent(if: .changed, "reset connections")
             )
             Key(
                 "backend", \.backendName, Form("NAME", digested: { .text($0) }),
-                "The default backend, for traffic that no route or rule sends elsewhere. Without it, such requests get 404. In mode `tcp` it is required, unless a rule handles all connections."
+                "The default backend, for traffic that no route or rule sends elsewhere. Without it, such requests get 404. In mode `tcp` it is required, unless a rule handles all connections.",
+                onChange: .sample
             )
             Key(
                 "routes", \.routes, Form("[ ROUTE… ]", digested: { Route.digested($0) }),
-                "Selects a backend by host and path or, in mode `tcp`, by SNI. The first matching route wins."
+                "Selects a backend by host and path or, in mode `tcp`, by SNI. The first matching route wins.",
+                onChange: .sample
             )
             Key(
                 "rules", \.ruleLists, Form("[ RULE… ]", digested: { $0.digested }),
-                "Rules that redirect, deny, authenticate or route requests, or rewrite their paths and headers. In mode `tcp`, they reject or route connections."
+                "Rules that redirect, deny, authenticate or route requests, or rewrite their paths and headers. In mode `tcp`, they reject or route connections.",
+                onChange: .sample
             )
             Key(
                 "requestId", \.settings.namesRequests, .flag,
-                "Adds an `X-Request-Id` header to requests that have none, to correlate the logs of Triad and the servers."
+                "Adds an `X-Request-Id` header to requests that have none, to correlate the logs of Triad and the servers.",
+                onChange: .harmless
             ).unless(needsHTTP)
             Key(
                 "acceptProxy", \.settings.acceptProxy, .proxies,
-                "Networks whose connections must start with a PROXY protocol header (version 1 or 2).")
+                "Networks whose connections must start with a PROXY protocol header (version 1 or 2).",
+                onChange: .sample.consent(if: .gainsEntry, "let clients forge their address"))
             Key(
                 "perSource", optionalObject: \.perSource, PerSource.keyTable,
                 "Rate limits and connection limits per client address.",
+                onChange: .sample.consent(if: .removed, Impact.weakensGuard),
                 read: { $1.perSource($0) })
             Key(
                 "maxConnections", optional: \.settings.connectionsMax, .limit,
-                "The maximum number of client connections per node. Further clients wait in the kernel's queue. By default unlimited."
+                "The maximum number of client connections per node. Further clients wait in the kernel's queue. By default unlimited.",
+                onChange: .canary
             ) { .number($0 ?? 0) }
             Key(
                 "forwarded", \.settings.forwarded, .choice("value of forwarded"),
-                "The headers that pass the client's address, scheme and host to servers: `X-Forwarded-*`, `Forwarded` (RFC 7239), both or none."
+                "The headers that pass the client's address, scheme and host to servers: `X-Forwarded-*`, `Forwarded` (RFC 7239), both or none.",
+                onChange: .canary
             ).unless(needsHTTP)
             Key(
                 "trustedProxies", \.settings.trustedProxies,
                 .networks("the networks of the proxies in front: trustedProxies: [\"10.0.0.0/8\"]"),
-                "Networks of HTTP proxies in front of Triad whose forwarding headers are trusted."
+                "Networks of HTTP proxies in front of Triad whose forwarding headers are trusted.",
+                onChange: .sample.consent(if: .gainsEntry, "let clients forge their address")
             ).unless(needsHTTP)
             Key(
                 "trustedHeaders", optional: \.settings.proxyFields, .proxyHeaders,
-                "The forwarding headers that `trustedProxies` set themselves. Other forwarding headers aren't trusted. By default the address header, `X-Forwarded-Proto`, and `X-Forwarded-Host` if `Host` is an address or has no dot."
+                "The forwarding headers that `trustedProxies` set themselves. Other forwarding headers aren't trusted. By default the address header, `X-Forwarded-Proto`, and `X-Forwarded-Host` if `Host` is an address or has no dot.",
+                onChange: .sample.consent(if: .changed, "let clients forge their address")
             ).unless(needsHTTP)
-            Key("hideHeaders", \.settings.hides, .hiddenHeaders, "Headers to remove from responses.")
+            Key("hideHeaders", \.settings.hides, .hiddenHeaders, "Headers to remove from responses.", onChange: .canary)
                 .unless(needsHTTP)
             Key(
                 "compress", optional: \.settings.compression, .compression,
-                "Compresses responses with zstd, Brotli or gzip. Off by default."
+                "Compresses responses with zstd, Brotli or gzip. Off by default.", onChange: .canary
             ).unless(needsHTTP)
             Key(
                 "errorPages", \.settings.errorPages, .errorPages,
-                "Custom pages (`.html`, `.json` or `.txt` files) for the errors that Triad generates, by status: \(ErrorPage.statuses.map(String.init).joined(separator: ", "))."
+                "Custom pages (`.html`, `.json` or `.txt` files) for the errors that Triad generates, by status: \(ErrorPage.statuses.map(String.init).joined(separator: ", ")).",
+                onChange: .harmless
             ).unless(needsHTTP)
             Key(
                 "clientScheme", \.settings.isClientSecure, .words("http", "https", "scheme"),
-                "The scheme that clients use. Set `https` if a proxy in front terminates TLS without adding a forwarding header."
+                "The scheme that clients use. Set `https` if a proxy in front terminates TLS without adding a forwarding header.",
+                onChange: .sample
             ).unless(needsHTTP)
             Key(
                 "tls", optional: \.tlsOptions, .tls,
-                "Terminates TLS (HTTPS), using the top-level `certificates`. Off by default.")
+                "Terminates TLS (HTTPS), using the top-level `certificates`. Off by default.",
+                onChange: .sample.consent(if: .removed, Impact.locksOut))
             Key(
                 "http2", optional: \.http2, .flag,
-                "Offers HTTP/2 to clients. By default only over TLS; `true` also allows it without TLS (h2c)."
+                "Offers HTTP/2 to clients. By default only over TLS; `true` also allows it without TLS (h2c).",
+                onChange: .canary
             ).unless(needsHTTP)
             Key(
                 "redirect", \.redirects, .redirect,
-                "Redirects requests to the same URL over HTTPS, with status 308."
+                "Redirects requests to the same URL over HTTPS, with status 308.", onChange: .sample
             )
             .unless(needsHTTP)
             Key(
                 "timeouts", \.timeouts, .ownTimeouts(Timeouts.frontendKeyTable),
-                "Overrides the top-level `timeouts` for this frontend.")
+                "Overrides the top-level `timeouts` for this frontend.", onChange: .canary)
             Key(
                 "minimumRate", optional: \.settings.minimumRate, .size(0...(1 << 20)),
-                "Overrides `limits.minimumRate` for this frontend. `\"0B\"` disables the limit."
+                "Overrides `limits.minimumRate` for this frontend. `\"0B\"` disables the limit.", onChange: .canary
             ).unless(needsHTTP)
         }
     }

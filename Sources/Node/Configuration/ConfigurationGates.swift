@@ -23,13 +23,17 @@ extension Configuration {
             "frontends[].rules[].rateLimit", "A rate limit for the requests that match a rule, counted by each node.",
             RateLimit()
         ) {
-            Key("rate", \.rate, .rate, "The maximum request rate of one client.", required: "a rate: rate: \"5/m\"")
+            Key(
+                "rate", \.rate, .rate, "The maximum request rate of one client.", onChange: .sample,
+                required: "a rate: rate: \"5/m\"")
             Key(
                 "burst", optional: \.burst, .limit,
-                "The requests that a client may send at once after a pause. By default the number in `rate`.")
+                "The requests that a client may send at once after a pause. By default the number in `rate`.",
+                onChange: .sample)
             Key(
                 "by", \.header, .limitKey,
-                "Identifies a client by its address, or by a header's value. Requests without that header are counted by address."
+                "Identifies a client by its address, or by a header's value. Requests without that header are counted by address.",
+                onChange: .canary
             )
         }
     }
@@ -45,14 +49,16 @@ extension Configuration {
             ForwardAuth()
         ) {
             Key(
-                "backend", \.backendName, .name("a backend"), "The backend of the login service.",
+                "backend", \.backendName, .name("a backend"), "The backend of the login service.", onChange: .sample,
                 required: "the backend of the login service: backend: \"sso\"")
             Key(
                 "path", \.path, .servicePath, "The path at which the service checks requests. It may have a query.",
+                onChange: .canary,
                 required: "the path at which the service checks requests: path: \"/api/authz/forward-auth\"")
             Key(
                 "copyHeaders", \.copiedHeaders, .identityHeaders,
-                "Headers to copy from the service's 2xx response to the request. Later rules see these values. Clients can't send these headers."
+                "Headers to copy from the service's 2xx response to the request. Later rules see these values. Clients can't send these headers.",
+                onChange: .canary
             )
         }
     }

@@ -19,25 +19,27 @@ extension Configuration {
         static let spanMax = Duration.seconds(60)
 
         static let keyTable = KeyTable("gossip", "Heartbeats and leader election between nodes.", GossipSection()) {
-            Key("port", \.port, .port, "The UDP port for gossip.")
+            Key("port", \.port, .port, "The UDP port for gossip.", onChange: .trial)
             Key(
                 "keyFile", \.keys, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
                 """
                 A file with the cluster's shared keys, one per line, from `triad keygen`. The first key signs messages,
                 and all keys are accepted, which allows key rotation. `TRIAD_GOSSIP_KEY` overrides it.
-                """
+                """, onChange: .trial
             ).ownToNode.afterRestart
             Key(
                 "heartbeat", \.heartbeat, .duration(.milliseconds(5)...spanMax),
-                "The interval between the leader's heartbeats. At most half of `lease`."
+                "The interval between the leader's heartbeats. At most half of `lease`.", onChange: .harmless
             ).afterRestart
             Key(
                 "lease", \.lease, .duration(.milliseconds(20)...spanMax),
-                "How long the leader may keep the VIP after a quorum acknowledged a heartbeat. At most three quarters of the shortest `electionTimeout`."
+                "How long the leader may keep the VIP after a quorum acknowledged a heartbeat. At most three quarters of the shortest `electionTimeout`.",
+                onChange: .harmless
             ).afterRestart
             Key(
                 "electionTimeout", \.electionTimeout, .electionTimeout,
-                "A node that gets no heartbeat starts an election after a random time in this range."
+                "A node that gets no heartbeat starts an election after a random time in this range.",
+                onChange: .harmless
             ).afterRestart
         }
     }
@@ -57,17 +59,21 @@ extension Configuration {
         ) {
             Key(
                 "fitnessHold", \.fitnessHold, .duration(.milliseconds(200)...(.seconds(600))),
-                "How long another node must be healthier (fitter) than the leader before it takes over.")
+                "How long another node must be healthier (fitter) than the leader before it takes over.",
+                onChange: .harmless)
             Key(
                 "preemptHold", \.preemptHold, .duration(.seconds(1)...(.seconds(3600))),
-                "How long a node with a higher `priority` must be reachable before it takes over (preemption).")
+                "How long a node with a higher `priority` must be reachable before it takes over (preemption).",
+                onChange: .harmless)
             Key(
                 "gateway", optional: \.gateway, .address,
-                "An IP address that each node pings to test its network, such as the router's. Nodes that reach it are preferred as leader."
+                "An IP address that each node pings to test its network, such as the router's. Nodes that reach it are preferred as leader.",
+                onChange: .harmless
             )
             Key(
                 "checks", \.checks, .leadershipChecks,
-                "Up to 8 checks of the node's own machine. A node that fails one doesn't own the VIP while another passes."
+                "Up to 8 checks of the node's own machine. A node that fails one doesn't own the VIP while another passes.",
+                onChange: .trial
             )
         }
     }

@@ -25,23 +25,30 @@ extension Configuration {
             `type` takes the same keys as in `backends[].check`, such as `path`, `expect` and `tls`.
             """, ProbeSettings(timeout: .seconds(1))
         ) {
-            Key("name", elsewhere: "NAME", "The name of the check in the status and the metrics.")
+            Key("name", elsewhere: "NAME", "The name of the check in the status and the metrics.", onChange: .harmless)
                 .required("a name for the check: name: \"dns\"")
             Key(
                 "command", elsewhere: commandForm.text, files: .command,
                 """
                 The absolute path of a command, and its arguments. The check passes if it exits with 0. It runs without a
                 shell, without capabilities and without the node's secrets.
-                """)
+                """, onChange: .trial)
             ProbeSettings.keyTable.keys.filter { $0.name == "type" }.map { $0.required(nil).defaultInMeaning }
-            Key("address", elsewhere: "IP:PORT", "Where a check with a `type` connects, such as `\"127.0.0.1:80\"`.")
+            Key(
+                "address", elsewhere: "IP:PORT", "Where a check with a `type` connects, such as `\"127.0.0.1:80\"`.",
+                onChange: .trial)
             ProbeSettings.keyTable.keys.filter { $0.name == "interval" }
             Key(
                 "timeout", \.timeout, .duration(.milliseconds(10)...(.seconds(3600))),
-                "The time limit for one run, after which it counts as failed. By default the same as `interval`."
+                "The time limit for one run, after which it counts as failed. By default the same as `interval`.",
+                onChange: .trial
             ).defaultInMeaning
-            Key("rise", \.rise, .number(1...100, "a count"), "The number of consecutive successes that pass the check.")
-            Key("fall", \.fall, .number(1...100, "a count"), "The number of consecutive failures that fail the check.")
+            Key(
+                "rise", \.rise, .number(1...100, "a count"), "The number of consecutive successes that pass the check.",
+                onChange: .harmless)
+            Key(
+                "fall", \.fall, .number(1...100, "a count"), "The number of consecutive failures that fail the check.",
+                onChange: .harmless)
         }
 
         /// The keys of `backends[].check` that only some types have.

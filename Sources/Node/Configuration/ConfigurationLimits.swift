@@ -9,24 +9,27 @@ extension ProxyLimits {
     ) {
         Key(
             "requestHead", \.headBytesMax, .size(1024...(1 << 20)),
-            "The maximum size of the request line and headers together. At most `buffer`.")
+            "The maximum size of the request line and headers together. At most `buffer`.", onChange: .canary)
         Key(
             "headers", \.fieldsMax, .number(8...10_000, "a limit"),
-            "The maximum number of headers in a request or response.")
+            "The maximum number of headers in a request or response.", onChange: .canary)
         Key(
             "requestBody", \.requestBodyBytesMax, .requestBody,
-            "The maximum size of a request body. Larger requests get 413. By default unlimited.")
+            "The maximum size of a request body. Larger requests get 413. By default unlimited.", onChange: .sample)
         Key(
             "connections", \.connectionsMax, .number(1...1_000_000, "a limit"),
-            "The maximum number of client connections per worker thread.")
+            "The maximum number of client connections per worker thread.", onChange: .canary)
         Key(
             "retries", \.retriesMax, .number(0...7, "a limit"),
-            "The maximum number of retries on other servers for a failed request. `backends[].retries.max` overrides it."
+            "The maximum number of retries on other servers for a failed request. `backends[].retries.max` overrides it.",
+            onChange: .canary
         )
-        Key("buffer", \.bufferBytes, .size(4096...(1 << 20)), "The size of one I/O buffer.").afterRestart
+        Key("buffer", \.bufferBytes, .size(4096...(1 << 20)), "The size of one I/O buffer.", onChange: .canary)
+            .afterRestart
         Key(
             "minimumRate", \.minimumRate, .size(0...(1 << 20)),
-            "The minimum transfer rate of a client, in bytes per second, averaged over 20s or over a raised `timeouts.client`. Slower clients are disconnected. `\"0B\"` disables the limit."
+            "The minimum transfer rate of a client, in bytes per second, averaged over 20s or over a raised `timeouts.client`. Slower clients are disconnected. `\"0B\"` disables the limit.",
+            onChange: .canary
         )
     }
 }

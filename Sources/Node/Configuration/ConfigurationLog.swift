@@ -32,16 +32,21 @@ extension Configuration {
         }
 
         static let keyTable = KeyTable("log", "The node's event log, which goes to standard error.", LogSection()) {
-            Key("level", \.level, .choice("level"), "The minimum severity of logged events.")
-            Key("format", \.format, .choice("format"), "Logs each event as a line of text or as a JSON object.")
+            Key("level", \.level, .choice("level"), "The minimum severity of logged events.", onChange: .harmless)
+            Key(
+                "format", \.format, .choice("format"), "Logs each event as a line of text or as a JSON object.",
+                onChange: .harmless)
             Key(
                 "to", optional: \.receiver, .syslogReceiver,
-                "A syslog receiver that gets events in addition to standard error. `\"syslog\"` is the local syslog daemon."
+                "A syslog receiver that gets events in addition to standard error. `\"syslog\"` is the local syslog daemon.",
+                onChange: .harmless
             )
             Key(
                 "syslog", object: \.syslog, SyslogOptions.keyTable,
-                "The format of syslog messages, for events and for the access log.")
-            Key("access", optionalObject: \.access, AccessLogSettings.keyTable, "The access log. Off by default.")
+                "The format of syslog messages, for events and for the access log.", onChange: .harmless)
+            Key(
+                "access", optionalObject: \.access, AccessLogSettings.keyTable, "The access log. Off by default.",
+                onChange: .trial)
         }
     }
 }
@@ -50,8 +55,9 @@ extension SyslogOptions {
     static let keyTable = KeyTable("log.syslog", "The format of syslog messages.", SyslogOptions()) {
         Key(
             "format", \.format, .choice("format"),
-            "The syslog protocol. Use `rfc3164` for old receivers. The local syslog daemon always gets `rfc3164`.")
-        Key("facility", \.facility, .choice("facility"), "The syslog facility.")
+            "The syslog protocol. Use `rfc3164` for old receivers. The local syslog daemon always gets `rfc3164`.",
+            onChange: .harmless)
+        Key("facility", \.facility, .choice("facility"), "The syslog facility.", onChange: .harmless)
     }
 }
 
@@ -123,10 +129,12 @@ extension AccessLogSettings {
                 }
             },
             "The destination: a standard stream, a file, or a syslog receiver as in `log.to`. SIGUSR1 reopens the file after log rotation.",
+            onChange: .trial,
             required: "the destination: \(targetExample)")
         Key(
-            "format", \.style, .choice("format"), "The line format. `haproxy` matches haproxy's `httplog` and `tcplog`."
+            "format", \.style, .choice("format"),
+            "The line format. `haproxy` matches haproxy's `httplog` and `tcplog`.", onChange: .harmless
         )
-        Key("query", \.keepsQuery, .flag, "Includes the query string in logged URLs.")
+        Key("query", \.keepsQuery, .flag, "Includes the query string in logged URLs.", onChange: .harmless)
     }
 }

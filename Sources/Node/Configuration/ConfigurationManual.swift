@@ -23,17 +23,21 @@ package enum ConfigurationManual {
     /// The lines of cluster/docs/reference/keys.md.
     package static var markdown: [String] {
         var lines = ["# Configuration keys", "", "[Configuration](../configuration.md) explains how to use them.", ""]
+        lines += [changeColumn, ""]
         lines += MarkdownTable.lines(["value", "format"], forms.map { [$0, $1] })
         for section in sections {
             let rows = section.keys.map { key in
                 let standard = key.isRequired ? "required" : key.standard.map { "`\($0)`" } ?? ""
-                return ["`\(key.name)`", key.form, standard, key.meaning]
+                return ["`\(key.name)`", key.form, standard, key.impact.summary, key.meaning]
             }
             lines += ["", "## \(section.title)", "", section.about, ""]
-            lines += MarkdownTable.lines(["key", "value", "default", "meaning"], rows)
+            lines += MarkdownTable.lines(["key", "value", "default", "change", "meaning"], rows)
         }
         return lines
     }
+
+    private static let changeColumn =
+        "The column *change* says [how `triad apply` judges a new value](../apply.md#changed-keys)."
 
     private static let description = [
         """
@@ -132,6 +136,8 @@ struct DocumentedKey: Sendable {
     let standard: String?
     let isRequired: Bool
     let files: NamedFile.Kind?
+    let impact: Impact
+    let isOffByDefault: Bool
 }
 
 extension KeyTable {
@@ -142,7 +148,7 @@ extension KeyTable {
                 DocumentedKey(
                     name: key.name, form: key.form, meaning: key.meaning,
                     standard: key.example == nil ? key.written(initial) : nil, isRequired: key.example != nil,
-                    files: key.files)
+                    files: key.files, impact: key.impact, isOffByDefault: key.isOffByDefault)
             })
     }
 }

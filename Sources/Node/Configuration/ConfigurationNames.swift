@@ -17,7 +17,7 @@ extension Configuration {
                 """
                 The DNS servers, such as `["127.0.0.1:8600"]` for Consul. The default port is 53. They are tried in
                 order until one responds. By default Triad uses the system resolver.
-                """)
+                """, onChange: .canary)
         }
     }
 }
@@ -50,11 +50,11 @@ extension HostName {
     ) {
         Key(
             "name", \.name, Form("NAME", digested: { .text($0) }, read: { $1.hostName($0) }),
-            "The DNS name, such as `tasks.web`. It is resolved periodically.",
+            "The DNS name, such as `tasks.web`. It is resolved periodically.", onChange: .trial,
             required: "the name to look up: name: \"tasks.web\"")
         Key(
             "port", optional: \.port, .port,
-            "The port of the servers. By default Triad looks up SRV records, which include ports.")
+            "The port of the servers. By default Triad looks up SRV records, which include ports.", onChange: .trial)
     }
 
     /// `api.internal:8080`; nil for something else.

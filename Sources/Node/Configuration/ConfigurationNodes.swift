@@ -44,18 +44,20 @@ extension Configuration {
 
         static let keyTable = KeyTable("nodes[]", "One node of the cluster.", NodeEntry()) {
             Key(
-                "id", \.id, .name("a node"), "The name of the node, as in `triad run --node ID`.",
+                "id", \.id, .name("a node"), "The name of the node, as in `triad run --node ID`.", onChange: .trial,
                 required: "a name for this node: id: \"n1\"")
             Key(
                 "address", \.address, .address, "The node's own IP address, used for gossip and the status port.",
+                onChange: .trial,
                 required: "this machine's address: address: \"10.0.0.11\"")
             Key(
                 "priority", \.priority, .number(0...1000, "a priority"),
-                "The preference for leadership, from 0 to 1000. A node with a higher priority takes over if it is as healthy as the leader."
+                "The preference for leadership, from 0 to 1000. A node with a higher priority takes over if it is as healthy as the leader.",
+                onChange: .harmless
             )
-            Key("gossipPort", \.gossipPort, .port, "Overrides `gossip.port` for this node.")
+            Key("gossipPort", \.gossipPort, .port, "Overrides `gossip.port` for this node.", onChange: .trial)
                 .defaultInMeaning
-            Key("statusPort", \.statusPort, .port, "Overrides `status.port` for this node.")
+            Key("statusPort", \.statusPort, .port, "Overrides `status.port` for this node.", onChange: .trial)
                 .defaultInMeaning
             Key(
                 "interface", \.interfaces,
@@ -63,13 +65,13 @@ extension Configuration {
                 """
                 Overrides `vip.interface` for this node. If the VIPs use several interfaces, give an object that maps
                 each of those names to this node's name for it.
-                """)
+                """, onChange: .trial.consent(if: .changed, "make the VIP unreachable"))
             Key(
                 "votesOnly", \.votesOnly, .flag,
                 """
                 Makes the node a witness: it counts toward the quorum but never owns the VIP. In a cluster with a VIP, a
                 node that starts as a witness opens no frontends and needs no capabilities.
-                """)
+                """, onChange: .trial)
         }
     }
 }

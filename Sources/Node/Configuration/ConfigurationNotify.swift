@@ -22,21 +22,22 @@ extension Configuration {
         ) {
             Key(
                 "command", \.command, .command(commandExample),
-                "The absolute path of the command, and its arguments. It runs without a shell.",
+                "The absolute path of the command, and its arguments. It runs without a shell.", onChange: .trial,
                 required: commandExample)
             Key(
                 "events", \.events, .events,
                 "The events that run the command. Any of `"
-                    + EventKind.allCases.map(\.rawValue).joined(separator: "`, `") + "`.")
+                    + EventKind.allCases.map(\.rawValue).joined(separator: "`, `") + "`.", onChange: .harmless)
             Key(
                 "timeout", \.timeout, .duration(.milliseconds(100)...(.seconds(600))),
-                "The time limit for the command. After it, the command and its child processes are killed.")
+                "The time limit for the command. After it, the command and its child processes are killed.",
+                onChange: .harmless)
             Key(
                 "retry", optional: \.retry, .duration(.seconds(1)...(.seconds(600))),
                 """
                 Retries a failed command at this interval, until it succeeds or the event no longer applies. By default
                 there are no retries.
-                """)
+                """, onChange: .harmless)
         }
 
         fileprivate static let commandExample =

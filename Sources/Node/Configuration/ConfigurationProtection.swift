@@ -69,18 +69,23 @@ extension Configuration {
         ) {
             Key(
                 "connections", optional: \.connections, .limit,
-                "The maximum number of open connections. Further connections are closed at once.")
+                "The maximum number of open connections. Further connections are closed at once.",
+                onChange: .canary.consent(if: .removed, Impact.weakensGuard))
             Key(
                 "connectionRate", optional: \.connectionRate, .rate,
-                "The maximum rate of new connections. Further connections are closed at once.")
-            Key("requestRate", optional: \.requestRate, .rate, "The maximum request rate. Further requests get 429.")
+                "The maximum rate of new connections. Further connections are closed at once.",
+                onChange: .sample.consent(if: .removed, Impact.weakensGuard))
+            Key(
+                "requestRate", optional: \.requestRate, .rate, "The maximum request rate. Further requests get 429.",
+                onChange: .sample.consent(if: .removed, Impact.weakensGuard))
             Key(
                 "prefixV6", \.prefixV6, .number(16...128, "a prefix"),
-                "IPv6 addresses that share a prefix of this length count as one client.")
+                "IPv6 addresses that share a prefix of this length count as one client.", onChange: .canary)
             Key(
                 "exemptSources", \.exemptSources,
                 .networks("the networks to exempt: exemptSources: [\"10.0.0.0/8\"]"),
-                "Networks that are exempt from these limits.")
+                "Networks that are exempt from these limits.",
+                onChange: .sample.consent(if: .gainsEntry, Impact.weakensGuard))
         }
     }
 }

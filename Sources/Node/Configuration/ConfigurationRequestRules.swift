@@ -57,7 +57,8 @@ extension Configuration {
             Conditions.keys()
             Key(
                 "unless", \.unless, .conditions,
-                "Exceptions: an object with the condition keys above, or a list of such objects. The rule skips requests that match one."
+                "Exceptions: an object with the condition keys above, or a list of such objects. The rule skips requests that match one.",
+                onChange: .exception
             )
             Key(
                 "redirect", optional: \.redirection, .redirection,
@@ -65,53 +66,62 @@ extension Configuration {
                 Redirects to a path or URL. If the URL has no path, the request's path and query are appended. The
                 placeholders `{host}`, `{path}`, `{query}`, `{client}` and `{requestId}` expand to the request's values.
                 `{1}` or `{name}` expands to a group of `pathMatches`, `hostMatches` or `headerMatches`.
-                """)
-            Key("status", optional: \.status, .redirectionStatus, "The status code of `redirect`. By default 302.")
+                """, onChange: .sample)
+            Key(
+                "status", optional: \.status, .redirectionStatus, "The status code of `redirect`. By default 302.",
+                onChange: .sample)
             Key(
                 "answer", optional: \.answer, .answerStatus,
-                "Responds with this status code, such as 403 to deny a request. `errorPages` can supply the body.")
-            Key("body", optional: \.bodyText, .bodyText, "The body of `answer`.")
+                "Responds with this status code, such as 403 to deny a request. `errorPages` can supply the body.",
+                onChange: .sample.consent(if: .denialEnded, Impact.weakensGuard))
+            Key("body", optional: \.bodyText, .bodyText, "The body of `answer`.", onChange: .sample)
             Key(
                 "bodyFile", optional: \.bodyFile, .bodyFile,
-                "A file with the body of `answer`, up to `limits.buffer` minus 1 KiB.")
+                "A file with the body of `answer`, up to `limits.buffer` minus 1 KiB.", onChange: .sample)
             Key(
                 "contentType", optional: \.contentType, .contentType,
-                "The content type of the body. By default plain text for `body`, and that of a `bodyFile` ending in `.html`, `.json` or `.txt`."
+                "The content type of the body. By default plain text for `body`, and that of a `bodyFile` ending in `.html`, `.json` or `.txt`.",
+                onChange: .harmless
             )
             Key(
                 "rateLimit", optionalObject: \.rateLimit, RateLimit.keyTable,
-                "Responds with 429 and `Retry-After` to requests beyond a rate. The others continue to the next rules.")
+                "Responds with 429 and `Retry-After` to requests beyond a rate. The others continue to the next rules.",
+                onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
                 "users", \.users, .userFile,
                 """
                 Requires HTTP basic authentication against this htpasswd file (`htpasswd -B`). Requests without valid
                 credentials get 401. The others continue to the next rules.
-                """)
+                """, onChange: .sample.consent(if: .losesEntry, Impact.altersGuard))
             Key(
                 "realm", optional: \.realm, .realm,
-                "The basic authentication realm for `users`, which browsers show in the password prompt. By default `restricted`."
+                "The basic authentication realm for `users`, which browsers show in the password prompt. By default `restricted`.",
+                onChange: .harmless
             )
             Key(
                 "forwardAuth", optionalObject: \.forwardAuth, ForwardAuth.keyTable,
                 """
                 Asks a login service about each request. With 2xx, the request continues to the next rules. Any other
                 response goes to the client, and no response means 503.
-                """)
+                """, onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
                 "backend", optional: \.backendName, Form("NAME", digested: { .text($0) }),
-                "Sends the request to this backend, overriding `routes`. Only in a frontend's rules.")
+                "Sends the request to this backend, overriding `routes`. Only in a frontend's rules.", onChange: .sample
+            )
             Key(
                 "stripPath", optional: \.strippedPath, .pathStart,
-                "Removes this prefix from the path. With `/api`, the server gets `/api/users` as `/users`.")
+                "Removes this prefix from the path. With `/api`, the server gets `/api/users` as `/users`.",
+                onChange: .sample)
             Key(
                 "replacePath", optional: \.newPath, .newPath,
                 """
                 Replaces the part of the path that the rule's `path` or `pathIs` matched. With `pathMatches`, it replaces
                 the whole path and may add a query. It may use groups, such as `{1}`.
-                """)
+                """, onChange: .sample)
             Key(
                 "rewriteLocation", \.rewritesLocation, .flag,
-                "Reverses `stripPath` or `replacePath` in the `Location` header of responses, for an application under a sub-path."
+                "Reverses `stripPath` or `replacePath` in the `Location` header of responses, for an application under a sub-path.",
+                onChange: .canary
             )
             Key(
                 "setRequestHeaders", \.fields.setInRequests, .changes(.set, inResponse: false),
@@ -119,23 +129,26 @@ extension Configuration {
                 Sets request headers, replacing existing ones: `{ "X-Env": "live" }`. Values may use the placeholders of
                 `redirect`, and with `tls.clientCA` also `{clientCertificate}` and `{clientCertificateChain}` (DER in
                 Base64). If the client sent no such certificate, the header is only removed.
-                """)
+                """, onChange: .canary)
             Key(
                 "addRequestHeaders", \.fields.addedToRequests, .changes(.add, inResponse: false),
-                "Adds request headers, keeping existing ones with the same name.")
+                "Adds request headers, keeping existing ones with the same name.", onChange: .canary)
             Key(
                 "removeRequestHeaders", \.fields.removedFromRequests, .removals(inResponse: false),
-                "Removes these headers from the request. `*` at either end of a name is a wildcard: `\"X-B3-*\"`.")
+                "Removes these headers from the request. `*` at either end of a name is a wildcard: `\"X-B3-*\"`.",
+                onChange: .canary)
             Key(
                 "setResponseHeaders", \.fields.setInResponses, .changes(.set, inResponse: true),
-                "Sets response headers, replacing existing ones. Values may use `{client}`, `{requestId}` and groups such as `{1}`."
+                "Sets response headers, replacing existing ones. Values may use `{client}`, `{requestId}` and groups such as `{1}`.",
+                onChange: .canary
             )
             Key(
                 "addResponseHeaders", \.fields.addedToResponses, .changes(.add, inResponse: true),
-                "Adds response headers, keeping existing ones with the same name.")
+                "Adds response headers, keeping existing ones with the same name.", onChange: .canary)
             Key(
                 "removeResponseHeaders", \.fields.removedFromResponses, .removals(inResponse: true),
-                "Removes these headers from the response. `*` at either end of a name is a wildcard.")
+                "Removes these headers from the response. `*` at either end of a name is a wildcard.", onChange: .canary
+            )
         }
 
         /// Framing and connection headers, which rules can't change.

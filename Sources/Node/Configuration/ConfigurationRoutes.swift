@@ -93,15 +93,17 @@ extension Configuration.Route {
     ) {
         Key(
             "host", optional: \.host, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
-            "Matches the requested host. `*.example.com` matches all subdomains.")
+            "Matches the requested host. `*.example.com` matches all subdomains.", onChange: .sample)
         Key(
             "path", optional: \.path, Form("PATH", digested: { .text($0) }, read: { $1.routePath($0) }),
-            "Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`.")
+            "Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`.",
+            onChange: .sample)
         Key(
             "sni", optional: \.sni, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
-            "In mode `tcp`: matches the TLS server name (SNI), with TLS termination or passthrough.")
+            "In mode `tcp`: matches the TLS server name (SNI), with TLS termination or passthrough.", onChange: .sample)
         Key(
             "backend", \.backendName, Form("NAME", digested: { .text($0) }), "The backend for matching traffic.",
+            onChange: .sample,
             required: "the name of the route's backend: backend: \"api\"")
     }
 

@@ -65,25 +65,28 @@ extension ScalingRules {
     ) {
         Key(
             "min", \.min, .number(1...Limits.scaledServersMax, "a number of servers"),
-            "The minimum number of servers.", required: "the minimum number of servers: min: 2"
+            "The minimum number of servers.", onChange: .harmless, required: "the minimum number of servers: min: 2"
         )
         Key(
             "max", \.max, .number(1...Limits.scaledServersMax, "a number of servers"),
-            "The maximum number of servers.", required: "the maximum number of servers: max: 9"
+            "The maximum number of servers.", onChange: .harmless, required: "the maximum number of servers: max: 9"
         )
         Key(
             "requestsPerServer", \.share, Form("NUMBER", digested: { $0.digested }),
-            "The target load of one server, in requests per second. Set either this or `sessionsPerServer`.")
+            "The target load of one server, in requests per second. Set either this or `sessionsPerServer`.",
+            onChange: .harmless)
         Key(
             "sessionsPerServer", elsewhere: "NUMBER",
-            "The target load of one server, in concurrent requests (TCP: connections).")
-        Key("window", \.window, .duration(.seconds(2)...(.seconds(60))), "The period over which the load is averaged.")
+            "The target load of one server, in concurrent requests (TCP: connections).", onChange: .harmless)
+        Key(
+            "window", \.window, .duration(.seconds(2)...(.seconds(60))), "The period over which the load is averaged.",
+            onChange: .harmless)
         Key(
             "upCoolDown", \.upCoolDown, .duration(.seconds(1)...(.seconds(600))),
-            "The minimum time between two changes of the number of servers.")
+            "The minimum time between two changes of the number of servers.", onChange: .harmless)
         Key(
             "coolDown", \.coolDown, .duration(.seconds(5)...(.seconds(3600))),
-            "How long fewer servers must have sufficed before the backend scales down.")
+            "How long fewer servers must have sufficed before the backend scales down.", onChange: .harmless)
     }
 }
 

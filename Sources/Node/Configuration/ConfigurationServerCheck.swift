@@ -12,8 +12,12 @@ extension Configuration {
         static let keyTable = KeyTable(
             "backends[].servers[].check", "Where the backend's health check reaches this server.", ServerCheck()
         ) {
-            Key("port", optional: \.port, .port, "Overrides the backend's `check.port` for this server.")
-            Key("address", optional: \.address, .host, "Overrides the backend's `check.address` for this server.")
+            Key(
+                "port", optional: \.port, .port, "Overrides the backend's `check.port` for this server.",
+                onChange: .trial)
+            Key(
+                "address", optional: \.address, .host, "Overrides the backend's `check.address` for this server.",
+                onChange: .trial)
         }
     }
 }

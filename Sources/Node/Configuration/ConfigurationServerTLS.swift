@@ -16,23 +16,26 @@ extension Configuration {
         ) {
             Key(
                 "caFile", optional: \.authorities, .authorities,
-                "A PEM file with the CAs that verify the servers' certificates. By default the system's CAs.")
+                "A PEM file with the CAs that verify the servers' certificates. By default the system's CAs.",
+                onChange: .trial.consent(if: .altered, "trust other servers"))
             Key(
                 "name", optional: \.name, Form("NAME", digested: { .text($0) }) { $1.serverName($0) },
                 """
                 The name that Triad sends as SNI and verifies in the servers' certificates. By default the host name or
                 IP address in each server's `address`.
-                """)
+                """, onChange: .trial)
             Key(
                 "verify", \.isVerified, .flag,
-                "Verifies the servers' certificates. `false` accepts any certificate, which allows man-in-the-middle attacks."
+                "Verifies the servers' certificates. `false` accepts any certificate, which allows man-in-the-middle attacks.",
+                onChange: .trial.consent(if: .removed, "trust any server")
             )
             Key(
                 "certificate", optional: \.certificate, .file,
-                "A PEM file with a client certificate and its key, for servers that require mutual TLS (mTLS).")
+                "A PEM file with a client certificate and its key, for servers that require mutual TLS (mTLS).",
+                onChange: .trial)
             Key(
                 "keyFile", optional: \.keyFile, .file,
-                "A PEM file with the private key, if `certificate` doesn't contain it.")
+                "A PEM file with the private key, if `certificate` doesn't contain it.", onChange: .trial)
         }
     }
 

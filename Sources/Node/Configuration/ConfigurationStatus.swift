@@ -20,28 +20,31 @@ extension Configuration {
         static let keyTable = KeyTable(
             "status", "The HTTP port for the status page, metrics and admin commands.", StatusSection()
         ) {
-            Key("port", \.port, .port, "The TCP port to listen on.")
+            Key("port", \.port, .port, "The TCP port to listen on.", onChange: .trial)
             Key(
                 "address", optional: \.address, .listenAddress,
-                "The IP address to listen on. By default the node's own address and 127.0.0.1."
+                "The IP address to listen on. By default the node's own address and 127.0.0.1.", onChange: .trial
             ).afterRestart
             // TRIAD_TOKEN applies even when this key is absent.
             Key(
                 "tokenFile", optional: \.token, Form("PATH", files: .secret, digested: { _ in .bytes([]) }),
-                "A file with the admin token. Without a token, admin commands are refused. `TRIAD_TOKEN` overrides it."
+                "A file with the admin token. Without a token, admin commands are refused. `TRIAD_TOKEN` overrides it.",
+                onChange: .trial
             ).ownToNode
             Key(
                 "user", optional: \.user, .user,
-                "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default anyone can read the status."
+                "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default anyone can read the status.",
+                onChange: .trial.consent(if: .altered, Impact.altersGuard)
             ).ownToNode
             Key(
                 "passwordFile", optional: \.password,
                 Form("PATH", files: .confidential, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
-                "A file with the password of `user`."
+                "A file with the password of `user`.", onChange: .trial.consent(if: .altered, Impact.altersGuard)
             ).ownToNode
             Key(
                 "tls", \.usesTLS, .flag,
-                "Serves HTTPS with the top-level `certificates`. Commands that run on a node trust these certificates.")
+                "Serves HTTPS with the top-level `certificates`. Commands that run on a node trust these certificates.",
+                onChange: .trial.consent(if: .removed, "send the admin token unencrypted"))
             Key(
                 "names", \.names,
                 Form("[ NAME… ]", written: { _ in "[]" }, digested: { .list($0) }) { setting, reader in
@@ -49,7 +52,7 @@ extension Configuration {
                     return setting.elements(example, &reader.report)?.compactMap { reader.routeHost($0) }
                 },
                 "Additional host names that browsers may use without a password (DNS rebinding protection). IP addresses, names without a dot, "
-                    + "the machine's names and names in the configuration always work."
+                    + "the machine's names and names in the configuration always work.", onChange: .harmless
             ).ownToNode
         }
     }

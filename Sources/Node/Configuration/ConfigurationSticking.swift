@@ -31,17 +31,17 @@ extension Configuration {
             StickCookie()
         ) {
             Key(
-                "name", \.name, Form("NAME", digested: { .text($0) }), "The name of the cookie.",
+                "name", \.name, Form("NAME", digested: { .text($0) }), "The name of the cookie.", onChange: .canary,
                 required: "the cookie's name: name: \"server\"")
             Key(
                 "secure", \.isSecure, .flag,
-                "Sets the Secure attribute, so that browsers send the cookie only over HTTPS.")
+                "Sets the Secure attribute, so that browsers send the cookie only over HTTPS.", onChange: .canary)
             Key(
                 "sameSite", \.sameSite, .choice("value of sameSite"),
                 """
                 The SameSite attribute. Pages that other sites embed in frames need `"none"`, which works only over
                 HTTPS. With `"strict"`, browsers omit the cookie even when following a link from another site.
-                """)
+                """, onChange: .canary)
         }
     }
 

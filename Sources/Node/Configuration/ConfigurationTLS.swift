@@ -31,7 +31,7 @@ extension Configuration {
         ) {
             Key(
                 "certificates", elsewhere: "[ CERTIFICATE… ]",
-                "The certificates of this frontend. By default the top-level `certificates`.")
+                "The certificates of this frontend. By default the top-level `certificates`.", onChange: .sample)
             Key(
                 "defaultCertificate", optional: \.defaultCertificate,
                 Form("PATH | NAME", digested: { .text($0) }) {
@@ -40,48 +40,56 @@ extension Configuration {
                 """
                 The certificate for clients whose SNI matches no certificate, given by its file or one of its names. A
                 directory stands for its first certificate in alphabetical order. By default such clients are refused.
-                """)
+                """, onChange: .sample)
             Key(
                 "strictSNI", \.refusesUnnamed, .flag,
-                "Refuses clients that send no server name (SNI). By default they get the first certificate.")
-            Key("minVersion", \.versionMin, .tlsVersion, "The minimum TLS version.")
+                "Refuses clients that send no server name (SNI). By default they get the first certificate.",
+                onChange: .sample)
+            Key("minVersion", \.versionMin, .tlsVersion, "The minimum TLS version.", onChange: .sample)
             Key(
                 "ciphers", \.ciphers.v12, .ciphers(TLSCiphers().v12, "TLS 1.2 cipher"),
-                "The TLS 1.2 ciphers, in order of preference. The default lists all that Triad supports.")
+                "The TLS 1.2 ciphers, in order of preference. The default lists all that Triad supports.",
+                onChange: .canary.consent(if: .losesEntry, Impact.locksOut))
             Key(
                 "cipherSuites", \.ciphers.v13, .ciphers(TLSCiphers().v13, "TLS 1.3 cipher suite"),
-                "The TLS 1.3 cipher suites, in order of preference. The default lists all that Triad supports.")
+                "The TLS 1.3 cipher suites, in order of preference. The default lists all that Triad supports.",
+                onChange: .canary.consent(if: .losesEntry, Impact.locksOut))
             Key(
                 "sessionTickets", \.issuesTickets, .flag,
-                "Lets clients resume their sessions, on any node. With `false`, every connection needs a full handshake."
+                "Lets clients resume their sessions, on any node. With `false`, every connection needs a full handshake.",
+                onChange: .harmless
             )
             Key(
                 "clientCA", optional: \.clientAuthorities, .authorities,
-                "Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file.")
+                "Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file.",
+                onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
                 "clientCertificate", \.isClientCertificateOptional,
                 .words("required", "optional", "value of clientCertificate"),
                 """
                 Whether `clientCA` requires a certificate or only verifies one that is presented. Servers get its
                 subject and SHA-256 fingerprint in `X-Client-Cert-Subject` and `X-Client-Cert-Fingerprint`.
-                """
+                """, onChange: .sample.consent(if: .becomes("optional"), Impact.weakensGuard)
             ).unless(needsClientCA)
             Key(
                 "forwardCertificate", \.forwardsCertificate, .flag,
-                "Sends the client's whole certificate to servers in `X-Client-Cert-Der`, as DER in Base64."
+                "Sends the client's whole certificate to servers in `X-Client-Cert-Der`, as DER in Base64.",
+                onChange: .canary
             ).unless(needsClientCA)
             Key(
                 "hsts", \.hsts, .duration(.zero...Duration.seconds(100 * 366 * 86_400)),
-                "The `max-age` of the Strict-Transport-Security (HSTS) header. `\"0s\"` sends no header.")
+                "The `max-age` of the Strict-Transport-Security (HSTS) header. `\"0s\"` sends no header.",
+                onChange: .canary)
             Key(
                 "alpn", \.protocols, .protocols,
-                "In mode `tcp`: the ALPN protocols to offer, such as `[\"h2\", \"http/1.1\"]`.")
+                "In mode `tcp`: the ALPN protocols to offer, such as `[\"h2\", \"http/1.1\"]`.",
+                onChange: .canary.consent(if: .losesEntry, Impact.locksOut))
             Key(
                 "ownRecords", \.hasOwnRecords, .flag,
                 """
                 Uses Triad's own record encryption after the handshake, for TLS 1.3 with AES-128. An idle connection
                 then needs a few hundred bytes instead of 11 KB. By default OpenSSL encrypts all records.
-                """)
+                """, onChange: .canary)
         }
     }
 

@@ -35,6 +35,12 @@ extension Configuration {
                 }
             }
 
+            /// Open connections, which no canary includes, may be idle for as long as `tunnel` allows.
+            fileprivate var impact: Impact {
+                guard self == .tunnel else { return .canary }
+                return .canary.consent(if: .shortened(inherited: Timeouts()[self]), "reset idle connections")
+            }
+
             fileprivate static let range = Duration.milliseconds(10)...Duration.seconds(86400)
         }
 
@@ -50,11 +56,12 @@ extension Configuration {
 
         static let keyTable = KeyTable("timeouts", "Timeouts for clients and servers.", Timeouts()) {
             for span in Span.allCases {
-                Key(span.rawValue, \.[span], .duration(Span.range), span.definition.meaning)
+                Key(span.rawValue, \.[span], .duration(Span.range), span.definition.meaning, onChange: span.impact)
             }
             Key(
                 "drain", \.drain, .duration(.zero...drainMax),
-                "How long open connections may take to finish when a node stops, or hands over without the gate.")
+                "How long open connections may take to finish when a node stops, or hands over without the gate.",
+                onChange: .harmless)
         }
     }
 
@@ -77,7 +84,7 @@ extension Configuration.Timeouts {
             for span in spans {
                 Key(
                     span.rawValue, optional: \.[span], .duration(Span.range),
-                    "\(span.definition.meaning) By default `timeouts.\(span.rawValue)`."
+                    "\(span.definition.meaning) By default `timeouts.\(span.rawValue)`.", onChange: span.impact
                 )
             }
         }

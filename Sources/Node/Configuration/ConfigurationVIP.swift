@@ -60,11 +60,12 @@ extension Configuration {
             // Must be the first key: it creates the VIP value that the other keys fill in.
             Key(
                 "address", \.self, Form("IP/PREFIX", digested: { .text($0.address) }, read: { $1.vip($0) }),
-                "An unused IP address in the nodes' network, with its prefix length.",
+                "An unused IP address in the nodes' network, with its prefix length.", onChange: .sample,
                 required: "the virtual IP: address: \"10.0.0.100/32\"")
             Key(
                 "interface", \.interface, Form("NAME", digested: { .text($0) }, read: { $1.interface($0) }),
                 "The network interface that gets the address. `nodes[].interface` overrides it for one node.",
+                onChange: .trial.consent(if: .changed, "make the VIP unreachable"),
                 required: "the VIP's network interface: interface: \"eth0\"")
             Key(
                 "fencing", elsewhere: Form<Fencing>.choice("fencing").text, standard: "\"auto\"",
@@ -73,26 +74,27 @@ extension Configuration {
                 nftables rules on the old leader block the VIP when its lease expires. `wait`: the new leader waits
                 until the old leader's kernel has removed the address. `trust`: the new leader doesn't wait. `auto`:
                 `gate` if nftables works on the old leader, otherwise `wait`.
-                """)
+                """, onChange: .trial.consent(if: .becomes("trust"), "let two nodes own the VIP"))
             Key(
                 "routes", \.routes,
                 Form(
                     "[ ROUTE… ]", written: { $0.isEmpty ? "[]" : nil },
                     digested: { .named($0.map { ("route", "\($0)") }) }),
-                "Routes for packets sent from the VIP. They are added and removed with it.")
+                "Routes for packets sent from the VIP. They are added and removed with it.",
+                onChange: .trial.consent(if: .losesEntry, "make the VIP unreachable"))
             Key(
                 "routed", \.isRouted, .flag,
                 """
                 For routed networks, where a BGP daemon such as BIRD announces the VIP: the owner, and no other node, has
                 an address on `lo` with the VIP as its peer. The daemon exports that as a directly connected route.
-                """)
+                """, onChange: .trial.consent(if: .changed, "make the VIP unreachable"))
             Key(
                 "platform", optional: \.platform,
                 Form("PROGRAM", files: .command, digested: { .text($0) }, read: { $1.platform($0) }),
                 """
                 For clouds, whose networks ignore ARP: the absolute path of a script that calls the cloud API to route
                 the VIP to the leader. It may differ between nodes.
-                """
+                """, onChange: .trial.consent(if: .altered, "make the VIP unreachable")
             ).ownToNode
         }
     }
@@ -115,12 +117,13 @@ extension Configuration {
             "vip.routes[]", "A route, with the meaning that it has in `ip route`.", VIPRoute()
         ) {
             Key(
-                "to", \.to, .routeTarget, "The destination network.",
+                "to", \.to, .routeTarget, "The destination network.", onChange: .trial,
                 required: "the destination: to: \"default\", or a network")
-            Key("via", optional: \.via, .host, "The gateway. Omit it for a network on the same link.")
+            Key("via", optional: \.via, .host, "The gateway. Omit it for a network on the same link.", onChange: .trial)
             Key(
                 "metric", optional: \.metric, .number(0...Int(UInt32.max), "a metric"),
-                "Among routes to the same destination the lowest metric wins. By default the kernel chooses.")
+                "Among routes to the same destination the lowest metric wins. By default the kernel chooses.",
+                onChange: .trial)
         }
     }
 

@@ -1,5 +1,5 @@
 // Key: the single definition of a configuration key. Parsing, the manual, the digests that nodes compare, the reload
-// summary and the list of settings that need a restart are all derived from it.
+// summary, the plan and the list of settings that need a restart are all derived from it.
 //
 // A `KeyTable` holds the keys of one JSON5 object and sits beside the type that the object is parsed into. The table's
 // initial value holds the defaults. Constraints between keys are code beside the table.
@@ -13,6 +13,9 @@ struct Key<Owner: Sendable>: Sendable {
     /// The value's syntax in the manual: `DURATION`, `"http" | "tcp"`.
     let form: String
     let meaning: String
+    let impact: Impact
+    /// The key turns a feature on, and has no default.
+    private(set) var isOffByDefault = false
     /// The kind of file that its value names; nil if it names none.
     let files: NamedFile.Kind?
     /// The example to suggest when the key is missing; nil for an optional key.
@@ -41,8 +44,9 @@ extension Key {
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init<Value>(
         _ name: String, _ path: any WritableKeyPath<Owner, Value> & Sendable, _ form: Form<Value>, _ meaning: String,
-        required example: String? = nil
+        onChange impact: Impact, required example: String? = nil
     ) {
+        self.impact = impact
         (self.name, self.form, self.meaning, self.example) = (name, form.text, meaning, example)
         files = form.files
         written = { form.written($0[keyPath: path]) }
@@ -63,12 +67,13 @@ extension Key {
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init<Value>(
         _ name: String, optional path: any WritableKeyPath<Owner, Value?> & Sendable, _ form: Form<Value>,
-        _ meaning: String, digested: (@Sendable (Value?) -> DigestValue)? = nil
+        _ meaning: String, onChange impact: Impact, digested: (@Sendable (Value?) -> DigestValue)? = nil
     ) {
         var optional = Form<Value?>(
             form.text, files: form.files, digested: digested ?? { .optional($0.map { form.digested($0).word }) })
         if let read = form.read { optional.read = { setting, reader in read(setting, &reader).map { .some($0) } } }
-        self.init(name, path, optional, meaning)
+        self.init(name, path, optional, meaning, onChange: impact)
+        isOffByDefault = true
     }
 
     /// An object with keys of its own.
@@ -76,11 +81,12 @@ extension Key {
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init<Value: Equatable & Sendable>(
         _ name: String, object path: any WritableKeyPath<Owner, Value> & Sendable, _ table: KeyTable<Value>,
-        _ meaning: String, read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil
+        _ meaning: String, onChange impact: Impact,
+        read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil
     ) {
         let form = Form<Value>(
             "{ … }", digested: { table.digested($0) }, read: read ?? { $1.object($0, table)?.value })
-        self.init(name, path, form, meaning)
+        self.init(name, path, form, meaning, onChange: impact)
         keep = { table.keep($0[keyPath: path], in: &$1[keyPath: path]) }
         waiting = { table.waiting($0[keyPath: path], $1[keyPath: path]).map { "\(name).\($0)" } }
     }
@@ -89,13 +95,14 @@ extension Key {
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init<Value: Equatable & Sendable>(
         _ name: String, optionalObject path: any WritableKeyPath<Owner, Value?> & Sendable, _ table: KeyTable<Value>,
-        _ meaning: String, read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil,
+        _ meaning: String, onChange impact: Impact,
+        read: (@Sendable (Setting, inout ConfigurationReader) -> Value?)? = nil,
         digested: (@Sendable (Value?) -> DigestValue)? = nil
     ) {
         let form = Form<Value>(
             "{ … }", digested: { table.digested($0) }, read: read ?? { $1.object($0, table)?.value })
         self.init(
-            name, optional: path, form, meaning,
+            name, optional: path, form, meaning, onChange: impact,
             digested: digested ?? { $0.map { table.digested($0) } ?? .bytes([]) })
     }
 
@@ -103,10 +110,12 @@ extension Key {
     /// - Parameter standard: the default, in configuration syntax.
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init(
-        _ name: String, elsewhere form: String, files: NamedFile.Kind? = nil, standard: String? = nil, _ meaning: String
+        _ name: String, elsewhere form: String, files: NamedFile.Kind? = nil, standard: String? = nil,
+        _ meaning: String,
+        onChange impact: Impact
     ) {
         (self.name, self.form, self.meaning, example) = (name, form, meaning, nil)
-        self.files = files
+        (self.files, self.impact) = (files, impact)
         written = { _ in standard }
         read = nil
         isSame = { _, _ in true }
@@ -208,12 +217,14 @@ extension ConfigurationReader {
                 continue
             }
             let key = table.keys[index]
+            let firstFile = namedFiles.count
             if let kind = key.files { recordFiles(setting.value, kind, key: setting.path) }
             if let refusal = key.refusal(value) {
                 report.add(setting, refusal)
             } else {
                 key.read?(setting, &value, &self)
             }
+            if key.files != nil { recordEntries(from: firstFile) }
         }
         return (value, fields)
     }

@@ -33,6 +33,8 @@ package struct NamedFile: Sendable, Equatable {
     let position: JSON5.Position
     /// For the script of a command: all its words. Empty for an argument and for other kinds.
     package var command: [String] = []
+    /// Hashes of a small file's content, valid only in this process: one for each line of a list of users.
+    var entries: Set<Int>?
 
     /// A script that only a node which may own the VIP runs. A witness doesn't need it.
     package var isForOwners: Bool { key.hasSuffix(".platform") || key.hasPrefix("leadership.") }
@@ -57,6 +59,24 @@ extension ConfigurationReader {
         guard kind == .command, namedFiles.count > first else { return }
         let json = JSONValue(value)
         namedFiles[first].command = (json.text == nil ? json.elements : [json]).compactMap(\.text)
+    }
+
+    /// Records the content of small files, so that a plan can tell how it changes (`KeyValue.File`).
+    mutating func recordEntries(from first: Int) {
+        for index in first..<namedFiles.count where [.exposed, .confidential].contains(namedFiles[index].kind) {
+            let named = namedFiles[index]
+            let earlier = namedFiles[..<index].last { $0.name == named.name && $0.kind == named.kind }
+            namedFiles[index].entries = earlier?.entries ?? entries(of: named)
+        }
+    }
+
+    private func entries(of named: NamedFile) -> Set<Int>? {
+        let path = resolve(named.name)
+        guard !addressFiles.contains(where: { $0.list.name == named.name }), Disk.isRegularFile(path),
+            let bytes = try? disk.read(path, limit: JSON5.Limit.bytes)
+        else { return nil }
+        if named.kind == .exposed { return [bytes.hashValue] }
+        return Set(bytes.split { $0 == 0x0a || $0 == 0x0d }.filter { $0.first != UInt8(ascii: "#") }.map(\.hashValue))
     }
 
     private mutating func record(_ value: JSON5, _ kind: NamedFile.Kind, key: String) {

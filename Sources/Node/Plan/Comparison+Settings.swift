@@ -13,7 +13,7 @@ extension Comparison {
     /// The clients of one node whose average rate exceeds a new limit; one change for each frontend and kind of limit.
     func rateLimitChanges(in sample: TrafficSample, total: Double) -> [Plan.Change] {
         new.dryRun.settings.frontends.enumerated().flatMap { index, frontend -> [Plan.Change] in
-            let isRuled = frontend.requestRules.contains { $0.rateLimit != nil }
+            let isRuled = new.dryRun.settings.rules(behind: frontend).contains { $0.rateLimit != nil }
             guard frontend.sources != nil || isRuled else { return [] }
             let entries = sample.entries.filter { $0.weight > 0 && new.dryRun.frontend(at: $0.request.local) == index }
             let traced = entries.map { (entry: $0, trace: new.dryRun.run($0.request) { _ in true }) }
@@ -38,6 +38,15 @@ extension Comparison {
                         (formerRates(for: example), limit.rate)
                     })
             }
+            let gated = traced.flatMap { one in one.trace.backendGates.map { (rule: $0, one: one) } }
+            for hits in Dictionary(grouping: gated, by: { [$0.one.trace.backend, $0.rule] }).values {
+                let (number, trace) = (hits[0].rule, hits[0].one.trace)
+                guard let limit = new.backendRules(trace)[number].rateLimit, limit.header == nil else { continue }
+                let counted = Dictionary(grouping: hits.map(\.one), by: \.trace.client).mapValues { $0.map(\.entry) }
+                let effect = "get 429 because of the rateLimit of \(new.backendRule(number, trace))"
+                changes.append(
+                    change(counted, frontend, "request", effect, total) { (formerRates(for: $1), limit.rate) })
+            }
             return changes.compactMap(\.self)
         }
     }
@@ -59,8 +68,7 @@ extension Comparison {
     /// The rates of the present rules that count this request by its source.
     private func formerRates(for request: SampledRequest) -> [SourceRate] {
         let trace = old.dryRun.run(request) { _ in true }
-        let rules = old.frontend(trace)?.requestRules ?? []
-        return trace.gates.compactMap { rules[$0].rateLimit }.filter { $0.header == nil }.map(\.rate)
+        return old.gates(trace).compactMap(\.rateLimit).filter { $0.header == nil }.map(\.rate)
     }
 
     private func change(
@@ -96,7 +104,11 @@ extension Comparison {
         let ofKernel = kernelChanges
         return ofKernel
             + (ofKernel.contains { $0.kind == .vipRemoved } ? [] : vips.subtracting(hosts).sorted()).map {
-                Plan.Change(kind: .vipRemoved, text: "VIP \($0) would go; the sample has no traffic for it")
+                // Without frontends, the VIP's clients use services that Triad doesn't see.
+                let isFloating = old.configuration.frontends.isEmpty
+                let detail =
+                    isFloating ? "its clients would lose their connections" : "the sample has no traffic for it"
+                return Plan.Change(kind: .vipRemoved, text: "VIP \($0) would go; \(detail)", isDisruptive: isFloating)
             }
             + closed.subtracting(ports).sorted().map {
                 Plan.Change(kind: .portClosed, text: "port \($0) would close; the sample has no traffic for it")
@@ -242,9 +254,9 @@ extension Comparison {
         }
         for frontend in new.dryRun.settings.frontends {
             let former = old.dryRun.frontend(at: frontend.address).map {
-                old.dryRun.settings.frontends[$0].requestRules
+                old.dryRun.settings.rules(behind: old.dryRun.settings.frontends[$0])
             }
-            let limits = frontend.requestRules.compactMap(\.rateLimit)
+            let limits = new.dryRun.settings.rules(behind: frontend).compactMap(\.rateLimit)
             guard !limits.isEmpty, limits != former?.compactMap(\.rateLimit) else { continue }
             notes.append(
                 "A rateLimit changes on port \(frontend.address.port). The sample shows average rates by address, but no bursts or rates by header."

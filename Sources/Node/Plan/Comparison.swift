@@ -18,7 +18,7 @@ struct Comparison {
 
     struct Result {
         var difference: Difference
-        /// The request is served today and would not be, or would be redirected.
+        /// The request is served today and would not be, or would be redirected. Or a guard would no longer stop it.
         var isDisruptive: Bool
         /// The request's new path or location.
         var destination: String?
@@ -34,6 +34,7 @@ struct Comparison {
     private let hosts: Set<String>
     let removedVIPs: [SocketAddress]
     private var unknowns: [SocketAddress: Unknowns] = [:]
+    private var ruleChanges: [SocketAddress: Bool] = [:]
     private var deadEnds: [String: (followed: Int, last: Routing.DeadEnd?)] = [:]
     /// Rules look at header fields, and some request had too many for the sample.
     private(set) var missesFields = false
@@ -56,7 +57,7 @@ struct Comparison {
         unknowns[request.local] = known
         var withheld = known.undecidable(in: request)
         let isTruncated = known.readsFields && request.traits.contains(.truncated)
-        if isTruncated || !withheld.isEmpty, frontends.first?.requestRules != frontends.last?.requestRules {
+        if isTruncated || !withheld.isEmpty, changesRules(at: request.local) {
             missesFields = missesFields || isTruncated
             undecidable.formUnion(withheld)
         } else {
@@ -78,6 +79,16 @@ struct Comparison {
         }
         worst.difference.dependsOn += withheld.filter { !worst.difference.dependsOn.contains($0) }
         return worst
+    }
+
+    /// Whether the rules of a frontend, or those of its backends, differ.
+    private mutating func changesRules(at local: SocketAddress) -> Bool {
+        if let known = ruleChanges[local] { return known }
+        let rules = [old.dryRun, new.dryRun].compactMap { side in
+            side.frontend(at: local).map { side.settings.rules(behind: side.settings.frontends[$0]) }
+        }
+        ruleChanges[local] = rules.first != rules.last
+        return rules.first != rules.last
     }
 
     private static func explains(_ trace: DryRun.Trace, _ request: SampledRequest) -> Bool {
@@ -169,7 +180,9 @@ struct Comparison {
             return old.body(before) == new.body(after) ? nil : result(.answered, "get another body", disrupts: false)
         case (_, .rejected(.rule)): return result(.refused, "be rejected instead of reaching \(former)")
         case (.response(400..., _), .forwarded(let backend, let path)), (.rejected, .forwarded(let backend, let path)):
-            return result(.allowed, "get through to backend \(backend) instead of \(former)", to: path)
+            var allowed = result(.allowed, "get through to backend \(backend) instead of \(former)", to: path)
+            if case .response(let status, _) = before.outcome { allowed.isDisruptive = status == 401 || status == 403 }
+            return allowed
         case (.forwarded(let was, _), .forwarded(let backend, let path)) where was == backend:
             let text = path == nil ? "keep their path instead of a rewritten one" : "get another path"
             return result(.rewritten, "\(text) at backend \(backend)", disrupts: false, to: path)
@@ -209,7 +222,7 @@ struct Comparison {
             return result(.loginRequired, "need a login at backend \(added) (forwardAuth)", disrupts: true)
         }
         guard new.serves(after), let removed = was.first(where: { !will.contains($0) }) else { return nil }
-        return result(.allowed, "no longer need a login at backend \(removed) (forwardAuth)", disrupts: false)
+        return result(.allowed, "no longer need a login at backend \(removed) (forwardAuth)", disrupts: true)
     }
 
     private mutating func deadEnd(_ request: SampledRequest, _ trace: DryRun.Trace) -> Routing.DeadEnd? {

@@ -9,7 +9,7 @@ import Proxy
 struct Plan: Sendable {
     /// The raw values are the `kind` in JSON.
     enum Kind: String, Sendable {
-        case refused, answered, redirected, allowed, rerouted, rewritten, members
+        case refused, answered, redirected, allowed, rerouted, rewritten, members, setting
         case passwordRequired = "password-required"
         case loginRequired = "login-required"
         case redirectLoop = "redirect-loop"
@@ -29,7 +29,7 @@ struct Plan: Sendable {
         var text: String
         /// The affected part of all sampled traffic, 0 to 1.
         var share = 0.0
-        /// Traffic that is served today would be refused, redirected or unreachable.
+        /// Traffic that is served today would be refused, redirected or unreachable, or a guard would be weaker.
         var isDisruptive = false
         /// false if the change depends on something that the sample does not keep.
         var isCertain = true
@@ -38,6 +38,10 @@ struct Plan: Sendable {
 
     /// The largest share comes first.
     private(set) var changes: [Change] = []
+    /// Every key that differs, whatever the samples show.
+    private(set) var keys: [KeyChange] = []
+    /// The warnings of `triad check` that only the new configuration has.
+    private(set) var warnings: [String] = []
     /// Notes on effects of this change that the plan can't predict.
     var notes: [String] = []
     /// The estimated number of requests and TCP connections that the samples represent.
@@ -69,6 +73,15 @@ struct Plan: Sendable {
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.selectionChanges(table)
+        keys = comparison.keyChanges(replacedFiles: replacedFiles)
+        changes += keys.compactMap { key in
+            key.harm.map {
+                Change(
+                    kind: .setting, text: "\(key.path): \(key.text); this can \($0)", isDisruptive: true,
+                    isCertain: false)
+            }
+        }
+        warnings = comparison.newWarnings
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes
         if samples.contains(where: \.mayLackHosts) {
@@ -86,12 +99,16 @@ struct Plan: Sendable {
         var lines = [
             counts.isEmpty
                 ? "Plan: no \(traffic) has been sampled, so the effect on clients is unknown."
-                : changes.contains { $0.example != nil }
+                : changes.contains { $0.example != nil || $0.isDisruptive }
                     ? "Plan for recent \(traffic) (\(counts.listed)):"
                     : "Plan: routing and access do not change for recent \(traffic) (\(counts.listed))."
                         + (changes.isEmpty ? "" : " Other effects:")
         ]
         lines += changes.map { "  \($0.isDisruptive ? "!" : "-") \($0.text)" }
+        let others = keys.filter { $0.harm == nil }
+        if !others.isEmpty { lines.append(others.count == keys.count ? "Changed keys:" : "Other changed keys:") }
+        lines += others.map { "    \($0.path): \($0.text) (\($0.check.rawValue))" }
+        lines += warnings.map { "Warning: \($0)" }
         lines += notes.map { "Note: \($0)" }
         if needsConsent { lines.append("Lines with ! affect traffic that is served today.") }
         return lines.joined(separator: "\n")
@@ -107,6 +124,17 @@ struct Plan: Sendable {
         writer.array("changes") { writer in
             for change in changes { writer.object { Self.write(change, to: &$0) } }
         }
+        writer.array("keys") { writer in
+            for key in keys {
+                writer.object { writer in
+                    writer.field("key", key.path)
+                    writer.field("text", key.text)
+                    writer.field("check", key.check.rawValue)
+                    writer.field("disruptive", key.harm != nil)
+                }
+            }
+        }
+        writer.array("warnings") { writer in for warning in warnings { writer.element(warning) } }
         writer.array("notes") { writer in for note in notes { writer.element(note) } }
     }
 

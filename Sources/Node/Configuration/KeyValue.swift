@@ -1,0 +1,79 @@
+// KeyValue: the value of a key as the file spells it, in a form that can be compared: without positions, comments and the
+// order of keys, and with the content of the files that it names. Pure.
+
+import NodeBase
+
+enum KeyValue: Sendable, Hashable {
+    /// A file's name and its entries, such as the lines of a list of users.
+    struct File: Sendable, Hashable {
+        let name: String
+        let entries: Set<Int>
+
+        func hash(into hasher: inout Hasher) { hasher.combine(name) }
+    }
+
+    case absent
+    case flag(Bool)
+    case number(Double)
+    case text(String)
+    case file(File)
+    case list([KeyValue])
+    case object([String: KeyValue])
+
+    /// - Parameter files: by line, the files that the text names, each with its column.
+    init(_ json: JSON5?, files: [Int: [(column: Int, file: File)]] = [:]) {
+        guard let json else {
+            self = .absent
+            return
+        }
+        self =
+            switch json.content {
+            case .null: .absent
+            case .boolean(let flag): .flag(flag)
+            case .integer(let number): .number(Double(number))
+            case .number(let number): .number(number)
+            case .string(let text):
+                files[json.position.line]?.first { $0.column == json.position.column }.map { .file($0.file) }
+                    ?? .text(text)
+            case .array(let values): .list(values.map { KeyValue($0, files: files) })
+            case .object(let members):
+                .object(Dictionary(members.map { ($0.key, KeyValue($0.value, files: files)) }) { first, _ in first })
+            }
+    }
+
+    subscript(key: String) -> KeyValue { members?[key] ?? .absent }
+
+    var members: [String: KeyValue]? { if case .object(let members) = self { members } else { nil } }
+    var text: String? { if case .text(let text) = self { text } else { nil } }
+    var number: Double? { if case .number(let number) = self { number } else { nil } }
+    var isList: Bool { if case .list = self { true } else { false } }
+    var isSet: Bool { self != .absent && self != .flag(false) && self != .list([]) }
+
+    /// The elements of a list. A single value stands for a list of one.
+    var values: [KeyValue] { if case .list(let values) = self { values } else { isSet ? [self] : [] } }
+
+    /// Like `values`, with each file replaced by its entries.
+    var elements: Set<Int> {
+        values.reduce(into: []) { elements, value in
+            if case .file(let file) = value {
+                elements.formUnion(file.entries)
+            } else {
+                elements.insert(value.hashValue)
+            }
+        }
+    }
+
+    /// In configuration syntax; nil for an object, whose values may be secrets.
+    var shown: String? {
+        switch self {
+        case .absent, .object: return nil
+        case .flag(let flag): return "\(flag)"
+        case .number(let number): return Int(exactly: number).map(String.init) ?? "\(number)"
+        case .text(let text): return "\"\(text)\""
+        case .file(let file): return "\"\(file.name)\""
+        case .list(let values):
+            let shown = values.compactMap(\.shown)
+            return shown.count == values.count ? "[\(shown.joined(separator: ", "))]" : nil
+        }
+    }
+}

@@ -1,0 +1,67 @@
+// Comparison+Keys: the changed keys of a plan, with the harm that depends on more than one key, and the new warnings.
+
+import Gossip
+import NodeBase
+import NodeConfiguration
+import Proxy
+
+extension Comparison {
+    func keyChanges(replacedFiles: [String]) -> [KeyChange] {
+        let difference = ConfigurationDifference(
+            from: old.configuration, to: new.configuration, replacedFiles: replacedFiles, successors: successors)
+        // The sample has no flows of the kernel, so it can't show who is on a longer list.
+        let kernel = new.configuration.frontends.filter(\.isForwardedByKernel).map { "frontends[\($0.name)].rules[" }
+        let checks = backendsWithReplicas.flatMap { name in
+            ["check", "panicThreshold"].map { "backends[\(name)].\($0)" }
+        }
+        return difference.changes.map { change in
+            var change = change
+            if change.path.hasSuffix(".fromFile"), kernel.contains(where: change.path.hasPrefix) {
+                change.harm = change.harm ?? Impact.locksOut
+            }
+            if change.check != .harmless, checks.contains(where: change.path.hasPrefix) {
+                change.harm = change.harm ?? Impact.addsWriter
+            }
+            return change
+        }
+    }
+
+    /// The backends that take over the traffic of another, which then has none or has the same servers.
+    private var successors: [(old: String, new: String)] {
+        let (before, after) = (old.configuration, new.configuration)
+        let used = Set(after.backendsInUse.map { after.backends[$0].name })
+        return after.formerBackends(in: before).sorted { $0.key < $1.key }.flatMap { index, formers in
+            Set(formers).sorted().compactMap { former in
+                let (was, will) = (before.backends[former], after.backends[index])
+                let addresses = Set(old.servers.backends[former].map(\.address))
+                let sharesServer = new.servers.backends[index].contains { addresses.contains($0.address) }
+                let succeeds = used.contains(will.name) && (sharesServer || !used.contains(was.name))
+                return was.name != will.name && succeeds ? (was.name, will.name) : nil
+            }
+        }
+    }
+
+    /// The backends of TCP frontends whose health check passes only one of several servers, as it does with a primary
+    /// database and its replicas.
+    private var backendsWithReplicas: [String] {
+        let tcp = old.configuration.frontends.filter { $0.mode == .tcp }.flatMap(\.connectionBackends)
+        return Set(tcp).compactMap { index in
+            let (backend, health) = (old.configuration.backends[index], old.servers.backends[index].map(\.health))
+            let isPlain = [.tcp, .icmp].contains(backend.probe.kind) && backend.probe.port == nil
+            let hasOnePrimary = health.count { $0 == .up } == 1 && health.contains(.down)
+            return hasOnePrimary && !isPlain && backend.balance != .single ? backend.name : nil
+        }
+    }
+
+    var newWarnings: [String] {
+        // A warning stays the same when its key gets another index.
+        func identity(_ warning: ConfigurationProblem) -> String {
+            (warning.path + warning.text).filter { !$0.isNumber }
+        }
+        var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)
+        return new.configuration.warnings.filter { warning in
+            known[identity(warning), default: 0] -= 1
+            return known[identity(warning), default: 0] < 0
+        }.map { "\($0.path): \($0.text)".printable }
+    }
+}

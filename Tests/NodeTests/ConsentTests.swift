@@ -1,0 +1,144 @@
+// ConsentTests: which changes need the operator's consent although no sampled request shows their harm.
+
+import Gossip
+import Proxy
+import Testing
+
+@testable import Node
+@testable import NodeConfiguration
+
+@Suite struct ConsentTests {
+    private static let base = """
+        { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1" }], vip: { address: "10.0.0.100/32", interface: "eth0" }, /*top*/
+          certificates: [{ file: "whole.pem" }],
+          frontends: [
+            { name: "http", port: 80, backend: "web", perSource: { connections: 50 }, /*http*/ rules: [ /*first*/
+              { path: "/admin", notFrom: ["10.0.0.0/8"], answer: 403 }, { path: "/staff", users: "users" },
+              { from: ["192.0.2.0/24"], answer: 403 }, { fromFile: "drop.txt", answer: 403 },
+              { path: "/ops", notFromFile: "office.txt", answer: 403 }, { path: "/login", rateLimit: { rate: "5/m" } },
+              { path: "/wiki", forwardAuth: { backend: "api", path: "/verify" } }, { path: "/old", answer: 410 },
+              { path: "/shop", answer: 503 }, /*last*/ ] },
+            { name: "https", port: 443, tls: { clientCA: "blog.pem" }, backend: "web" },
+            { name: "db", port: 5432, mode: "tcp", rules: [{ from: ["10.1.0.0/16"], backend: "db" }], backend: "web" },
+            { name: "cache", port: 6379, mode: "tcp", forward: "kernel", backend: "cache", rules: [{ fromFile: "more.txt", reject: true }] } ],
+          backends: [ { name: "web", /*web*/ servers: [{ id: "a", address: "10.0.0.21:80" }] },
+            { name: "api", rules: [{ path: "/internal", answer: 403 }], servers: [{ id: "a", address: "10.0.0.23:80" }, { id: "b", address: "10.0.0.22:80", backup: true }] },
+            { name: "cache", check: { type: "redis" }, servers: [{ id: "a", address: "10.0.0.26:1" }, { id: "b", address: "10.0.0.27:1" }] },
+            { name: "db", balance: "single", servers: [{ id: "a", address: "10.0.0.24:1" }, { id: "b", address: "10.0.0.25:1" }] } ] }
+        """
+    private static let hash = "$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/"
+    private let files: SiteFiles
+
+    init() throws {
+        files = try SiteFiles()
+        files.scratch.write("users", "ann:\(Self.hash)\n")
+        for name in ["drop.txt", "office.txt", "more.txt"] { files.scratch.write(name, "198.51.100.0/24\n") }
+    }
+
+    private func load(_ example: Example = Example(text: base)) throws -> Configuration {
+        try example.placed(in: files.scratch).load()
+    }
+
+    /// The server `cache/a` is the primary, and `cache/b` a replica.
+    private func plan(_ old: Configuration, _ new: Configuration, replacing files: [String] = []) -> Plan {
+        var table = BackendTable()
+        for (index, (server, health)) in [("a", Health.up), ("b", .down)].enumerated() {
+            let verdict = Command.verdict(ServerID(backend: "cache", server: server), health, reason: "", atMs: 0)
+            _ = table.apply(Entry(index: UInt64(index + 1), term: 1, request: nil, command: verdict))
+        }
+        return Plan(from: old, to: new, samples: [], table: table, replacedFiles: files)
+    }
+
+    @Test(arguments: [
+        (#"balance: "single", "#, "", #"! backends[db].balance: "single" -> "roundrobin"; this can send writes"#),
+        (#""db", balance: "single""#, #""db", balance: "first""#, "! backends[db].balance"),
+        (#"type: "redis""#, #"type: "tcp""#, "! backends[cache].check.type"),
+        (#"rules: [{ path: "/internal", answer: 403 }],"#, "", "! backends[api].rules[0]: removed"),
+        ("/internal", "/internl", "! backends[api].rules[0].path"),
+        (", backup: true", "", "! backends[api].servers[b].backup"),
+        (#"{ path: "/staff", users: "users" },"#, "", "! frontends[http].rules[1]: removed"),
+        (#""/admin""#, #""/admn""#, "! frontends[http].rules[0].path"),
+        (#""/admin","#, #""/admin", method: "GET","#, "! frontends[http].rules[0].method"),
+        ("10.0.0.0/8", "0.0.0.0/0", "! frontends[http].rules[0].notFrom"),
+        (#"24"], answer: 403"#, #"24"], answer: 200"#, "! frontends[http].rules[2].answer"),
+        ("/verify", "/verfy", "! frontends[http].rules[6].forwardAuth.path"),
+        ("5/m", "5/s", "! frontends[http].rules[5].rateLimit.rate"),
+        ("/*first*/", #"{ path: "/admin/x", backend: "web" },"#, "chooses the backend before rules[1] applies"),
+        ("10.1.0.0/16", "10.0.0.0/8", "! frontends[db].rules[0].from"),
+        (#"}], backend: "web""#, #"}], backend: "db""#, "gives all clients a backend"),
+        (#"{ clientCA: "blog.pem" }"#, "true", "! frontends[https].tls.clientCA: removed"),
+        (#""blog.pem""#, #""blog.pem", clientCertificate: "optional""#, "! frontends[https].tls.clientCertificate"),
+        ("perSource: { connections: 50 },", "", "! frontends[http].perSource: removed"),
+        ("/*http*/", #"trustedProxies: ["0.0.0.0/0"],"#, "! frontends[http].trustedProxies"),
+        ("/*top*/", #"timeouts: { tunnel: "5s" },"#, "! timeouts.tunnel"),
+    ])
+    func harmful(text: String, replacement: String, expected: String) throws {
+        let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
+        #expect(
+            plan.needsConsent && plan.text.contains(expected) && !plan.text.contains("do not change"), "\(plan.text)")
+    }
+
+    @Test(arguments: [
+        (#"["192.0.2.0/24"]"#, #"["192.0.2.0/24", "203.0.113.7"]"#, "frontends[http].rules[2].from"),
+        (#"path: "/admin""#, #"path: ["/admin", "/root"]"#, "frontends[http].rules[0].path"),
+        (#"24"], answer: 403"#, #"24"], answer: 404"#, "frontends[http].rules[2].answer"),
+        (#"users: "users""#, #"users: "users", realm: "staff""#, "frontends[http].rules[1].realm"),
+        (#"{ path: "/old", answer: 410 },"#, "", "frontends[http].rules[7]"),
+        (#"{ path: "/shop", answer: 503 },"#, "", "frontends[http].rules[8]"),
+        ("/*first*/", #"{ path: "/.git", answer: 404 },"#, "frontends[http].rules[0]"),
+        ("/*last*/", #"{ path: "/v2", backend: "web" }"#, "frontends[http].rules[9]"),
+        (#"name: "http""#, #"name: "www""#, "frontends[www].name"),
+        ("connections: 50", "connections: 80", "frontends[http].perSource.connections"),
+        ("/*web*/", "tls: { verify: false },", "backends[web].tls backends[web].tls.verify"),
+        (#"type: "redis""#, #"type: "redis", interval: "2s""#, "backends[cache].check.interval"),
+        ("/*top*/", #"timeouts: { tunnel: "2h" },"#, "timeouts.tunnel"),
+        ("/*top*/", #"timeouts: { tunnel: "60m" }, // The default."#, ""),
+        ("/*web*/", #"balance: "roundrobin","#, ""),
+        (#"path: "/admin""#, #"path: ["/admin"]"#, ""),
+    ])
+    func harmless(text: String, replacement: String, keys: String) throws {
+        let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
+        #expect(!plan.needsConsent && plan.keys.map(\.path).joined(separator: " ") == keys, "\(plan.text)")
+    }
+
+    @Test(arguments: [
+        ("users", "ann:\(hash)\nbob:\(hash)\n", false), ("users", "bob:\(hash)\n", true),
+        ("drop.txt", "198.51.100.0/24\n203.0.113.0/24\n", false), ("drop.txt", "# Empty\n", true),
+        ("office.txt", "198.51.100.0/24\n203.0.113.0/24\n", true),
+        ("more.txt", "198.51.100.0/24\n203.0.113.0/24\n", true), ("blog.pem", "", true),
+    ])
+    func replacedFile(name: String, content: String, needsConsent: Bool) throws {
+        let old = try load()
+        if !content.isEmpty { files.scratch.write(name, content) }
+        let plan = plan(old, try load(), replacing: [name])
+        #expect(plan.needsConsent == needsConsent && plan.text.contains("the content of \"\(name)\""), "\(plan.text)")
+    }
+
+    @Test func aListOfUsersThatWasEditedInPlaceCounts() throws {
+        let old = try load()
+        files.scratch.write("users", "bob:\(Self.hash)\n")
+        #expect(plan(old, try load()).needsConsent)
+    }
+
+    @Test func aBackendUnderAnotherNameKeepsItsSingleWriter() throws {
+        let direct = Example(text: Self.base).with(
+            #"rules: [{ from: ["10.1.0.0/16"], backend: "db" }], backend: "web""#, #"backend: "db""#)
+        let moved = direct.with(#"backend: "db""#, #"backend: "pg""#).with("10.0.0.24", "10.0.0.34")
+            .with(#"name: "db", balance: "single""#, #"name: "pg""#)
+        #expect(plan(try load(direct), try load(moved)).text.contains("! backends[pg].balance"))
+    }
+
+    @Test func newWarningsAreShown() throws {
+        let doubtful = Example(text: Self.base).with("/*first*/", #"{ path: "/x", from: ["10.0.0.0"], answer: 403 },"#)
+        let (old, new) = (try load(), try load(doubtful))
+        #expect(plan(old, new).text.contains("Warning: frontends[0].rules[") && plan(new, new).warnings.isEmpty)
+    }
+
+    @Test func secretsStayOutOfThePlan() throws {
+        let new = Example(text: Self.base).with("/*last*/", #"{ setRequestHeaders: { "X-Key": "SECRET" } }"#)
+            .with("/*web*/", #"check: { type: "tcp", send: "AUTH SECRET" },"#)
+            .with("/*top*/", #"notify: { command: ["/bin/true", "SECRET"] },"#)
+        let plan = plan(try load(), try load(new))
+        #expect(plan.keys.count == 4 && !plan.text.contains("SECRET"), "\(plan.text)")
+    }
+}
