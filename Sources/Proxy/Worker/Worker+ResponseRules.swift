@@ -7,7 +7,7 @@ extension Worker {
     /// Notes the response headers of the matching rules. They are applied before those that were noted earlier.
     mutating func noteResponseEdits(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest) -> RuleStop? {
         guard list.changesResponses else { return nil }
-        _ = tables.rules.prepare(&asked, for: list, scratch: scratch, buffers)
+        if asked.head.hasBuffer { _ = tables.rules.prepare(&asked, for: list, scratch: scratch, buffers) }
         var edits = HeadWriter(buffers, buffers.take())
         let exhausted = tables.rules.writeEdits(list, ofResponse: true, asked, fields, buffers, into: &edits)
         edits.append(buffers, exchanges[slot].rules.responseEdits)
