@@ -56,6 +56,7 @@ import Testing
         let problem = #expect(throws: AddressFile.Problem.self) { try read("# list\r\n10.0.0.1\r\n\(line)\r\n".utf8) }
         #expect(problem?.text.contains(": line 3 \(cause)") == true, "\(problem?.text ?? "")")
         #expect(problem?.text.contains("secret") == false)
+        if ["has several", "has a number"].contains(cause) { #expect(problem?.text.contains(": expected ") == true) }
     }
 
     @Test(arguments: [

@@ -43,7 +43,7 @@ public struct AddressListParser: ~Copyable {
     public mutating func finish() throws(Problem) -> AddressSet {
         try endLine()
         if let sizeLine, !hasOtherNumbers {
-            throw Problem(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
+            throw Problem(line: sizeLine, text: "has a number that may be the size of a network\(Self.unclear)")
         }
         return builder.finish()
     }
@@ -63,7 +63,7 @@ public struct AddressListParser: ~Copyable {
             case .invalid: throw Problem(line: number, text: Self.problem(line.span, first))
             case .unclear:
                 throw Problem(
-                    line: number, text: "has several addresses, or an invalid range or netmask; \(Self.remedy)")
+                    line: number, text: "has several addresses, or an invalid range or netmask\(Self.unclear)")
             }
         }
         line.removeAll(keepingCapacity: true)
@@ -130,6 +130,10 @@ public struct AddressListParser: ~Copyable {
 
     private static let remedy =
         "write one address, network or range on each line, such as 192.0.2.7, 2001:db8::/32 or 192.0.2.1-192.0.2.9"
+
+    // WHY `: expected `: earlier versions accept some of these lines. Their `triad restart` looks for that word in this
+    // version's errors, and so doesn't restart a node into a list that would keep it from starting.
+    private static let unclear = ": expected one network; \(remedy)"
 
     private static func problem(_ line: Span<UInt8>, _ field: Range<Int>) -> String {
         let text = Array(text(line, field).utf8)
