@@ -7,15 +7,22 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
-from harness.network import Host, Process, Result, Word, run, wait
+from harness.network import Host, NoResponseError, Process, Result, Word, run, wait
 
 VIP, SERVERS = "10.80.0.100", "10.80.0.21"
 TOKEN = "admin-token-of-the-tests"
 
 Config = dict[str, Any]
 SomeHost = TypeVar("SomeHost", bound=Host)
+
+
+class NoStatus(Config):
+    """The empty status of a node that doesn't respond."""
+
+    def __missing__(self, key: str) -> NoReturn:
+        raise NoResponseError(f"a node doesn't respond, so it has no {key!r}")
 
 
 class Node(Host):
@@ -69,7 +76,7 @@ class Node(Host):
     def status(self) -> Config:
         """The node's /status; empty while it doesn't respond."""
         text = self.get(f"{self.url}/status") if self.url else ""
-        status: Config = json.loads(text) if text.startswith("{") else {}
+        status: Config = json.loads(text) if text.startswith("{") else NoStatus()
         return status
 
     def reports(self, *texts: str) -> bool:

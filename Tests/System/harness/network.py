@@ -28,13 +28,22 @@ Value = TypeVar("Value")
 Word = str | Path
 
 
+class NoResponseError(Exception):
+    """A test has read the status of a node that doesn't respond."""
+
+
 def wait(what: str, condition: Callable[[], Value | None]) -> Value:
-    """Polls until the condition returns a true value, and returns that value."""
+    """Polls until the condition returns a true value, and returns that value. A node without a status makes it false."""
     deadline = time.monotonic() + TIMEOUT
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"timed out after {TIMEOUT:.0f} s waiting for {what}"
+    while True:
+        silence = ""
+        try:
+            if value := condition():
+                return value
+        except NoResponseError as error:
+            silence = f": {error}"
+        assert time.monotonic() < deadline, f"timed out after {TIMEOUT:.0f} s waiting for {what}{silence}"
         time.sleep(0.05)
-    return value
 
 
 def program(name: str) -> list[str]:
