@@ -127,17 +127,17 @@ final class GateBench {
             guard clinux_enter_network_namespace(space) == 0 else {
                 throw SystemError(call: "setns", code: clinux_errno())
             }
-            var link = FenceLink(
-                settings: FenceSettings(
-                    vips: vips.compactMap { SocketAddress(address: $0, port: 0) }.map {
-                        FenceAddress(address: $0, prefix: $0.isIPv6 ? 128 : 32, interface: "eth0")
-                    },
-                    members: (1...3).compactMap {
-                        SocketAddress(address: (membersIPv6 ? "fd88::1" : "10.88.0.1") + "\($0)", port: 7946)
-                    },
-                    me: MemberID(index), clusterTag: 99, boot: 1000, keys: [FenceBench.key], gate: gate,
-                    gateTable: GateTable.name(cluster: "bench", node: "\(index)"), lineGrace: Self.grace),
-                token: Token(kind: 1, slot: index), program: program)
+            var settings = FenceSettings(
+                vips: vips.compactMap { SocketAddress(address: $0, port: 0) }.map {
+                    FenceAddress(address: $0, prefix: $0.isIPv6 ? 128 : 32, interface: "eth0")
+                },
+                members: (1...3).compactMap {
+                    SocketAddress(address: (membersIPv6 ? "fd88::1" : "10.88.0.1") + "\($0)", port: 7946)
+                },
+                me: MemberID(index), clusterTag: 99, boot: 1000, keys: [FenceBench.key], gate: gate,
+                gateTable: GateTable.name(cluster: "bench", node: "\(index)"), lineGrace: Self.grace)
+            settings.lease = .milliseconds(leaseMs)
+            var link = FenceLink(settings: settings, token: Token(kind: 1, slot: index), program: program)
             link.start(on: reactor, now: startedAt)
             node.link = consume link
             nodes.append(node)

@@ -355,6 +355,28 @@ struct GateMoveTests {
     }
 
     /// Until the kernel's list is written down, packets wait; none of them is taken for nobody's.
+    /// The owner and the former owner disagree: neither forwards to the node that has the connection.
+    @Test func routesThatDisagreeAfterAMoveResetNothing() throws {
+        let bench = try bench(3)
+        defer { bench.close() }
+        let (a, b, c) = (bench.nodes[0], bench.nodes[1], bench.nodes[2])
+        let old = try hosts.map { try bench.connect($0) }
+        for connection in old { #expect(bench.talk(connection) == 1) }
+        _ = try bench.move(from: a, to: b)
+        _ = try bench.move(from: b, to: c)
+        for connection in old {
+            b.link?.forward(to: FlowRoute(MemberID(2), detours: [.init(from: MemberID(2), to: nil)]))
+            #expect(bench.awaits { $0.inside(b, "nft list ruleset").contains("fwd ip to 10.88.0.13") })
+            let changedAt = bench.nowMs
+            b.link?.forward(to: nil)
+            #expect(bench.talk(connection, withinMs: 30) == nil, "the packet ends at the second node")
+            b.link?.forward(to: FlowRoute(MemberID(0)))
+            let isInTime = bench.nowMs - changedAt < 400
+            #expect(bench.talk(connection) == 1 || !isInTime)
+        }
+        for connection in old { Glibc.close(connection) }
+    }
+
     @Test func thousandsOfKeptConnectionsOutliveTheWayBack() throws {
         let bench = try bench()
         defer { bench.close() }

@@ -1,7 +1,9 @@
 // GateTests: the real gate in real network namespaces, judged from outside: who answers for the VIP, and when no longer.
 
+import CLinux
 import Glibc
 import Gossip
+import Proxy
 import Testing
 
 @testable import NodeBase
@@ -112,6 +114,55 @@ struct GateTests {
         }
         #expect(looks > 0, "no round looked in time: the test shows nothing")
         print("gate: all stopped: last answer \(ends.map { Int($0) }) ms after the lease's end")
+    }
+
+    /// A frame that was queued during a transaction, or that another program sends, has no valid ticket.
+    @Test func onlyAFrameWithTheTicketRenewsAndNoneOpens() throws {
+        let bench = try GateBench.standing()
+        defer { bench.close() }
+        let vip = FenceAddress(address: try #require(SocketAddress("10.88.0.99:0")), prefix: 32, interface: "lo")
+        var table = GateTable(name: "t", guarded: [.init(vip: vip)])
+        table.renewal = GateRenewal(lease: .seconds(240))
+        #expect(bench.asClient("ip link set lo up; nft \"\(table.install(line: 1, over: []))\"").isEmpty)
+        bench.enter(bench.client)
+        let announcer = try Announcer()
+        var elements = try GateElements(table: "t", vips: [vip], lease: .seconds(240), frames: announcer.socket)
+        func listing(_ set: String) -> String { bench.asClient("nft list set netdev t \(set)") }
+        func sendLongestRenewal(mark: Int32) throws {
+            try System.setOption(announcer.socket, SOL_SOCKET, SO_MARK, mark)
+            let frame = GateRenewal.frame(for: .arp, step: 23, number: 1).bytes
+            #expect(clinux_send_frame(announcer.socket, 1, frame, frame.count) == frame.count)
+        }
+        func ticket() throws -> Int32 {
+            let text = listing("ticket").split(separator: "0x").last?.prefix(8)
+            return try #require(text.flatMap { Int32($0, radix: 16) })
+        }
+        #expect(elements.set(owns: true, serves: true, milliseconds: 59_000) == nil)
+        let stale = try ticket()
+        #expect(elements.set(owns: true, serves: true, milliseconds: 58_000) == nil)
+        for mark in [0, stale] { try sendLongestRenewal(mark: mark) }
+        #expect(!listing("owns").contains("expires 3m"))
+        try sendLongestRenewal(mark: ticket())
+        #expect(listing("owns").contains("expires 3m"))
+        #expect(elements.set(owns: false, serves: true, milliseconds: 58_000) == nil)
+        try sendLongestRenewal(mark: ticket())
+        #expect(!listing("owns").contains("elements"))
+    }
+
+    @Test(arguments: [20, 60, 150, 1_000, 10_000]) func noRenewalOutlastsItsLimit(leaseMs: Int) {
+        let renewal = GateRenewal(lease: .milliseconds(leaseMs))
+        let rules = renewal.commands(table: "t", families: [.arp]).filter { $0.contains("update @owns") }
+        for limit in stride(from: 0, to: leaseMs * 2, by: leaseMs / 100 + 1) {
+            guard let step = renewal.step(withinMs: limit) else {
+                #expect(limit < max(leaseMs / 4, 11) || limit > leaseMs)
+                continue
+            }
+            let length = GateRenewal.frame(for: .arp, step: step, number: 0).bytes.count - 14
+            let words = rules.filter { $0.contains("meta length \(length) ") }.flatMap { $0.split(separator: " ") }
+            let timeouts = words.filter { $0.hasSuffix("ms") }.compactMap { Int($0.dropLast(2)) }
+            #expect(
+                timeouts.count == 3 && timeouts.allSatisfy { (max(10, limit - leaseMs / 24 - 1)...limit).contains($0) })
+        }
     }
 
     @Test func withAllKilledTheGateClosesAtTheLeasesEnd() throws {

@@ -3,6 +3,7 @@
 import os
 import resource
 import select
+import shutil
 import signal
 import socket
 import time
@@ -116,13 +117,43 @@ def test_no_connection_breaks_in_five_handovers(cluster, sessions, count):
 
 def test_moves_without_a_pause_break_nothing(cluster, sessions, chance, scale):
     url = f"http://{VIP}/slow?bytes=3600000000&seconds=3600"
-    download = cluster.client.spawn("download", "curl", "-sS", "-o", "/dev/null", url)
+    downloads = []
     with cluster.no_request_fails():
-        for _ in range(12 * scale):
+        for number in range(12 * scale):
+            if number < 5:
+                downloads.append(cluster.client.spawn(f"download{number}", "curl", "-sS", "-o", "/dev/null", url))
             sessions.open(2)
             cluster.handover(chance.choice(cluster.standbys()))
         sessions.echo()
-    assert download.running, download.output
+    assert all(download.running for download in downloads), [download.output for download in downloads]
+
+
+def test_a_node_that_is_slow_to_change_its_route_resets_nothing(cluster):
+    """The VIP returns to the oldest former owner. In its predecessor's outdated route, it still ends the chain."""
+    first, second, slow = cluster.add_nodes()
+    (tools := cluster.folder / "tools").mkdir()
+    delay = 'case $line in *"add table"*) ;; *"fwd ip to"*) sleep 0.1 ;; esac'
+    nft = shutil.which("nft")
+    (tools / "nft").write_text(
+        f'#!/bin/sh\n[ "$1" = -i ] || exec {nft} "$@"\nwhile read -r line; do {delay}; echo "$line"; done | {nft} -i\n'
+    )
+    (tools / "nft").chmod(0o755)
+    cluster.start_api()
+    cluster.config["gossip"] |= {"heartbeat": "100ms", "lease": "1s", "electionTimeout": ["1500ms", "2s"]}
+    for node in cluster.nodes:
+        node.configure()
+        node.start(PATH=f"{tools}:" * (node is slow) + os.environ["PATH"])
+    cluster.wait_until_healthy()
+    url, downloads = f"http://{VIP}/slow?bytes=3600000000&seconds=3600", []
+    for node in (first, second):
+        cluster.handover(node)
+        downloads.append(cluster.client.spawn(f"download-{node}", "curl", "-sS", "-o", "/dev/null", url))
+        wait("the download", lambda node=node: VIP in node.run("ss", "-Htn", "state", "established").out)
+    for _ in range(3):
+        for node in (slow, first, second):
+            with cluster.connection_survives():
+                cluster.handover(node)
+    assert all(download.running for download in downloads), [download.output for download in downloads]
 
 
 def test_a_stalled_leader_keeps_its_connections_until_it_restarts(cluster, sessions):

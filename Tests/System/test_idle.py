@@ -1,12 +1,15 @@
-"""An idle leader wakes up rarely. `cluster/bench --only idle` measures the CPU time that this takes."""
+"""An idle leader wakes up rarely, and changes no nftables ruleset. `cluster/bench --only idle` measures its CPU time."""
 
 import re
+import socket
+import struct
 import time
 from pathlib import Path
 
 import pytest
 
-from harness import wait
+from harness import VIP, wait
+from harness.kernel import VIP6, Forwarding, ask
 
 pytestmark = pytest.mark.needs("nft")
 
@@ -29,3 +32,59 @@ def test_heartbeats_renew_the_lease_without_waking_the_fence(cluster):
     assert (fence_wakeups(owner) - before) / (time.monotonic() - start) < 20
     assert cluster.owners() == [owner] and cluster.serves()
     assert "released the VIP" not in owner.process.output
+
+
+def generation(node):
+    """NFT_MSG_GETGEN."""
+    with node.entered(), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12) as netfilter:
+        netfilter.send(struct.pack("IHHII4x", 20, 0x0A10, 1, 0, 0))
+        return struct.unpack_from("!I", netfilter.recv(256), 24)[0]
+
+
+def wait_until_constant(node):
+    def is_constant():
+        before = generation(node)
+        time.sleep(1.5)
+        return generation(node) == before
+
+    wait(f"the ruleset of {node} to stay constant", is_constant)
+
+
+@pytest.mark.parametrize(
+    ("timings", "seconds"),
+    [
+        ({"heartbeat": "100ms", "lease": "2s", "electionTimeout": ["2700ms", "3s"]}, 5),
+        pytest.param({}, 60, marks=pytest.mark.slow),
+    ],
+)
+def test_renewals_change_no_ruleset(cluster, timings, seconds):
+    net = Forwarding(cluster)
+    net.enable_ipv6()
+    frontends = [net.frontend("tcp", address=VIP), {"name": "proxied", "port": 80, "mode": "tcp", "backend": "echo"}]
+    vips = [{"address": address, "interface": "eth0"} for address in (VIP, VIP6)]
+    net.start(gossip=cluster.config["gossip"] | timings, vip=vips, frontends=frontends)
+    with cluster.client.entered():
+        kept = socket.create_connection((VIP6, 80), 30)
+    ask(kept)
+    cluster.handover(owner := cluster.standbys()[0])
+    for node in cluster.nodes:
+        wait_until_constant(node)
+    before = [generation(node) for node in cluster.nodes]
+    time.sleep(seconds)
+    assert [generation(node) for node in cluster.nodes] == before
+    assert cluster.owners() == [owner] and ask(kept) and net.reached() == {"a", "b"}
+    # A saved ruleset can be loaded again.
+    saved = owner.run("nft", "list", "table", "netdev", re.search(r"netdev (triad_\w+)", owner.run("nft", "list tables").out)[1])
+    owner.run("nft", "--check", "-f", "-", stdin=saved.out).expect()
+    kept.close()
+    net.close()
+
+
+def test_the_gate_falls_back_to_transactions_and_says_so(cluster):
+    cluster.start_api()
+    cluster.start(gossip=cluster.config["gossip"] | {"heartbeat": "30ms", "lease": "500ms", "electionTimeout": ["700ms", "1s"]})
+    chain = 'chain in { type filter hook ingress device "lo" priority -600; meta protocol arp drop; }'
+    for node in cluster.nodes:
+        node.run("nft", f"table netdev test {{ {chain}; }}").expect()
+    wait("the warning", lambda: cluster.owner().reports("the gate is renewed with nftables transactions"))
+    assert cluster.serves()

@@ -1,7 +1,7 @@
 // ElementBatch: one nf_tables transaction that changes elements of sets, sent directly over netlink.
 //
 // Never use `nft add element` or `nft delete element` instead. Version 1.0.6 first reads the elements of all interval sets on the
-// machine, and starts again whenever the rules change meanwhile. Beside a long blocklist and lease renewals it never finishes.
+// machine, which takes seconds beside a long blocklist.
 // In a command for `nft`, `add set … { …; elements = { … } }` adds elements without that.
 
 import Glibc
@@ -23,23 +23,28 @@ package struct ElementBatch {
         writer.message(Self.begin, resource: Self.subsystem)
     }
 
-    mutating func flush(_ set: String, family: UInt8) { message(.delete, set, family) { _ in } }
+    mutating func replace(_ set: String, family: GateFamily, with keys: [[UInt8]], timeoutMs: Int? = nil) {
+        writer.elements(Change.delete.rawValue, nil, in: set, of: table, family: family.rawValue)
+        if !keys.isEmpty { change(.add, keys, in: set, family: family.rawValue, timeoutMs: timeoutMs) }
+    }
+
+    /// Looks an element up (NFT_MSG_GETSETELEM). That is no transaction, and doesn't wait for one.
+    static func contains(_ key: [UInt8], in set: String, of table: String, family: GateFamily, on socket: Int32) -> Bool
+    {
+        var writer = NetlinkWriter(reserving: 160)
+        writer.elements(0x0a0d, [key], in: set, of: table, family: family.rawValue)
+        _ = Subprocess.write(socket, writer.bytes)
+        guard case .bytes(let answer) = Subprocess.read(socket, max: 512) else { return false }
+        return Netlink.half(answer.dropFirst(4)) == Change.add.rawValue
+    }
 
     /// - Parameter keys: at most 64 KiB. Each field of a concatenation is padded to four bytes.
     package mutating func change(
         _ change: Change, _ keys: some Sequence<[UInt8]>, in set: String, family: UInt8, timeoutMs: Int? = nil
     ) {
-        message(change, set, family) { writer in
-            // NFTA_SET_ELEM_LIST_ELEMENTS › NFTA_LIST_ELEM, with NFTA_SET_ELEM_KEY › NFTA_DATA_VALUE and NFTA_SET_ELEM_TIMEOUT.
-            writer.nest(3) { list in
-                for key in keys {
-                    list.nest(1) { element in
-                        element.nest(1) { $0.data(1, key) }
-                        if let timeoutMs { element.number(4, UInt64(timeoutMs), count: 8) }
-                    }
-                }
-            }
-        }
+        let flags = change == .add ? NetlinkMessage.flagCreate : 0
+        writer.elements(
+            change.rawValue, flags: flags, Array(keys), in: set, of: table, family: family, timeoutMs: timeoutMs)
     }
 
     /// Returns the kernel's error; nil if the changes are in effect.
@@ -58,16 +63,28 @@ package struct ElementBatch {
         }
         return codes.first { $0 != 0 }.map(System.explain)
     }
+}
 
-    private mutating func message(
-        _ change: Change, _ set: String, _ family: UInt8, _ elements: (inout NetlinkWriter) -> Void
+extension NetlinkWriter {
+    /// - Parameter keys: nil for all elements.
+    fileprivate mutating func elements(
+        _ kind: UInt16, flags: UInt16 = 0, _ keys: [[UInt8]]?, in set: String, of table: String, family: UInt8,
+        timeoutMs: Int? = nil
     ) {
-        writer.message(change.rawValue, flags: change == .add ? NetlinkMessage.flagCreate : 0, family: family) {
-            [table] writer in
+        message(kind, flags: flags, family: family) { writer in
             // NFTA_SET_ELEM_LIST_TABLE and _SET.
             writer.data(1, Array(table.utf8) + [0])
             writer.data(2, Array(set.utf8) + [0])
-            elements(&writer)
+            guard let keys else { return }
+            // NFTA_SET_ELEM_LIST_ELEMENTS › NFTA_LIST_ELEM, with NFTA_SET_ELEM_KEY › NFTA_DATA_VALUE and NFTA_SET_ELEM_TIMEOUT.
+            writer.nest(3) { list in
+                for key in keys {
+                    list.nest(1) { element in
+                        element.nest(1) { $0.data(1, key) }
+                        if let timeoutMs { element.number(4, UInt64(timeoutMs), count: 8) }
+                    }
+                }
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ package struct FenceAddress: Sendable, Equatable, Hashable {
     package let address: SocketAddress
     package let prefix: Int
     package let interface: String
-    let routes: [FenceRoute]
+    package let routes: [FenceRoute]
     /// The owner marks the VIP for a routing daemon (Markers).
     let isRouted: Bool
 
@@ -72,6 +72,8 @@ package struct FenceSettings: Sendable, Equatable {
     /// The maximum delay between writing a command that opens the gate and its execution. After that, the kernel kills
     /// every process that could still execute it. A delayed command keeps the gate open past the lease by its delay.
     var lineGrace: Duration
+    /// The usual length of a hold. The gate has rules that renew it for up to this long (GateRenewal).
+    package var lease = Duration.zero
 
     package init(
         vips: [FenceAddress], members: [SocketAddress], me: MemberID, clusterTag: UInt64, boot: UInt64,
@@ -179,6 +181,7 @@ extension FenceCommand {
             writer.byte(settings.gate.rawValue)
             writer.string(settings.gateTable)
             writer.varint(UInt64(clamping: settings.lineGrace.nanoseconds / 1000))
+            writer.varint(UInt64(clamping: settings.lease.nanoseconds / 1000))
         case .peers(let boots):
             writer.byte(2)
             writer.varint(boots.count)
@@ -409,6 +412,7 @@ extension FenceCommand {
         let gate = GateUse(rawValue: reader.byte())
         let gateTable = reader.string(limit: FenceLimits.gateTableBytesMax)
         let lineGrace = Duration.microseconds(reader.count(limit: FenceLimits.lineGraceMicrosecondsMax))
+        let lease = Duration.microseconds(reader.count(limit: FenceLimits.leaseMicrosecondsMax))
         guard let gate, GateTable.isName(gateTable) else { return nil }
         // Envelope needs these to seal datagrams that peers accept.
         let others = members.count { $0 != .nowhere } - 1
@@ -418,7 +422,7 @@ extension FenceCommand {
         var settings = FenceSettings(
             vips: vips, members: members, me: me, clusterTag: clusterTag, boot: boot, keys: keys, gate: gate,
             gateTable: gateTable, lineGrace: lineGrace)
-        settings.naming = naming
+        (settings.naming, settings.lease) = (naming, lease)
         return settings
     }
 }
@@ -511,6 +515,7 @@ package enum FenceLimits {
     static let keyBytesMax = 64
     static let gateTableBytesMax = 64
     static let lineGraceMicrosecondsMax = 12_000_000
+    static let leaseMicrosecondsMax = 60_000_000
     /// Maximum length of a report's text, in UTF-8 bytes.
     static let textBytesMax = 512
 }

@@ -84,13 +84,14 @@ package struct FenceProcess: ~Copyable {
         state = FenceState(
             vips: settings.vips.map(Self.text), gate: settings.gate,
             lineGrace: settings.lineGrace, now: Instant(nanoseconds: start))
-        gate = Gate(settings, start: start)
+        var announcer = try? Announcer()
+        gate = Gate(settings, start: start, frames: announcer?.socket)
         splitter = Splitter(gate: settings.gateTable, token: Token(kind: Source.split.rawValue, slot: 0))
         self.reactor = reactor
         self.watch = watch
-        announcer = try? Announcer()
+        self.announcer = announcer.take()
         conflicts = ConflictWatch(settings.vips)
-        if announcer == nil {
+        if self.announcer == nil {
             warn("the VIP can't be announced to neighbours without CAP_NET_RAW, so failover may be slow")
         }
     }
@@ -165,7 +166,9 @@ package struct FenceProcess: ~Copyable {
             step(.hold(until: until, term: term, order: order))
         case .drop(let order): step(.drop(order: order))
         case .yield(let order): step(.yield(order: order))
-        case .forward(let route): step(.forward(to: route))
+        case .forward(let route):
+            gate.unsettle()
+            step(.forward(to: route))
         case .vips(let vips, let new): use(vips, new: new)
         case .inquire(let vips): inquire(slots(of: vips).filter { !state.isSet($0) })
         case .split(let order, let until): splitter.accept(order, until: until, settings, now: Self.now)
@@ -405,6 +408,7 @@ package struct FenceProcess: ~Copyable {
         obstaclesAt = Self.now.advanced(by: .seconds(isObstructed || isStrict ? 1 : 10))
         step(.obstructed(obstacle))
         act()
+        if state.isOwner, let problem = gate.renewalProblem() { report(.hindered(problem)) }
         let drops = filterDrops.look() && isStrict
         for vip in settings.vips where state.isOwner {
             let isNameless = Subprocess.interface(vip.interface).map { !own.hasAddress(on: UInt32($0.index)) } ?? false

@@ -36,17 +36,23 @@ struct Gate: ~Copyable {
     /// The last command lacked a MAC address, and must be repeated once that may be resolved.
     private(set) var seeks = false
 
+    /// The last command had `dup` rules, and how many such commands in a row the kernel has refused.
+    private var copying = (isPending: false, refusals: 0)
+
     /// The kernel sends three solicitations, one second apart.
     private static let seekingMax: Duration = .seconds(3)
 
-    init(_ settings: FenceSettings, start: UInt64) {
+    /// - Parameter frames: a packet socket that outlives the gate.
+    init(_ settings: FenceSettings, start: UInt64, frames: Int32?) {
         self.settings = settings
         members = settings.members
         table = GateTable(name: settings.gateTable, guarded: settings.vips.map { .init(vip: $0, linkLocal: nil) })
+        table.renewal = GateRenewal(lease: settings.lease)
         lineBase = UInt32(truncatingIfNeeded: start ^ (start >> 32))
         links = try? LinkCheck()
         do throws(SystemError) {
-            let direct = try GateElements(table: settings.gateTable, vips: settings.vips)
+            let direct = try GateElements(
+                table: settings.gateTable, vips: settings.vips, lease: settings.lease, frames: frames)
             let made = try GateWatch(table: settings.gateTable)
             try made.ignore(port: direct.port)
             elements = consume direct
@@ -64,6 +70,9 @@ struct Gate: ~Copyable {
     /// A killed `nft`, a listing or held-back events are pending, so the caller must poll again soon.
     var isWaiting: Bool { isStopping || listing.isRunning || !waiting.isEmpty }
 
+    /// Why renewals change the ruleset; nil if they don't.
+    mutating func renewalProblem() -> String? { elements?.problem }
+
     // MARK: events
 
     /// Returns the events from `nft` and the kernel since the last call, in order.
@@ -73,6 +82,9 @@ struct Gate: ~Copyable {
         // Kernel notifications come first: they cover what took effect before `nft` failed or died.
         var events = hearKernel()
         if let parts = listing.finish() { events.append(.found(parts: parts)) }
+        if copying.isPending, !failures.isEmpty || !events.isEmpty {
+            copying = (false, failures.isEmpty ? 0 : copying.refusals + 1)
+        }
         waiting += failures.map { failure in
             switch failure {
             case .refused(let id, let reason): .refused(line: id, reason: reason)
@@ -166,7 +178,10 @@ struct Gate: ~Copyable {
         case .remember(let part): text = table.remember(listing.part(part), line: number)
         case .refresh(let part):
             return elements?.refresh(listing.part(part)).map { .refused(line: id, reason: $0) } ?? .committed(line: id)
-        case .forward(let route): text = table.forward(ways(route, &addresses), line: number)
+        case .forward(let route):
+            let (ways, recipients) = (ways(route, &addresses), recipients(route, &addresses))
+            copying.isPending = !recipients.isEmpty
+            text = table.forward(ways, copyingTo: recipients, line: number)
         case .keep: text = table.keep(line: number)
         case .remove: text = table.remove(line: number, over: elements?.families() ?? [])
         }
@@ -175,7 +190,7 @@ struct Gate: ~Copyable {
 
     /// Updates the sets and confirms the command at once. If this process waited for the kernel's notification and
     /// stalled meanwhile, the kill timer would end it.
-    private func set(owns: Bool, serves: Bool, _ milliseconds: Int, _ id: UInt64) -> GateState.Event? {
+    private mutating func set(owns: Bool, serves: Bool, _ milliseconds: Int, _ id: UInt64) -> GateState.Event? {
         let problem = elements?.set(owns: owns, serves: serves, milliseconds: milliseconds)
         if let problem {
             return .refused(
@@ -183,6 +198,9 @@ struct Gate: ~Copyable {
         }
         return .committed(line: id)
     }
+
+    /// Call it as soon as a new route is known, before the other nodes can act on theirs.
+    mutating func unsettle() { elements?.unsettle() }
 
     /// Lists this machine's open connections to the VIPs, and returns how many commands it takes to record them.
     /// - Returns: nil if `readEvents` will report that.
@@ -239,6 +257,27 @@ struct Gate: ~Copyable {
             }
             return way
         }
+    }
+
+    /// All members on the route. The gate also works without copies, so a kernel that keeps refusing them gets none.
+    private mutating func recipients(_ route: FlowRoute?, _ addresses: inout AddressWatch) -> [GateTable.Recipient] {
+        guard let route else { return [] }
+        guard copying.refusals < 2 else {
+            complaints.append("former owners get no ICMP errors and no fragments: this kernel lacks nft_dup_netdev")
+            return []
+        }
+        let hosts = Set([route.next] + route.detours.compactMap(\.to)).sorted().compactMap { host($0) }
+        var found: [GateTable.Recipient] = []
+        for name in Set(settings.vips.map(\.interface)).sorted() {
+            guard let interface = Subprocess.interface(name), interface.ethernet != 0 else { continue }
+            let (index, own) = (UInt32(interface.index), interface.hardware)
+            for host in hosts where links?.isOnLink(host, interface: index) ?? true {
+                guard let hardware = hardware(host, index, &addresses) else { continue }
+                found.append(
+                    .init(interface: name, hardware: hardware, own: [own.0, own.1, own.2, own.3, own.4, own.5]))
+            }
+        }
+        return found
     }
 
     private func host(_ member: MemberID) -> SocketAddress? {

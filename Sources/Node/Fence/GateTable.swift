@@ -6,9 +6,10 @@
 //    element.
 //  - netdev, ingress: packets that the kernel would forward to or from a server (`kernelMark`) pass only while it owns them.
 //
-// The elements have timeouts, so the kernel closes the gate even when no process is alive. The chain `move` forwards
-// packets to the node where their connection started. The chain `over` tracks the connections that this node closes, if
-// the kernel has an egress hook.
+// The elements have timeouts, so the kernel closes the gate even when no process is alive. GateRenewal has the rules that
+// extend them. The chain `move` forwards packets to the node where their connection started. It passes packets without
+// ports to `copy`, and those that no node is left to try to `unclaimed`. The chain `over` tracks the connections that this
+// node closes, if the kernel has an egress hook.
 //
 // Each line is one transaction over all tables, and stores its number in the set `said` so that GateWatch can confirm
 // it. Pure; Gate writes the lines.
@@ -58,7 +59,16 @@ package struct GateTable: Sendable {
         }
     }
 
+    /// A former owner's Ethernet address, and that of the interface that leads to it.
+    struct Recipient: Equatable, Sendable {
+        let interface: String
+        let hardware: [UInt8]
+        let own: [UInt8]
+    }
+
     static let said = "said"
+    /// While this set has an element, the routes of the nodes may disagree.
+    static let settling = "settling"
     /// The bit of the packet mark that an earlier ingress chain sets on packets of kernel frontends. The gate clears it.
     package static let kernelMark: UInt32 = 0x0000_0080
     /// The minimum element timeout. Before Linux 6.12, an element with a timeout below one kernel tick (10 ms with
@@ -81,6 +91,7 @@ package struct GateTable: Sendable {
 
     let name: String
     var guarded: [GuardedVIP]
+    var renewal = GateRenewal(lease: .zero)
 
     // MARK: the name
 
@@ -138,14 +149,20 @@ package struct GateTable: Sendable {
     private func build() -> [String] {
         var parts = families.map { "add table \($0) \(name)" }
         parts += [
-            "add set netdev \(name) serves { type ether_type; flags timeout; }",
-            "add set netdev \(name) owns { type ether_type; flags timeout; }",
+            "add set netdev \(name) serves { type ether_type; flags dynamic,timeout; }",
+            "add set netdev \(name) owns { type ether_type; flags dynamic,timeout; }",
+            "add set netdev \(name) \(Self.settling) { type ether_type; flags timeout; }",
             "add set netdev \(name) \(Self.said) { type mark; }",
-            "add chain netdev \(name) move", "add chain netdev \(name) over", addHook("in", "ingress"),
+            "add chain netdev \(name) move", "add chain netdev \(name) over", "add chain netdev \(name) copy",
+            addHook("in", "ingress"),
         ]
+        // The kernel would reset such a packet, although another node may have its connection. The client retransmits it.
+        parts += Self.chain(
+            "unclaimed", in: "netdev \(name)",
+            ["tcp flags & (syn | rst) == 0 meta protocol @\(Self.settling) drop", "accept"])
         parts += versions.flatMap(addFlows)
         for family in families where family != .netdev {
-            parts.append("add set \(family) \(name) owns { type ether_type; flags timeout; }")
+            parts.append("add set \(family) \(name) owns { type ether_type; flags dynamic,timeout; }")
             parts.append("add chain \(family) \(name) out { type filter hook output priority -10; policy accept; }")
         }
         for entry in guarded {
@@ -162,7 +179,7 @@ package struct GateTable: Sendable {
             ]
             parts += rulesOut(entry)
         }
-        return parts + overRules
+        return parts + overRules + renewal.commands(table: name, families: families.filter { $0 != .netdev })
     }
 
     /// A node that serves but doesn't own must resolve its clients without teaching them its MAC address for the VIP.
@@ -214,16 +231,24 @@ package struct GateTable: Sendable {
         return (parts + [say(line)]).joined(separator: "; ")
     }
 
-    /// - Parameter ways: one per VIP. If empty, unknown flows are accepted here, and new connections are still
-    ///   recorded.
-    func forward(_ ways: [Way], line: UInt32) -> String {
-        ([flushChain("move")] + moveRules(ways) + [say(line)]).joined(separator: "; ")
+    /// - Parameters:
+    ///   - ways: one per VIP. If empty, unknown flows are accepted here, and new connections are still recorded.
+    ///   - recipients: while this node owns the VIPs, they get a copy of each packet that has no ports to look up.
+    func forward(_ ways: [Way], copyingTo recipients: [Recipient], line: UInt32) -> String {
+        let copies = recipients.map {
+            "meta protocol @owns iifname \"\($0.interface)\" ether daddr set \(text($0.hardware)) "
+                + "ether saddr set \(text($0.own)) dup to \"\($0.interface)\""
+        }
+        let rest = "add rule netdev \(name) move meta l4proto tcp goto unclaimed"
+        let parts =
+            Self.chain("copy", in: "netdev \(name)", copies + ["accept"]) + [flushChain("move")] + moveRules(ways)
+        return (parts + [rest, say(line)]).joined(separator: "; ")
     }
 
     /// Stops forwarding and forgets the flows. The sets are recreated, because a flush causes one notification per
     /// element.
     func keep(line: UInt32) -> String {
-        var parts = [flushChain("move"), flushChain("over")]
+        var parts = ["move", "over", "copy"].map(flushChain)
         for isIPv6 in versions {
             parts += [Self.flowSet(isIPv6), closingSet(isIPv6), endedSet(isIPv6)].map {
                 "delete set netdev \(name) \($0)"
@@ -269,6 +294,13 @@ package struct GateTable: Sendable {
 
     private func flushChain(_ chain: String) -> String { "flush chain netdev \(name) \(chain)" }
 
+    /// Adds a chain if it is missing, and replaces its rules.
+    static func chain(_ chain: String, in table: String, hook: String? = nil, _ rules: [String]) -> [String] {
+        let declaration = hook.map { " { type filter hook \($0); policy accept; }" } ?? ""
+        return ["add chain \(table) \(chain)\(declaration)", "flush chain \(table) \(chain)"]
+            + rules.map { "add rule \(table) \(chain) \($0)" }
+    }
+
     private func addFlows(_ isIPv6: Bool) -> [String] {
         let sets = [
             (Self.flowSet(isIPv6), "\(Self.flowsHours)h"), (closingSet(isIPv6), "\(Self.closingSeconds)s"),
@@ -289,6 +321,8 @@ package struct GateTable: Sendable {
     /// A flow that the client closed expires soon, because the client may reuse the port for a connection to another
     /// node. The flow is kept while packets still arrive, such as ACKs for the rest of a response. If this node closed
     /// first, no packets follow, and the client has no TIME_WAIT, so it may reuse the port within a second.
+    ///
+    /// Only the owner makes new connections from a VIP. So it keeps every SYN-ACK, and every refusal of a SYN.
     private func moveRules(_ ways: [Way]) -> [String] {
         var rules: [String] = []
         for isIPv6 in versions {
@@ -298,8 +332,10 @@ package struct GateTable: Sendable {
             let ended = "@\(endedSet(isIPv6))"
             let over = "timeout \(Self.overMilliseconds)ms"
             rules += [
-                "tcp flags & (syn | ack) == syn \(key) \(ended) update \(ended) { \(key) timeout \(Self.timeoutMsMin)ms }",
-                "tcp flags & (syn | ack) == syn update \(flows) { \(key) } accept",
+                isIPv6 ? "icmpv6 type < 128 goto copy" : "icmp type destination-unreachable goto copy",
+                "meta l4proto tcp \(isIPv6 ? "frag frag-off" : "ip frag-off & 0x1fff") != 0 goto copy",
+                "tcp flags & syn != 0 \(key) \(ended) update \(ended) { \(key) timeout \(Self.timeoutMsMin)ms }",
+                "tcp flags & syn != 0 update \(flows) { \(key) } accept",
                 "tcp flags & fin != 0 \(key) \(ended) \(key) \(flows) update \(flows) { \(key) \(over) } accept",
                 "tcp flags & (fin | rst) != 0 \(key) \(flows) update \(closing) { \(key) } "
                     + "update \(flows) { \(key) timeout 1s } accept",
@@ -307,6 +343,7 @@ package struct GateTable: Sendable {
                 "\(key) \(closing) update \(closing) { \(key) } accept",
             ]
         }
+        rules.append("tcp flags & (rst | ack) == rst | ack tcp sequence 0 meta protocol @owns accept")
         for (entry, way) in zip(guarded, ways) {
             guard let target = way.target else {
                 if way.isSought { rules.append("\(packets(entry)) drop") }
@@ -314,7 +351,7 @@ package struct GateTable: Sendable {
             }
             for detour in way.detours {
                 let sent = "ether saddr \(text(detour.from)) \(packets(entry))"
-                rules += detour.to.map { forwardRules(sent, entry, $0) } ?? ["\(sent) accept"]
+                rules += detour.to.map { forwardRules(sent, entry, $0) } ?? ["\(sent) goto unclaimed"]
             }
             rules += forwardRules(packets(entry), entry, target)
         }

@@ -70,6 +70,7 @@ extension Runtime {
             gateTable: GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id),
             lineGrace: configuration.gossip.electionTimeoutMin / 5)
         settings.naming = configuration.naming(core.configuration.roster)
+        settings.lease = configuration.gossip.lease
         fence = FenceLink(settings: settings, token: Token(kind: ControlToken.fence, slot: 0))
         fence?.start(on: reactor, now: now)
         fence?.inquire(unownedVIPs)
