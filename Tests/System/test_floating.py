@@ -191,7 +191,7 @@ def test_apply_adds_checks_and_frontends(cluster):
     n1, _, _ = cluster.start(**VIP_ONLY)
     owner, term = cluster.owner(), n1.status()["term"]
     n1.apply(leadership={"checks": [{"name": "typo", "command": ["/no/such/check"]}]}).expect("can't run", code=1)
-    n1.apply(leadership={"checks": [script(cluster, "wrong", "exit 1")]}).expect()
+    n1.apply("--at-once", leadership={"checks": [script(cluster, "wrong", "exit 1")]}).expect()
     wait("the outage", lambda: all(node.reports("all nodes fail") for node in cluster.nodes))
     assert (cluster.owner(), n1.status()["term"]) == (owner, term)
     n1.apply("--yes", **balancing).expect()

@@ -1,7 +1,9 @@
 """The kernel forwards TCP and UDP, the flows survive every way in which the VIP can move, and the machine stays as it was."""
 
 import json
+import select
 import socket
+import time
 from collections import Counter
 from contextlib import suppress
 
@@ -9,6 +11,7 @@ import pytest
 
 from harness import VIP, wait
 from harness.kernel import FAULTS, PORT, VIP6, Forwarding, ask
+from harness.network import TIMEOUT
 
 pytestmark = pytest.mark.needs("nft", "conntrack", "iptables")
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
@@ -34,6 +37,10 @@ def sessions_of(host):
 
 def forwards(node, interface="eth0"):
     return node.run("cat", f"/proc/sys/net/ipv4/conf/{interface}/forwarding").out.strip() == "1"
+
+
+def settings_of(node):
+    return node.run("sh", "-c", "ip -d rule; cd /proc/sys/net/ipv4/conf/eth0; cat forwarding src_valid_mark").expect()
 
 
 @pytest.mark.long
@@ -119,6 +126,99 @@ def test_a_single_backend_never_has_two_servers_in_use(cluster, net):
     assert is_reset(first) and sessions_of(net.hosts["a"]) == []
 
 
+@pytest.mark.parametrize("cause", ["selection", "down", "ban"])
+def test_half_open_flows_end_too(cluster, net, cause):
+    backend = net.backend(**{"selection": {"balance": "single"}, "down": {"onDown": "reset"}, "ban": {}}[cause])
+    backend["servers"][1]["backup"] = True
+    net.start(frontends=[net.frontend("tcp")], backends=[backend])
+    wait("the first server", lambda: net.reached() == {"a"})
+    owner, former = cluster.owner(), net.hosts["a"]
+    former.run("nft", f"table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr {VIP} drop; }}; }}").expect()
+    with cluster.client.entered():
+        net.sockets.append(client := socket.socket())
+    client.setblocking(False)
+    client.connect_ex((VIP, PORT))
+
+    def is_half_open():
+        return former.address in owner.run("conntrack", "-L", "-p", "tcp", "--state", "SYN_SENT", "--orig-dst", VIP).out
+
+    wait("the half-open flow", is_half_open)
+    if cause == "down":
+        net.servers["a"].kill()
+    else:
+        owner.triad(*{"selection": ("drain", "echo/a"), "ban": ("ban", cluster.client.address)}[cause]).expect()
+    wait("the flow to end", lambda: not is_half_open())
+    former.run("nft", "delete table ip cut").expect()
+    assert select.select([], [client], [], TIMEOUT)[1]
+    client.settimeout(TIMEOUT)
+    try:
+        result = ask(client)[0]
+    except ConnectionRefusedError:
+        result = "refused"
+    # Between two selections, clients are refused.
+    assert result in {"selection": ("b", "refused"), "down": ("b",), "ban": ("refused",)}[cause]
+
+
+def test_a_moved_flow_keeps_its_idle_timeout_after_large_transfers(cluster, net):
+    net.start(frontends=[net.frontend("tcp")])
+    first, (second, _) = cluster.owner(), cluster.standbys()
+    connections = [net.connect() for _ in range(4)]
+
+    def seconds_left(node):
+        lines = node.run("conntrack", "-L", "-p", "tcp", "--state", "ESTABLISHED", "--orig-dst", VIP).out.splitlines()
+        return [int(line.split()[2]) for line in lines]
+
+    for owner in (first, second, first, second):
+        net.wait_until_fit(len(connections))
+        cluster.handover(owner)
+        for connection in connections:
+            ask(connection)
+            connection.sendall(b"x" * 2_000_000)
+            wait("the upload", lambda connection=connection: is_quiet(connection))
+        wait(f"the usual timeouts on {owner}", lambda owner=owner: min(seconds_left(owner)) > 86_400)
+
+
+def is_quiet(connection):
+    """Reads what the server has sent. True if it has been silent for a moment."""
+    time.sleep(0.2)
+    return not select.select([connection], [], [], 0)[0] or not connection.recv(1 << 20)
+
+
+def test_replies_use_the_routes_of_their_vip(cluster, net):
+    router, far = cluster.host("router"), cluster.host("far")
+    for number, host in enumerate([router, *cluster.nodes], 1):
+        cluster.plug(host, "eth1", f"10.82.0.{number}/24")
+        host.run("sysctl", "net.ipv4.conf.all.arp_ignore=1").expect()
+    router.ip(f"link add eth2 type veth peer eth0 netns {far.namespace}", "link set eth2 up", "address add 10.83.0.1/24 dev eth2")
+    router.run("sysctl", "net.ipv4.ip_forward=1").expect()
+    far.ip("link set eth0 up", "address add 10.83.0.2/24 dev eth0", "route add default via 10.83.0.1")
+    public = {"address": "10.82.0.100/24", "interface": "eth1", "routes": [{"to": "default", "via": "10.82.0.1"}]}
+    net.start(vip=[{"address": f"{VIP}/24", "interface": "eth0"}, public])
+    flows = {flow: ask(flow) for flow in (net.connect(kind, "10.82.0.100", host=far) for kind in (TCP, UDP))}
+    cluster.handover(owner := cluster.standbys()[0])
+    owner.run("nft", "flush ruleset").expect()
+    assert {flow: ask(flow) for flow in flows} == flows
+    assert owner.process.stop() == 0 and "fwmark" not in settings_of(owner)
+
+
+def test_settings_of_other_programs_that_break_flows_are_reported(cluster, net):
+    net.start()
+    owner, (strict, deaf) = cluster.owner(), cluster.standbys()
+    deaf.run("sysctl", "net.netfilter.nf_conntrack_events=0").expect()
+    # As firewalld has it with StrictForwardPorts and a forwarded port of its own.
+    firewalld = """table inet firewalld {
+        chain filter_FORWARD_dnat { meta l4proto tcp ct original proto-dst 8080 accept; reject with icmpx admin-prohibited; }
+        chain filter_FORWARD { type filter hook forward priority 10; ct state established,related accept
+            ct status dnat jump filter_FORWARD_dnat; }
+    }"""
+    strict.run("nft", "-f", "-", stdin=firewalld + "\n").expect()
+    owner.run("nft", "table ip zones { chain in { type filter hook prerouting priority -300; ct zone set 7; }; }").expect()
+    owner.run("nft", "add chain ip zones out { type filter hook output priority -300; ct zone set 7; }").expect()
+    ask(net.connect())
+    for node, remedy in [(deaf, "nf_conntrack_events=1"), (strict, "StrictForwardPorts=no"), (owner, "conntrack zone")]:
+        wait(remedy, lambda node=node, remedy=remedy: node.reports(remedy))
+
+
 def test_a_node_without_the_flows_isnt_chosen_and_resets_what_it_lacks(cluster, net):
     net.start()
     owner, (informed, deaf) = cluster.owner(), cluster.standbys()
@@ -156,6 +256,9 @@ def test_a_node_that_returns_as_the_owner_dies_isnt_chosen(cluster, net):
 
 
 def test_it_is_a_good_neighbour(cluster, net):
+    for node in cluster.nodes:
+        node.run("sysctl", "net.ipv4.conf.all.rp_filter=1").expect()
+    untouched = settings_of(cluster.nodes[0])
     net.start()
     owner = cluster.owner()
     answer = ask(connection := net.connect())
@@ -163,17 +266,18 @@ def test_it_is_a_good_neighbour(cluster, net):
     assert all(ask(net.connect(host=node))[1] == VIP for node in cluster.nodes)
 
     net.hosts["a"].ip("address add 10.81.0.1/32 dev eth0")
-    owner.ip("route add 10.81.0.1 dev eth0")
-    cluster.client.ip(f"route add 10.81.0.1 via {owner.address}")
+    for node in cluster.nodes:
+        node.ip("route add 10.81.0.1 dev eth0")
 
-    def routes():
+    def routes(node):
+        cluster.client.ip(f"route replace 10.81.0.1 via {node.address}")
         with cluster.client.entered(), suppress(OSError), socket.create_connection(("10.81.0.1", PORT), 0.3):
             return True
         return False
 
     for _ in range(3):
         owner.run("nft", "flush ruleset").expect()
-        assert not routes() and ask(connection) == answer
+        assert not routes(owner) and ask(connection) == answer
     assert net.reached() == {"a", "b"} and cluster.owner() is owner
 
     other = cluster.standbys()[0]
@@ -189,14 +293,18 @@ def test_it_is_a_good_neighbour(cluster, net):
 
     # A crash leaves everything in place. The next run removes it, even if it has no kernel frontend.
     other.process.kill()
-    assert forwards(other)
+    wait("its processes to end", lambda: not other.pids())
+    saved = other.run("nft", "list ruleset").expect()
+    other.run("nft", "flush ruleset").expect()
+    assert forwards(other) and not routes(other)
+    other.run("nft", "-f", "-", stdin=saved).expect()
     other.configure(frontends=[{"name": "http", "port": 80, "backend": "echo"}])
     other.start()
     wait("the leftovers to go", lambda: "nat_" not in other.run("nft", "list tables").out)
     for node in cluster.nodes:
         assert node.process.stop() == 0
         wait(f"the tables of {node} to go", lambda node=node: node.run("nft", "list tables").out == "")
-        assert not forwards(node) and not (node.folder / "data/forwarding").exists()
+        assert settings_of(node) == untouched and not (node.folder / "data/forwarding").exists()
         assert node.run("conntrack", "-L", "--dst-nat").out == ""
 
 

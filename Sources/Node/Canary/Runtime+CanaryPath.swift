@@ -111,7 +111,8 @@ extension Runtime {
         canaryPath.acceptDeadline = deadline
         let name = configuration.nodes[me.index].id
         if canaryPath.serving != nil {
-            if vipAddresses.allSatisfy({ network.routes?.route(to: $0)?.isLocal ?? false }) {
+            // A former owner has the VIPs, but its routes for them lead to the owner.
+            if core.keepsFlows || vipAddresses.allSatisfy({ network.routes?.route(to: $0)?.isLocal ?? false }) {
                 canaryPath.accepting = .on
             } else if now >= deadline {
                 canaryPath.accepting = .failed("\(name) could not add the VIP to its interface in time")

@@ -14,7 +14,7 @@
 import Proxy
 import NodeConfiguration
 
-enum FenceLines {
+package enum FenceLines {
     /// In the loopback range, so no host answers ARP requests for it or uses it as a source.
     static let placeholder = SocketAddress(high: 0x7f54_0001 << 32, low: 0, port: 0, isIPv6: false)
     /// A high metric, so that the machine's own routes win and are never replaced.
@@ -95,7 +95,7 @@ enum FenceLines {
     }
 
     /// A routing table number that is unlikely to be in use. The VIP's last three bytes make it unique per VIP.
-    private static func table(_ vip: FenceAddress) -> UInt32 {
+    package static func table(_ vip: FenceAddress) -> UInt32 {
         0x5400_0000 | UInt32(truncatingIfNeeded: vip.address.high >> 32) & 0xff_ffff
     }
 }

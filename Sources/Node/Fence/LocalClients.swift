@@ -96,7 +96,8 @@ final class LocalClients: Sendable {
         }
     }
 
-    private static func find(_ vip: SocketAddress) -> [End] {
+    /// The sockets that have the VIP at either end.
+    static func find(_ vip: SocketAddress, limit: Int = endsMax) -> [End] {
         var ends: [End] = []
         // An IPv4 connection on a dual-stack socket is listed under IPv6.
         for family in vip.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] {
@@ -104,7 +105,7 @@ final class LocalClients: Sendable {
             defer { System.close(socket) }
             let question = ConnectionList.request(family: UInt8(family), local: vip, orRemote: true)
             let answers = try? NetlinkMessage.dump(
-                ConnectionList.kind, body: question, sequence: 1, on: socket, limit: endsMax)
+                ConnectionList.kind, body: question, sequence: 1, on: socket, limit: limit)
             ends += (answers ?? []).compactMap { answer in
                 guard let flow = ConnectionList.flow(answer.body), answer.body.count >= 52 else { return nil }
                 return End(family: UInt8(family), id: Array(answer.body.dropFirst(4).prefix(48)), flow: flow)
@@ -114,7 +115,7 @@ final class LocalClients: Sendable {
     }
 
     /// Closes the socket, and returns an errno or 0. A socket that has closed in the meantime is harmless.
-    private static func destroy(_ end: End, on socket: Int32) -> Int32 {
+    static func destroy(_ end: End, on socket: Int32) -> Int32 {
         var body: [UInt8] = [end.family, UInt8(IPPROTO_TCP), 0, 0]
         Netlink.append(UInt32.max, to: &body)
         let request = NetlinkMessage.request(

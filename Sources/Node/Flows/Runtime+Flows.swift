@@ -23,6 +23,9 @@ struct FlowSharing {
     var cutOffAt: Instant?
     var peers = PeerConnections()
     let tickler = Tickler()
+    let outbound = OutboundRouting()
+    var outboundProblem: String?
+    let services = ServiceConnections()
     var nextStep = Instant(nanoseconds: 0)
     /// When `elapseFlows` must run. Without it, the loop's other timers suffice.
     var deadline: Instant?

@@ -3,6 +3,7 @@
 
 import Gossip
 import NodeConfiguration
+import NodeFence
 import Proxy
 
 /// The connections that this node kept when the VIP moved.
@@ -28,6 +29,8 @@ extension Runtime {
     private static var olderOwnerTimeout: Duration { .seconds(50 * 60) }
 
     func elapseKeptConnections(now: Instant) {
+        routeOutbound(now: now)
+        if checks.result == .failing, core.keepsFlows { resetServiceConnections(now: now) }
         guard var kept = moves.kept else { return }
         // The core ends the drain by itself when the last VIP is removed.
         guard core.isDraining else { return endKeptConnections() }
@@ -37,7 +40,7 @@ extension Runtime {
             log.add(.drain, "\(reason): its remaining connections end within timeouts.drain")
             kept.drain.limit(to: now.advanced(by: configuration.timeouts.drain))
         }
-        // Local programs keep connecting here for as long as the address stays, so they can't prolong the drain.
+        // Local programs keep connecting here if their packets can't be routed to the owner, so they can't prolong the drain.
         let clients = kept.since.duration(to: now) < configuration.timeouts.drain ? kept.clients : kept.outsideClients
         advance(&kept.drain, isServed: areServed(clients, now: now), now: now)
         moves.kept = kept
@@ -57,6 +60,28 @@ extension Runtime {
         dataPlane.setDraining(isLeft || moves.current != nil)
     }
 
+    private func routeOutbound(now: Instant) {
+        let owner = core.knownLeader(now: now).flatMap { configuration.nodes[$0.index].gossipAddress }
+        let role: OutboundRouting.Role =
+            core.keepsFlows ? .formerOwner(owner: owner) : core.role == .leader || core.isForced ? .owner : .standby
+        let problem = flows.outbound.follow(role, vips: configuration.fenceAddresses(on: me), now: now)
+        guard let problem, problem != exchange(&flows.outboundProblem, with: problem) else { return }
+        log.log(.warning, "programs on this node can't reach the VIP's owner while it drains: ip rule: \(problem)")
+    }
+
+    /// A failed check may mean that this machine's database is no longer the primary, so its clients must move at once.
+    private func resetServiceConnections(now: Instant) {
+        let proxied = configuration.frontends.filter { !$0.isForwardedByKernel }.flatMap { frontend in
+            frontend.hosts(among: vipAddresses).map { $0.at(frontend.port) }
+        }
+        let outcome = flows.services.reset(at: vipAddresses, except: Set(proxied), now: now)
+        if outcome.closed > 0 {
+            log.add(.drain, "this node fails a leadership check: it reset its services' connections: \(outcome.closed)")
+        }
+        // Without the address, the connections get no more packets.
+        if outcome.hasFailed { moves.kept?.drain.limit(to: now) }
+    }
+
     /// Why this node can't keep its connections for as long as they last.
     private func drainLimitReason(_ kept: KeptConnections, now: Instant) -> String? {
         if kept.failingSince.map({ $0.duration(to: now) >= Self.faultTimeout }) ?? false {
@@ -64,6 +89,7 @@ extension Runtime {
                 ? "the VIP's owner is behind a router and can't forward packets to this node"
                 : "this node can't serve clients"
         }
+        if checks.result == .failing { return "this node fails a leadership check" }
         if !core.configuration.roster.votes(me) { return "this node is leaving the cluster" }
         guard kept.since.duration(to: now) >= Self.olderOwnerTimeout, let owner = core.owner(now: now), owner != me,
             !sharesFlows(owner)

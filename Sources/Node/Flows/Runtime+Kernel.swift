@@ -138,7 +138,7 @@ extension Runtime {
         let report = kernel.report
         return [
             KernelFact(
-                obstacle: report.obstacle, warnings: report.warnings + [report.silence].compactMap(\.self),
+                obstacle: report.obstacle, warnings: report.warnings + report.flowWarnings,
                 copyProblem: report.copyProblem,
                 conntrack: report.conntrack, flows: report.own.count, lag: report.own.lag)
         ]

@@ -203,14 +203,22 @@ extension NetlinkWriter {
         }
     }
 
-    /// CTA_TIMEOUT, and for TCP CTA_PROTOINFO: ESTABLISHED for a new entry, and BE_LIBERAL with SACK_PERM in both directions.
+    /// CTA_TIMEOUT, and for TCP CTA_PROTOINFO, with BE_LIBERAL and SACK_PERM in both directions.
+    ///
+    /// A new entry is ESTABLISHED, and has the largest window scale because the real one is unknown. With a smaller one, a large transfer
+    /// leaves the window, so the kernel misses its acknowledgement and uses the short timeout for unacknowledged data. An update
+    /// clears that flag and MAXACK_SET, because the entry may have missed packets.
     private mutating func state(of flow: KernelFlow, seconds: UInt32?, isNew: Bool) {
         if let seconds { number(7, UInt64(seconds), count: 4) }
         if flow.path.isUDP { return }
         nest(4) { information in
             information.nest(1) { tcp in
-                if isNew { tcp.number(1, 3, count: 1) }
-                for direction: UInt16 in 4...5 { tcp.number(direction, 0x0a0a, count: 2) }
+                if isNew {
+                    tcp.number(1, 3, count: 1)
+                    for direction: UInt16 in 2...3 { tcp.number(direction, 14, count: 1) }
+                }
+                // The flags, and the mask of those to change.
+                for direction: UInt16 in 4...5 { tcp.number(direction, isNew ? 0x0b0b : 0x0a3a, count: 2) }
             }
         }
     }

@@ -24,6 +24,10 @@ struct ConntrackEntry {
     let stage: Stage
     let isTranslated: Bool
     let hasReply: Bool
+    /// IPS_ASSURED: a UDP flow has more than one exchange.
+    let isAssured: Bool
+    /// Another program's rule has put the entry into a conntrack zone.
+    let hasZone: Bool
     /// From and to the client, with headers; 0 unless nf_conntrack_acct is set.
     let bytes: (in: UInt64, out: UInt64)
 
@@ -41,6 +45,9 @@ struct ConntrackEntry {
         let path = KernelFlow.Path(vip: original.to, server: reply.from, isIPv6: original.isIPv6, isUDP: isUDP)
         flow = KernelFlow(client: original.from, source: reply.to, path: path, startMs: 0)
         (isTranslated, hasReply) = (status & UInt64(truncatingIfNeeded: Self.translatedBit) != 0, status & 0b10 != 0)
+        isAssured = status & 0b100 != 0
+        // CTA_ZONE, and CTA_TUPLE_ZONE for one direction.
+        hasZone = reader.number(18, in: all) != 0 || reader.number(3, in: reader.value(1, in: all)) != 0
         // CTA_COUNTERS_ORIG and _REPLY › CTA_COUNTERS_BYTES.
         bytes = (reader.number(2, in: reader.value(9, in: all)), reader.number(2, in: reader.value(10, in: all)))
         // CTA_PROTOINFO › CTA_PROTOINFO_TCP › CTA_PROTOINFO_TCP_STATE.

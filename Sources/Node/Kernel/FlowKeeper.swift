@@ -1,7 +1,7 @@
 // FlowKeeper: the thread that connects `FlowMirror` with conntrack, and as the owner ends the flows that the plan forbids.
 //
 // Each turn does a bounded amount of work, so that a new flow reaches the peers within milliseconds even while 100,000 others are
-// listed or rewritten. A *pass* visits every flow of the table; a *listing* reads every entry of the kernel.
+// listed or rewritten. A *pass* visits every flow, also the young ones; a *listing* reads every entry of the kernel.
 
 import CLinux
 import Glibc
@@ -24,6 +24,11 @@ struct FlowKeeper: ~Copyable {
         var verifies = false
         /// This node has just become the owner, so its copies get the kernel's usual timeouts.
         var inherits = false
+        /// This node's TCP entries miss the packets that another owner forwards, so they are replaced with copies.
+        var replaces = false
+        var young: ArraySlice<YoungFlows.Record> = []
+
+        var isDone: Bool { slots.isEmpty && young.isEmpty }
     }
 
     private enum Limit {
@@ -33,6 +38,8 @@ struct FlowKeeper: ~Copyable {
         static let pauseUs: UInt32 = 5_000
         /// The interval of a pass and a listing, and the timeout of a standby's copies.
         static let audit: Duration = .seconds(3_600)
+        /// The pause between listings while events are lost, because a listing makes the thread lose more.
+        static let auditPause: Duration = .seconds(2)
         static let copySeconds: UInt32 = 3 * 3_600
         /// How long a closed connection keeps its entry and its source port. The kernel's default is 120 s.
         static let closedSeconds: UInt32 = 10
@@ -43,6 +50,11 @@ struct FlowKeeper: ~Copyable {
     private var addresses: AddressWatch
     private var mirror: FlowMirror
     private var ledger: FlowLedger
+    private var young = YoungFlows()
+    /// Flows that have left `young`, and whose entries have yet to be deleted.
+    private var surplus: ArraySlice<KernelFlow> = []
+    /// When this node last saw a flow in a conntrack zone.
+    private var zoneAt: Instant?
     private var bans = AddressSet.empty
     private var isPlanChanging = false
     private var requests: [Conntrack.Request] = []
@@ -56,6 +68,8 @@ struct FlowKeeper: ~Copyable {
     private var selection = 0
     private var now = Instant(nanoseconds: System.bootNanoseconds())
     private var auditAt = Instant(nanoseconds: 0)
+    /// When the last listing ended.
+    private var listedAt: Instant?
     private var surveyAt = Instant(nanoseconds: 0)
 
     /// Subscribes to conntrack's events before any rule exists, because a flow that begins without a listener never reports.
@@ -102,15 +116,19 @@ struct FlowKeeper: ~Copyable {
         follow(inbox)
         if ledger.plan.isEmpty { return nil }
         if now >= surveyAt { survey() }
-        if hasLost { auditAt = now }
-        if now >= auditAt, !conntrack.isListing, pass.slots.isEmpty { audit() }
+        if hasLost { auditAt = min(auditAt, listedAt?.advanced(by: Limit.auditPause) ?? now) }
+        if now >= auditAt, !conntrack.isListing, pass.isDone { audit() }
         for entry in listed { note(entry, isListed: true) }
-        if wasListing, !conntrack.isListing { startPass(verifies: true) }
+        if wasListing, !conntrack.isListing {
+            startPass(verifies: true, replaces: listedAt == nil)
+            listedAt = now
+        }
         for entry in events { note(entry, isListed: false) }
         for (payload, sender, boot) in inbox.datagrams {
             if let message = MirrorMessage(bytes: payload) { step(.message(message, from: sender, boot: boot)) }
         }
         continuePass()
+        freePorts()
         mirror.isBlocked = forwarder.outbox.withLock { $0.report.obstacle != nil }
         // The kernel must have the copies before they are acknowledged.
         execute()
@@ -118,7 +136,7 @@ struct FlowKeeper: ~Copyable {
         execute()
         resets.send(vips: ledger.plan.vips.map(\.address), now: now)
         publish()
-        if conntrack.isListing || !pass.slots.isEmpty || events.count == Limit.eventsPerTurn { return 0 }
+        if conntrack.isListing || !pass.isDone || !surplus.isEmpty || events.count == Limit.eventsPerTurn { return 0 }
         if !events.isEmpty { usleep(Limit.pauseUs) }
         return Int32(clamping: max(0, now.duration(to: mirror.deadline).nanoseconds + 999_999) / 1_000_000)
     }
@@ -126,7 +144,10 @@ struct FlowKeeper: ~Copyable {
     private mutating func follow(_ inbox: Inbox) {
         let wasOwner = mirror.isOwner
         for event in inbox.ownership { step(event) }
-        if mirror.isOwner != wasOwner { startPass(verifies: true, inherits: mirror.isOwner) }
+        if wasOwner, !mirror.isOwner {
+            surplus += exchange(&young, with: YoungFlows()).all.filter { !$0.isCopied }.map(\.flow)
+        }
+        if mirror.isOwner != wasOwner { startPass(verifies: true, inherits: true, replaces: true) }
         isPlanChanging = inbox.isPlanChanging
         guard let (plan, fresh) = inbox.plan else { return }
         if plan.services.map(\.port) != ledger.plan.services.map(\.port) { auditAt = now }
@@ -163,25 +184,57 @@ struct FlowKeeper: ~Copyable {
             return
         }
         flow.startMs = UInt64(clamping: System.wallMilliseconds())
+        if entry.hasZone { zoneAt = now }
         switch entry.stage {
         case .unknown: break
-        case .connecting: if !isListed { ledger.noteAttempt(flow, now: now) }
+        case .connecting:
+            if !isListed { ledger.noteAttempt(flow, now: now) }
+            begin(flow)
         case .opening:
             ledger.noteAnswer(flow)
             step(.opening(flow))
-        case .open: step(.present(flow))
+            if isListed { begin(flow) }
+        case .open where flow.path.isUDP && mirror.isOwner: noteDatagrams(of: flow, entry, isListed: isListed)
+        case .open:
+            young.remove(flow)
+            step(.present(flow))
         case .closed:
+            young.remove(flow)
             if mirror.isOwner, let known = mirror.table.flow(like: flow) { log(known, .closed) }
             step(.closed(flow))
             if mirror.table.flow(like: flow) == nil { requests.append(.update(flow, seconds: Limit.closedSeconds)) }
         case .destroyed:
-            if mirror.isOwner, let known = mirror.table.flow(like: flow) {
+            let record = young.remove(flow)
+            if flow.path.isUDP, !entry.hasReply { ledger.noteSilence(flow) }
+            if mirror.isOwner, let known = mirror.table.flow(like: flow) ?? (flow.path.isUDP ? record?.flow : nil) {
                 ledger.log(known, .closed, bytes: entry.bytes)
             } else if mirror.isOwner, !entry.hasReply, !flow.path.isUDP {
                 ledger.countError(flow)
             }
             step(.missing(flow))
         }
+    }
+
+    /// A UDP flow of the owner has begun, has got its first reply, or has been used again.
+    private mutating func noteDatagrams(of flow: KernelFlow, _ entry: ConntrackEntry, isListed: Bool) {
+        if !isListed, !entry.isAssured {
+            if entry.hasReply { return ledger.noteAnswer(flow) }
+            ledger.noteAttempt(flow, now: now)
+            ledger.countAccepted(flow)
+            return begin(flow)
+        }
+        if entry.isAssured, ledger.route(of: flow.path)?.isDNS != true {
+            return step(.present(young.remove(flow)?.flow ?? flow))
+        }
+        if isListed, young.record(of: flow) == nil, mirror.table.flow(like: flow) == nil { begin(flow) }
+        guard entry.isAssured else { return }
+        young.noteReuse(of: flow)
+        judge(flow, isReused: true)
+    }
+
+    private mutating func begin(_ flow: KernelFlow) {
+        if young.add(flow, now: now) { step(.present(flow)) }
+        if mirror.isOwner { judge(flow) }
     }
 
     /// Triad alone translates both addresses of a flow to and from VIPs. A local client of another program's NAT looks the same.
@@ -213,10 +266,12 @@ struct FlowKeeper: ~Copyable {
                 if mirror.isOwner { judge(flow, isInherited: true) }
             case .delete(let flow): if !isFromHere(flow) { requests.append(.delete(flow)) }
             case .began(let flow):
-                ledger.countAccepted(flow)
-                // The timeout undoes `closedSeconds`, in case that hit this entry instead of an earlier one.
-                if !flow.path.isUDP { requests.append(.update(flow, seconds: timeout(of: flow))) }
-                if mirror.isOwner { judge(flow, isInherited: false) }
+                if !flow.path.isUDP {
+                    ledger.countAccepted(flow)
+                    // The timeout undoes `closedSeconds`, in case that hit this entry instead of an earlier one.
+                    requests.append(.update(flow, seconds: timeout(of: flow)))
+                }
+                if mirror.isOwner { judge(flow) }
             }
         }
     }
@@ -248,41 +303,72 @@ struct FlowKeeper: ~Copyable {
 
     // MARK: Passes
 
-    private mutating func startPass(verifies: Bool, inherits: Bool = false) {
-        let isRunning = !pass.slots.isEmpty
+    /// - Parameters:
+    ///   - inherits: applies to an owner only.
+    ///   - replaces: applies to a standby only, because a packet must not find its entry missing.
+    private mutating func startPass(verifies: Bool, inherits: Bool = false, replaces: Bool = false) {
+        let running = pass.isDone ? Pass() : pass
         pass = Pass(
-            slots: 0..<mirror.table.slotCount, verifies: verifies || isRunning && pass.verifies,
-            inherits: mirror.isOwner && (inherits || isRunning && pass.inherits))
+            slots: 0..<mirror.table.slotCount, verifies: verifies || running.verifies,
+            inherits: mirror.isOwner && (inherits || running.inherits),
+            replaces: !mirror.isOwner && (replaces || running.replaces), young: mirror.isOwner ? young.all[...] : [])
     }
 
     private mutating func continuePass() {
         for slot in pass.slots.prefix(Limit.slotsPerTurn) {
             guard let flow = mirror.table[slot] else { continue }
-            if pass.verifies, needsEntry(flow) {
+            if pass.replaces, !flow.path.isUDP, needsEntry(flow) {
+                requests += [.delete(flow), .create(flow, seconds: timeout(of: flow))]
+            } else if pass.verifies, needsEntry(flow) {
                 requests.append(.update(flow, seconds: mirror.isOwner && !pass.inherits ? nil : timeout(of: flow)))
             }
-            if mirror.isOwner { judge(flow, isInherited: pass.inherits) }
+            if mirror.isOwner { judge(flow, isInherited: pass.inherits, isReused: young.record(of: flow) == nil) }
         }
-        pass.slots = pass.slots.dropFirst(Limit.slotsPerTurn)
-        if pass.slots.isEmpty { selection = ledger.plan.selection }
+        for record in pass.young.prefix(Limit.slotsPerTurn) { judge(record.flow, isReused: record.isReused) }
+        (pass.slots, pass.young) = (pass.slots.dropFirst(Limit.slotsPerTurn), pass.young.dropFirst(Limit.slotsPerTurn))
+        if pass.isDone { (selection, pass) = (ledger.plan.selection, Pass()) }
+    }
+
+    /// The flows that this node forwards, by path.
+    private var openFlows: [KernelFlow.Path: Int] {
+        mirror.isOwner ? mirror.table.paths.merging(young.uncopied, uniquingKeysWith: +) : [:]
+    }
+
+    private var usedPorts: [ForwardingPlan.Port: Int] {
+        Dictionary(openFlows.map { ($0.back, $1) }, uniquingKeysWith: +)
+    }
+
+    private mutating func freePorts() {
+        surplus += young.makeRoom(used: usedPorts, now: now)
+        for flow in surplus.prefix(Limit.slotsPerTurn) where young.record(of: flow) == nil {
+            // The flow has become a session meanwhile, or another node owns it.
+            let isCopied = mirror.table.flow(like: flow) != nil
+            if isCopied, !mirror.isOwner || !flow.path.isUDP { continue }
+            if flow.path.isUDP { log(flow, .closed) }
+            requests.append(.delete(flow))
+            if isCopied { step(.closed(flow)) }
+        }
+        surplus = surplus.count > Limit.slotsPerTurn ? surplus.dropFirst(Limit.slotsPerTurn) : []
     }
 
     /// Ends the flow if it may not continue.
-    private mutating func judge(_ flow: KernelFlow, isInherited: Bool) {
+    private mutating func judge(_ flow: KernelFlow, isInherited: Bool = false, isReused: Bool = false) {
         let client = flow.clientAddress
         // A program on the old or the new owner loses its connection in a move.
         if isInherited, isFromHere(flow) || ledger.isVIP(client) { return end(flow, .evicted) }
         // The new plan starts a pass.
         if isPlanChanging { return }
         if bans.contains(client) { return end(flow, .banned) }
-        if ledger.route(of: flow.path)?.allows(client) != true || !ledger.isVIP(flow.sourceAddress) {
+        if ledger.route(of: flow.path)?.allows(client, isReused: isReused) != true || !ledger.isVIP(flow.sourceAddress)
+        {
             end(flow, .evicted)
         }
     }
 
-    /// Removes a flow, and tells its client and its server.
+    /// Removes a flow, and tells its client and its server. A client that is still connecting gets a new flow with its next SYN.
     private mutating func end(_ flow: KernelFlow, _ reason: ForwardedRecord.End) {
-        guard let known = mirror.table.flow(like: flow) else { return }
+        let record = young.remove(flow)
+        guard let known = mirror.table.flow(like: flow) ?? record?.flow else { return }
         log(known, reason)
         requests.append(.delete(flow))
         resets.add(flow)
@@ -298,10 +384,10 @@ struct FlowKeeper: ~Copyable {
 
     private mutating func publish() {
         let (own, ranking) = (mirror.state(now: now), mirror.ranking(now: now))
-        let silence = mirror.isOwner ? ledger.silence(now: now) : nil
+        let warnings = mirror.isOwner ? warnings() : []
         let isUrgent = forwarder.outbox.withLock { [datagrams, mirror, now, selection, copyProblem] outbox in
             let before = outbox.report
-            outbox.report.silence = silence
+            outbox.report.flowWarnings = warnings
             outbox.datagrams += datagrams.prefix(KernelForwarder.datagramsMax - outbox.datagrams.count)
             (outbox.report.own, outbox.report.peers) = (own, mirror.peerStates(now: now))
             (outbox.report.ranking, outbox.report.selection, outbox.report.copyProblem) = (
@@ -312,13 +398,26 @@ struct FlowKeeper: ~Copyable {
         }
         if isUrgent || !datagrams.isEmpty { forwarder.outbox.signal() }
         datagrams = []
-        ledger.publish(open: mirror.isOwner ? mirror.table.paths : [:], to: forwarder.dataPlane, now: now)
+        ledger.publish(
+            open: openFlows.filter { $0.key.isUDP }.merging(mirror.isOwner ? mirror.table.paths : [:]) { all, _ in all
+            }, to: forwarder.dataPlane, now: now)
         let (awaitsFlows, busy) = (mirror.awaitsFlows(now: now), Set(mirror.table.paths.keys.map(\.back)))
         let hasChanged = forwarder.rules.withLock {
             $0.busy = busy
             return exchange(&$0.awaitsFlows, with: awaitsFlows) != awaitsFlows
         }
         if hasChanged { forwarder.rules.signal() }
+    }
+
+    private mutating func warnings() -> [String] {
+        let zone =
+            "another program's rule (`ct zone set`, `-j CT --zone`) puts forwarded flows into a conntrack zone, so a failover resets them, "
+            + "and bans don't end them; exempt the packets to the VIPs from that rule"
+        return [
+            ledger.silence(now: now),
+            ledger.shortage(used: usedPorts, paths: openFlows.keys, crowded: young.crowded(now: now)),
+            zoneAt.map { $0.duration(to: now) < .seconds(60) } == true ? zone : nil,
+        ].compactMap(\.self)
     }
 
     /// Deletes all of Triad's entries. An owner resets their connections.

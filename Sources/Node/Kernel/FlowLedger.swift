@@ -4,6 +4,16 @@ import Gossip
 import Proxy
 
 struct FlowLedger {
+    /// The new flows on a path since the server's last answer.
+    private struct Attempts {
+        let first: Instant
+        var last: Instant
+        let source: SocketAddress
+        var count = 0
+        /// The count from which the silence is a fault.
+        var needed = 1
+    }
+
     private static let interval: Duration = .milliseconds(100)
 
     private(set) var plan: ForwardingPlan
@@ -11,8 +21,9 @@ struct FlowLedger {
     /// Its gauges are 0.
     private var traffic = ForwardedTraffic()
     private var ended: [ForwardedRecord] = []
-    /// By path, the first and the last connection attempt since the server's last answer.
-    private var unanswered: [KernelFlow.Path: (first: Instant, last: Instant, source: SocketAddress)] = [:]
+    private var unanswered: [KernelFlow.Path: Attempts] = [:]
+    /// The UDP flows in a row that the server has answered.
+    private var answered: [KernelFlow.Path: Int] = [:]
     private var publishAt = Instant(nanoseconds: 0)
 
     init(_ plan: ForwardingPlan) { self.plan = plan }
@@ -24,6 +35,7 @@ struct FlowLedger {
         )
         traffic.frontends = traffic.frontends.filter { frontends.contains($0.key) }
         traffic.servers = traffic.servers.filter { servers.contains($0.key) }
+        answered = answered.filter { fresh.route(of: $0.key)?.server != nil }
     }
 
     func isVIP(_ address: SocketAddress) -> Bool { plan.vips.contains { $0.address.hasSameHost(as: address) } }
@@ -36,13 +48,26 @@ struct FlowLedger {
     }
 
     mutating func noteAttempt(_ flow: KernelFlow, now: Instant) {
-        unanswered[flow.path] = (unanswered[flow.path]?.first ?? now, now, flow.sourceAddress)
+        let path = flow.path
+        var attempts = unanswered[path] ?? Attempts(first: now, last: now, source: flow.sourceAddress)
+        if attempts.count == 0, path.isUDP {
+            // Many UDP servers never reply, or ignore strangers. A name server ignores only malformed queries.
+            attempts.needed = route(of: path)?.isDNS == true ? 3 : answered[path, default: 0] >= 20 ? 10 : .max
+        }
+        (attempts.last, attempts.count) = (now, attempts.count + 1)
+        unanswered[path] = attempts
     }
 
-    mutating func noteAnswer(_ flow: KernelFlow) { unanswered[flow.path] = nil }
+    mutating func noteAnswer(_ flow: KernelFlow) {
+        unanswered[flow.path] = nil
+        if flow.path.isUDP { answered[flow.path, default: 0] += 1 }
+    }
 
-    /// Describes a usable server that has answered no connection for three seconds. The kernel reports a failed attempt only
-    /// after two minutes.
+    /// A UDP flow has timed out without a reply.
+    mutating func noteSilence(_ flow: KernelFlow) { answered[flow.path] = nil }
+
+    /// Describes a usable server that has answered no flow for three seconds. The kernel reports a failed attempt only after two
+    /// minutes.
     mutating func silence(now: Instant) -> String? {
         guard !unanswered.isEmpty else { return nil }
         var texts: [String] = []
@@ -53,12 +78,25 @@ struct FlowLedger {
                 unanswered[path] = nil
                 continue
             }
-            guard attempts.first.duration(to: now) > .seconds(3) else { continue }
+            guard attempts.first.duration(to: now) > .seconds(3), attempts.count >= attempts.needed else { continue }
+            let fault = path.isUDP ? "replies to no forwarded datagram" : "accepts no forwarded connection"
             texts.append(
-                "server \(server.id) is up but accepts no forwarded connection: they come from \(attempts.source.host), so "
+                "server \(server.id) is up but \(fault): they come from \(attempts.source.host), so "
                     + "allow that address in its firewall, and check its route back")
         }
         return texts.min()
+    }
+
+    /// Describes a server whose source ports are running out.
+    /// - Parameter crowded: paths whose young flows end too soon.
+    mutating func shortage(
+        used: [ForwardingPlan.Port: Int], paths: some Sequence<KernelFlow.Path>, crowded: [KernelFlow.Path]
+    ) -> String? {
+        let short = paths.filter { used[$0.back, default: 0] * 5 >= YoungFlows.ports * 4 || crowded.contains($0) }
+        return short.compactMap { route(of: $0)?.server?.id }.min().map {
+            "server \($0) is running out of source ports: a server address and port can have \(YoungFlows.ports) flows, and further "
+                + "clients fail; add servers, or list further ports of this one as servers"
+        }
     }
 
     mutating func countAccepted(_ flow: KernelFlow) {

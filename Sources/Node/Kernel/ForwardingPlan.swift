@@ -22,6 +22,8 @@ package struct ForwardingPlan: Sendable, Equatable {
         /// The default backend, and all that the frontend uses, as keys of `pools`.
         let backend: Int?
         let backends: [Int]
+        /// Its servers reply to every datagram, and keep no state between two.
+        let isDNS: Bool
     }
 
     struct Pool: Sendable, Equatable {
@@ -50,9 +52,16 @@ package struct ForwardingPlan: Sendable, Equatable {
         let isAllowed: Bool
         /// The rules that also apply to open flows. A UDP flow may never end by itself.
         let rules: [ConnectionRule]
+        let isDNS: Bool
+        /// The frontend's default backend, and the backends that would choose this server for a new flow.
+        let backend: Int?
+        let chosenBy: [Int]
 
-        func allows(_ client: SocketAddress) -> Bool {
-            isAllowed && (rules.first { $0.matches(client) }.map { $0.backend != nil } ?? true)
+        /// - Parameter isReused: the flow has had a complete exchange. A DNS client can continue with any server then.
+        func allows(_ client: SocketAddress, isReused: Bool) -> Bool {
+            let rule = rules.first { $0.matches(client) }
+            guard isAllowed, rule == nil || rule?.backend != nil else { return false }
+            return !isDNS || !isReused || (rule?.backend ?? backend).map(chosenBy.contains) == true
         }
     }
 
@@ -73,12 +82,20 @@ package struct ForwardingPlan: Sendable, Equatable {
         logsFlows = configuration.log.access != nil
         for frontend in configuration.frontends where frontend.isForwardedByKernel {
             let backends = frontend.connectionBackends
+            let hasDNSChecks = backends.allSatisfy { index in
+                if case .service(let check) = configuration.backends[index].probe.kind {
+                    check.service == .dns
+                } else {
+                    false
+                }
+            }
             for host in frontend.hosts(among: vips.map(\.address)) {
                 services.append(
                     Service(
                         frontend: frontend.name, port: Port(address: host.at(frontend.port), isUDP: frontend.isUDP),
                         rules: frontend.settings.connectionRules,
-                        backend: frontend.backendName.isEmpty ? nil : frontend.backend, backends: backends))
+                        backend: frontend.backendName.isEmpty ? nil : frontend.backend, backends: backends,
+                        isDNS: frontend.isUDP && (frontend.port == 53 || hasDNSChecks)))
             }
             for index in backends where pools[index] == nil {
                 pools[index] = Pool(
@@ -105,16 +122,26 @@ package struct ForwardingPlan: Sendable, Equatable {
         }
     }
 
+    /// One of its backends has a selected server, so a server that the plan doesn't list may have no flows either.
+    func isExclusive(_ service: Service) -> Bool { service.backends.contains { pools[$0]?.isExclusive == true } }
+
     /// nil if no frontend has the path's port.
     func route(of path: KernelFlow.Path) -> Route? {
         guard let service = services.first(where: { $0.port == path.front }) else { return nil }
         let matches = servers(of: service).filter { $0.address == path.back.address }
         let kept = matches.first { !(path.isUDP ? $0.endsUDP : $0.endsTCP) }
         // Connections to a removed server may finish, as they do in the proxy.
-        let mayFinish = !path.isUDP && !service.backends.contains { pools[$0]?.isExclusive == true }
+        let mayFinish = !path.isUDP && !isExclusive(service)
+        let chosenBy = service.backends.filter { backend in
+            let candidates = pools[backend]?.candidates {
+                $0.address.isIPv6 == path.isIPv6 && !nodes.contains($0.address.at(0))
+            }
+            return candidates?.contains { $0.address == path.back.address } == true
+        }
         return Route(
             frontend: service.frontend, server: kept ?? matches.first,
-            isAllowed: matches.isEmpty ? mayFinish : kept != nil, rules: path.isUDP ? service.rules : [])
+            isAllowed: matches.isEmpty ? mayFinish : kept != nil, rules: path.isUDP ? service.rules : [],
+            isDNS: service.isDNS, backend: service.backend, chosenBy: chosenBy)
     }
 }
 
@@ -128,7 +155,7 @@ extension ForwardingPlan.Pool {
                 endsTCP: isExcluded || entry.isDown && backend.resetsWhenDown,
                 endsUDP: isExcluded || entry.isDown || inMaintenance.contains(entry.id))
         }
-        isExclusive = entries.contains { $0.selection == .selected }
+        isExclusive = entries.contains { $0.selection != .unrestricted }
         balance = backend.balance
         usesOneBackup = backend.usesOneBackup
     }

@@ -20,8 +20,8 @@ struct ForwardingSwitch {
         /// The machine forwards on all interfaces.
         fileprivate var isRouter: Bool { KernelSettings.value("forwarding", of: "all", isIPv6: isIPv6) ?? 0 != 0 }
 
-        fileprivate func set(_ value: Int) -> Bool {
-            let file = Glibc.open(KernelSettings.path(setting, of: name, isIPv6: isIPv6), O_WRONLY | O_CLOEXEC)
+        fileprivate func set(_ value: Int, of other: String? = nil) -> Bool {
+            let file = Glibc.open(KernelSettings.path(other ?? setting, of: name, isIPv6: isIPv6), O_WRONLY | O_CLOEXEC)
             defer { if file >= 0 { System.close(file) } }
             return file >= 0 && Glibc.write(file, "\(value)", 1) == 1
         }
@@ -29,6 +29,10 @@ struct ForwardingSwitch {
 
     /// The interfaces that forward, or are about to, only because of Triad.
     private(set) var opened: Set<Interface> = []
+    /// Those on which Triad has also set `markSetting`.
+    private var marking: Set<Interface> = []
+    /// Without it, the reverse path filter ignores the packet mark, and finds no route (`ForwardingRoutes`).
+    private static let markSetting = "src_valid_mark"
     private let path: String
     private var isSaved = false
     /// A restart of the machine resets the settings.
@@ -45,12 +49,13 @@ struct ForwardingSwitch {
         path = Self.path(in: data)
         let lines = Self.lines(of: path)
         guard lines.first == boot else { return }
-        for words in lines.dropFirst().map({ $0.split(separator: " ") }) where words.count == 2 {
-            opened.insert(Interface(name: String(words[1]), isIPv6: words[0] == "ipv6"))
+        for words in lines.dropFirst().map({ $0.split(separator: " ") }) where words.count >= 2 {
+            let interface = Interface(name: String(words[1]), isIPv6: words[0] == "ipv6")
+            if words.count == 2 { opened.insert(interface) } else { marking.insert(interface) }
         }
     }
 
-    /// Updates `opened`, and disables forwarding where it is no longer needed. Install the rules for `opened` before `open`.
+    /// Updates `opened`, and disables forwarding where it is no longer needed. Install both kinds of rules for `opened` before `open`.
     mutating func prepare(_ needed: Set<Interface>) {
         // When another program, such as Docker, makes the machine a router, the settings are no longer Triad's.
         var next = opened.filter { !$0.isRouter }
@@ -58,14 +63,25 @@ struct ForwardingSwitch {
         next = next.intersection(needed).union(needed.filter { !$0.isRouter && $0.value == 0 && $0.set(0) })
         guard next != opened || !isSaved else { return }
         opened = next
-        let text = ([boot] + opened.map(\.text).sorted()).joined(separator: "\n") + "\n"
+        for interface in marking.subtracting(opened) { _ = interface.set(0, of: Self.markSetting) }
+        marking = opened.filter {
+            marking.contains($0) || !$0.isIPv6 && KernelSettings.value(Self.markSetting, of: $0.name) == 0
+        }
+        let lines = opened.map(\.text) + marking.map { "\($0.text) \(Self.markSetting)" }
+        let text = ([boot] + lines.sorted()).joined(separator: "\n") + "\n"
         // A full disk must not stop the traffic.
         isSaved = (try? Disk().replace(path, with: Array(text.utf8))) != nil
     }
 
     /// Returns the command that the operator must run, if this process can't enable forwarding.
-    func open(_ needed: Set<Interface>) -> String? {
-        let closed = needed.filter { !$0.isRouter && $0.value ?? 0 == 0 && !(opened.contains($0) && $0.set(1)) }
+    /// - Parameter isGuarded: the routing policy forwards only Triad's flows. Otherwise nothing is enabled.
+    func open(_ needed: Set<Interface>, isGuarded: Bool) -> String? {
+        for interface in marking where KernelSettings.value(Self.markSetting, of: interface.name) == 0 {
+            _ = interface.set(1, of: Self.markSetting)
+        }
+        let closed = needed.filter {
+            !$0.isRouter && $0.value ?? 0 == 0 && !(isGuarded && opened.contains($0) && $0.set(1))
+        }
         let commands = closed.sorted { $0.text < $1.text }.map { interface in
             guard interface.isIPv6, interface.value == nil else {
                 return KernelSettings.command(interface.setting, 1, on: interface.name, isIPv6: interface.isIPv6)

@@ -18,6 +18,7 @@ package final class KernelForwarder: Sendable {
     package struct Passage: Sendable, Hashable {
         package let from: String
         package let to: String
+        /// With the frontend's port.
         package let vip: SocketAddress
         package let server: SocketAddress
         package let isUDP: Bool
@@ -46,8 +47,8 @@ package final class KernelForwarder: Sendable {
         package var obstacle: String?
         /// Problems that affect only some flows.
         package var warnings: [String] = []
-        /// A server that passes its checks doesn't answer forwarded connections.
-        package var silence: String?
+        /// The owner's flows fail, or soon will, although their servers pass the checks.
+        package var flowWarnings: [String] = []
         package var copyProblem: String?
         /// The entries of the machine's conntrack table, and its limit.
         package var conntrack = (entries: 0, limit: 0)
@@ -102,8 +103,9 @@ package final class KernelForwarder: Sendable {
     }
 
     /// Removes the rules, the settings and the flows, and waits up to five seconds for that.
-    package func stop() {
-        rules.post { $0.plan = $0.plan.emptied }
+    /// - Parameter keepsFlows: the next run continues with the tables and the flows.
+    package func stop(keepsFlows: Bool) {
+        rules.post { if keepsFlows { $0.isRestarting = true } else { $0.plan = $0.plan.emptied } }
         for _ in 0..<500 where !outbox.withLock({ $0.report.isFinished }) { usleep(10_000) }
     }
 }

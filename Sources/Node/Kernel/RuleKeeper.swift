@@ -13,6 +13,8 @@ struct RuleKeeper: ~Copyable {
         var awaitsFlows = true
         /// The servers that have flows.
         var busy: Set<ForwardingPlan.Port> = []
+        /// The process is about to execute a binary that may be of another version.
+        var isRestarting = false
     }
 
     private static let pauseMs: Int32 = 250
@@ -23,6 +25,9 @@ struct RuleKeeper: ~Copyable {
     private var routes: LinkCheck
     private let tables: Int32
     private var forwarding: ForwardingSwitch
+    private var policy: ForwardingRoutes
+    /// What `policy` was last given.
+    private var policyFor: (opened: Set<ForwardingSwitch.Interface>, vips: [FenceAddress]) = ([], [])
     private var machine = Ruleset.Machine()
     private var plan: ForwardingPlan?
     /// The content of its address lists, and the bans.
@@ -31,7 +36,7 @@ struct RuleKeeper: ~Copyable {
     private var installed: (ruleset: Ruleset, listing: Int?)?
     /// The `nft` that owns the table `keep_…`, and its last command.
     private var holder: (child: ChildProcess, command: String)?
-    private var problems: (rules: String?, holder: String?, forwarding: String?, firewall: String?)
+    private var problems: (rules: String?, holder: String?, policy: String?, forwarding: String?, firewall: String?)
     /// When to read the machine, to read the firewall, and to repeat a command that failed.
     private var surveyAt: UInt64 = 0
     private var firewallAt: UInt64 = 0
@@ -54,6 +59,7 @@ struct RuleKeeper: ~Copyable {
         (self.forwarder, self.tables) = (forwarder, tables)
         self.routes = routes
         forwarding = ForwardingSwitch(data: forwarder.settings.data)
+        policy = ForwardingRoutes(gate: forwarder.settings.gate, opened: forwarding.opened)
     }
 
     deinit { System.close(tables) }
@@ -62,6 +68,10 @@ struct RuleKeeper: ~Copyable {
         while true {
             let inbox = forwarder.rules.take { $0 }
             if inbox.plan.isEmpty { return removeAll(inbox.plan) }
+            if inbox.isRestarting {
+                stopForwarding(inbox.plan)
+                return forwarder.outbox.post { $0.report.isFinished = true }
+            }
             keep(inbox)
             forwarder.rules.wait(timeoutMs: Self.pauseMs)
         }
@@ -80,7 +90,13 @@ struct RuleKeeper: ~Copyable {
         if isSurvey { survey(fresh, busy: inbox.busy, now: now) }
         if installed != nil, installed?.listing == nil || listing() != installed?.listing { installed = nil }
         if needsRules || installed == nil, isNew || now >= retryAt { install(fresh) }
-        if isSurvey, problems.rules == nil { problems.forwarding = forwarding.open(interfaces(of: fresh)) }
+        if problems.rules == nil, policyFor != (machine.opened, fresh.vips) || now >= firewallAt {
+            policyFor = (machine.opened, fresh.vips)
+            problems.policy = policy.keep(guarding: machine.opened, vips: fresh.vips, routes: true)
+        }
+        if isSurvey, problems.rules == nil {
+            problems.forwarding = forwarding.open(interfaces(of: fresh), isGuarded: problems.policy == nil)
+        }
         if needsRules { report(fresh) }
         if isNew { forwarder.flows.post { ($0.plan, $0.isPlanChanging) = ((fresh, bans), false) } }
         guard now >= firewallAt else { return }
@@ -108,7 +124,7 @@ struct RuleKeeper: ~Copyable {
         machine.opened = forwarding.opened
     }
 
-    /// One for each pair of interfaces, protocol and server port.
+    /// One for each frontend, interface to the servers, and server port.
     private func passages(of plan: ForwardingPlan) -> [KernelForwarder.Passage] {
         var seen: Set<String> = []
         return plan.services.flatMap { service -> [KernelForwarder.Passage] in
@@ -117,11 +133,13 @@ struct RuleKeeper: ~Copyable {
             }
             return plan.servers(of: service).compactMap { server in
                 guard let hop = machine.hops[server.address.at(0)],
-                    seen.insert("\(vip.address) \(hop.interface) \(service.port.transport) \(server.address.port)")
-                        .inserted
+                    seen.insert(
+                        "\(service.port.address) \(hop.interface) \(service.port.transport) \(server.address.port)"
+                    )
+                    .inserted
                 else { return nil }
                 return .init(
-                    from: vip.interface, to: hop.interface, vip: vip.address, server: server.address,
+                    from: vip.interface, to: hop.interface, vip: service.port.address, server: server.address,
                     isUDP: service.port.isUDP)
             }
         }
@@ -137,8 +155,14 @@ struct RuleKeeper: ~Copyable {
             problems.rules.map { "nft can't install the rules (\($0))" }
             ?? problems.forwarding.map { "IP forwarding is off, and this process may not change that; run \($0)" }
             ?? problems.firewall.map { "the firewall drops forwarded packets; run \($0)" }
-        let holder = problems.holder.map { ["a firewall reload would reset forwarded connections (\($0))"] } ?? []
-        let warnings = holder + plan.warnings(hops: machine.hops)
+        let own = [
+            problems.holder.map { "a firewall reload would reset forwarded connections (\($0))" },
+            problems.policy.map { "the routing rules for forwarded packets can't be installed (\($0))" },
+            KernelSettings.conntrack("events") != 0
+                ? nil
+                : "after a failover this node wouldn't notice that connections end; run sysctl -w net.netfilter.nf_conntrack_events=1",
+        ]
+        let warnings = own.compactMap(\.self) + plan.warnings(hops: machine.hops)
         let conntrack = (KernelSettings.conntrack("count") ?? 0, KernelSettings.conntrack("max") ?? 0)
         let hasChanged = forwarder.outbox.withLock { outbox in
             (outbox.report.warnings, outbox.report.conntrack) = (warnings, conntrack)
@@ -215,8 +239,14 @@ struct RuleKeeper: ~Copyable {
         while !Subprocess.reap(child.process) { usleep(1_000) }
     }
 
-    private mutating func removeAll(_ plan: ForwardingPlan) {
+    /// An older version doesn't mark its packets, so the routing rules must not outlast this run. Flows and tables may.
+    private mutating func stopForwarding(_ plan: ForwardingPlan) {
         forwarding.prepare([])
+        _ = policy.keep(guarding: [], vips: plan.vips, routes: false)
+    }
+
+    private mutating func removeAll(_ plan: ForwardingPlan) {
+        stopForwarding(plan)
         releaseHolder()
         if execute(Ruleset.removal(gate: forwarder.settings.gate)) == nil { forwarding.forget() }
         forwarder.flows.post { ($0.plan, $0.isPlanChanging) = ((plan, .empty), false) }

@@ -1,8 +1,8 @@
 // Ruleset: the nftables tables that translate the flows of kernel frontends, as text for `nft`. Pure.
 //
 //   netdev nat_…   marks the frontends' and their servers' packets, which the gate then passes only on the VIP's owner
-//   inet nat_…     translates new flows, and guards the ports against packets that conntrack doesn't know
-//   inet keep_…    keeps NAT and the guards in effect while `nft flush ruleset` has removed the other two
+//   inet nat_…     translates new flows, marks them for `ForwardingRoutes`, and guards the ports against packets that conntrack doesn't know
+//   inet keep_…    keeps NAT, the marks and the guards in effect while `nft flush ruleset` has removed the other two
 //
 // Sets and chains that change with servers are replaced individually, and lists and bans are changed element by element.
 // Replacing rules never affects open flows.
@@ -42,6 +42,8 @@ struct Ruleset: Equatable {
         case elements([String])
     }
 
+    private typealias BaseChain = (name: String, hook: String, rules: [String])
+
     /// A set or a chain.
     private struct Part: Equatable {
         var family = "inet"
@@ -51,7 +53,7 @@ struct Ruleset: Equatable {
         let content: Content
     }
 
-    /// A transaction delays the gate's renewals. This many networks take about a millisecond.
+    /// A transaction delays the opening of the gate. This many networks take about a millisecond.
     private static let networksPerStep = 1_000
 
     private let name: String
@@ -78,11 +80,10 @@ struct Ruleset: Equatable {
         let families = [false, true].filter { isIPv6 in plan.services.contains { $0.port.address.isIPv6 == isIPv6 } }
         let matches = families.map { addSets(plan, machine, Family(isIPv6: $0)) }
         let (ours, atVIPs) = (matches.flatMap(\.ours), matches.map(\.atVIPs))
-        let devices = Set(plan.vips.map(\.interface)).sorted().map { "\"\($0)\"" }.joined(separator: ", ")
         parts.append(
             Part(
                 family: "netdev", name: "in",
-                declaration: "type filter hook ingress devices = { \(devices) } priority -30;",
+                declaration: "type filter hook ingress devices = { \(Self.devices(of: plan)) } priority -30;",
                 content: .rules(ours.map { "\($0) meta mark set meta mark | \(GateTable.kernelMark)" })))
         // The gate clears the mark, so a packet that still has it was seen by no gate.
         addChain(
@@ -99,7 +100,12 @@ struct Ruleset: Equatable {
             "meta nfproto \($0.isIPv6 ? "ipv6" : "ipv4") iifname \"\($0.name)\" drop"
         }
         addChain("others", hook: "filter hook forward priority -5", ["ct status dnat accept"] + others)
-        keepCommand = Self.keepCommand(plan, others: others, table: "inet keep_\(gate)")
+        addChain(
+            "selected", hook: "filter hook postrouting priority 90",
+            plan.services.compactMap { Self.selectionRule($0, plan) })
+        let marks = Self.markChains(plan, gate: gate)
+        for chain in marks { addChain(chain.name, hook: chain.hook, chain.rules) }
+        keepCommand = Self.keepCommand(plan, others: others, marks: marks, table: "inet keep_\(gate)")
     }
 
     /// The steps that turn the installed tables into these.
@@ -182,6 +188,10 @@ struct Ruleset: Equatable {
         var suffix: String { isIPv6 ? "6" : "4" }
     }
 
+    private static func devices(of plan: ForwardingPlan) -> String {
+        Set(plan.vips.map(\.interface)).sorted().map { "\"\($0)\"" }.joined(separator: ", ")
+    }
+
     private static func element(_ port: ForwardingPlan.Port) -> String {
         "\(port.address.host) . \(port.transport) . \(port.address.port)"
     }
@@ -235,7 +245,7 @@ struct Ruleset: Equatable {
             addChain("banned\(family.suffix)", addLookup(machine.bans, named: "bans", family, "accept"))
             var rules = [
                 "jump loading", "jump banned\(family.suffix)",
-                "ct event set new, destroy\(port.isUDP ? "" : ", reply, assured, protoinfo")",
+                "ct event set new, destroy, reply, assured\(port.isUDP ? "" : ", protoinfo")",
             ]
             for (index, rule) in service.rules.enumerated() {
                 let verdict = addPool(rule.backend, for: service, plan, machine)
@@ -251,9 +261,11 @@ struct Ruleset: Equatable {
                     + "fib daddr type local goto service\(number)")
             sources += sourceRules(of: service, plan, machine)
         }
+        // A former owner has the VIP too, but routes the packets of its programs and its containers to the owner.
+        let routed = "iifname != { \(Self.devices(of: plan)) } fib daddr oif exists return"
         // Before the NAT rules of other programs, such as Docker's published ports.
-        addChain("clients", hook: "nat hook prerouting priority -105", entries)
-        addChain("local_clients", hook: "nat hook output priority -105", entries)
+        addChain("clients", hook: "nat hook prerouting priority -105", [routed] + entries)
+        addChain("local_clients", hook: "nat hook output priority -105", entries.map { "oif \"lo\" \($0)" })
         addChain("sources", hook: "nat hook postrouting priority 95", sources)
     }
 
@@ -299,18 +311,55 @@ struct Ruleset: Equatable {
     /// Servers must reply to an address that moves with the flows. A server on another network gets the VIP that is there.
     private func sourceRules(of service: ForwardingPlan.Service, _ plan: ForwardingPlan, _ machine: Machine) -> [String]
     {
-        let (ip, port, own) = (Family(of: service).ip, service.port, service.port.address.at(0))
+        let (ip, own) = (Family(of: service).ip, service.port.address.at(0))
         let bySource = Dictionary(grouping: Set(plan.servers(of: service).map { $0.address.at(0) })) { host in
             machine.hops[host].flatMap { Self.source(for: $0, preferring: own, among: plan.vips) } ?? own
         }
         func rule(_ condition: String, _ source: SocketAddress) -> String {
-            "ct status dnat ct original \(ip) daddr \(own.host) meta l4proto \(port.transport) "
-                + "ct original proto-dst \(port.address.port) \(condition)snat \(ip) to \(source.at(1024))-65535"
+            "\(Self.flows(of: service)) \(condition)snat \(ip) to \(source.at(1024))-65535"
         }
         let others = bySource.filter { $0.key != own }.map { source, hosts in
             rule("\(ip) daddr { \(hosts.map(\.host).sorted().joined(separator: ", ")) } ", source)
         }
         return others.sorted() + [rule("", own)]
+    }
+
+    private static func flows(of service: ForwardingPlan.Service) -> String {
+        "ct status dnat ct original \(Family(of: service).ip) daddr \(service.port.address.host) "
+            + "meta l4proto \(service.port.transport) ct original proto-dst \(service.port.address.port)"
+    }
+
+    /// Keeps all packets from the servers that `single` has excluded. It takes effect together with the new selection, whereas
+    /// ending their flows takes time.
+    private static func selectionRule(_ service: ForwardingPlan.Service, _ plan: ForwardingPlan) -> String? {
+        guard plan.isExclusive(service) else { return nil }
+        let allowed = plan.servers(of: service).filter { !(service.port.isUDP ? $0.endsUDP : $0.endsTCP) }
+        let list = Set(allowed.map { "\($0.address.host) . \($0.address.port)" }).sorted().joined(separator: ", ")
+        let condition = list.isEmpty ? "" : "\(Family(of: service).ip) daddr . th dport != { \(list) } "
+        return "ct direction original \(flows(of: service)) \(condition)drop"
+    }
+
+    /// The marks exist only during routing. A reply that another program has marked keeps that program's routes.
+    private static func markChains(_ plan: ForwardingPlan, gate: String) -> [BaseChain] {
+        let bit = GateTable.kernelMark
+        let ours = Dictionary(grouping: plan.vips.map(\.address), by: \.isIPv6).map { isIPv6, vips in
+            "ct status dnat ct original \(Family(isIPv6: isIPv6).ip) daddr { \(vips.map(\.host).joined(separator: ", ")) }"
+        }.sorted()
+        let routed = ForwardingRoutes.marks(of: plan.vips, gate: gate)
+        let replies = routed.map {
+            "meta mark \(bit) ct direction reply ct original ip daddr \($0.address.host) meta mark set \($1)"
+        }
+        return [
+            (
+                "marks", "filter hook prerouting priority 300",
+                ours.map { "\($0) meta mark set meta mark | \(bit)" } + replies
+            ),
+            (
+                "routed", "filter hook forward priority -310",
+                routed.map { "meta mark \($1) meta mark set 0" }
+                    + ours.map { "\($0) meta mark set meta mark & \(~bit)" }
+            ),
+        ]
     }
 
     /// nil if the hop's interface has no VIP.
@@ -323,18 +372,21 @@ struct Ruleset: Equatable {
 
     /// The table belongs to its `nft` (`flags owner`), so no other program can remove it. It can't replace the other tables,
     /// because it disappears when the node is killed, a moment before the gate closes, and the kernel would reset flows.
-    private static func keepCommand(_ plan: ForwardingPlan, others: [String], table: String) -> String {
+    private static func keepCommand(_ plan: ForwardingPlan, others: [String], marks: [BaseChain], table: String)
+        -> String
+    {
         let guards = plan.services.map { service in
-            "add rule \(table) in \(Family(of: service).ip) daddr \(service.port.address.host) \(service.port.transport) "
+            "\(Family(of: service).ip) daddr \(service.port.address.host) \(service.port.transport) "
                 + "dport \(service.port.address.port) ct state new, invalid drop"
         }
-        let chains = [
-            ("clients", "nat hook prerouting", -104), ("in", "filter hook input", -4),
-            ("others", "filter hook forward", -4),
+        let chains: [BaseChain] = [
+            ("clients", "nat hook prerouting priority -104", []), ("in", "filter hook input priority -4", guards),
+            ("others", "filter hook forward priority -4", ["ct status dnat accept"] + others),
         ]
-        return
-            (["add table \(table) { flags owner; }", "flush table \(table)"]
-            + chains.map { "add chain \(table) \($0) { type \($1) priority \($2); }" } + guards
-            + (["ct status dnat accept"] + others).map { "add rule \(table) others \($0)" }).joined(separator: "; ")
+        let commands = (chains + marks).flatMap { chain in
+            ["add chain \(table) \(chain.name) { type \(chain.hook); }"]
+                + chain.rules.map { "add rule \(table) \(chain.name) \($0)" }
+        }
+        return (["add table \(table) { flags owner; }", "flush table \(table)"] + commands).joined(separator: "; ")
     }
 }

@@ -18,6 +18,8 @@ struct FirewallRules {
         var source: SocketAddress?
         /// The interface through which a translated packet leaves; nil for a packet to this machine.
         var exit: String?
+        /// The port that the client used, if it was translated.
+        var originalPort: UInt16?
     }
 
     /// The location of the rules that block a packet.
@@ -278,6 +280,9 @@ extension FirewallRules {
                 Fact(words: ["meta", "pkttype"], test: { $0 == "host" }),
                 Fact(words: [endpoint.transport, "dport"], test: port), Fact(words: ["th", "dport"], test: port),
                 Fact(words: ["ct", "state"], test: { $0 == "new" || isForwarded && $0 == "dnat" }),
+                Fact(
+                    words: ["ct", "original", "proto-dst"],
+                    test: { UInt16($0).map { $0 == endpoint.originalPort ?? endpoint.port } }),
                 Fact(words: ["ct", "status"], test: { isForwarded && $0 == "dnat" }),
                 Fact(words: ["fib", "daddr", "type"], test: { $0 == (isForwarded ? "unicast" : "local") }),
             ]

@@ -57,8 +57,14 @@ package enum LocalFirewall {
         let commands = passages.flatMap { passage -> [String] in
             let port = FirewallRules.Port(
                 transport: passage.isUDP ? "udp" : "tcp", port: passage.server.port, isIPv6: passage.server.isIPv6,
-                interface: passage.from, exit: passage.to)
+                interface: passage.from, exit: passage.to, originalPort: passage.vip.port)
             guard let rule = rules.blockingRule(for: port) else { return [] }
+            // firewalld accepts translated flows unless this setting forbids it, and lets no other program change its table.
+            if rule.table.hasSuffix(" firewalld") {
+                return [
+                    "sed -i 's/^StrictForwardPorts=.*/StrictForwardPorts=no/' /etc/firewalld/firewalld.conf && firewall-cmd --reload"
+                ]
+            }
             guard rule.chain == "FORWARD" else {
                 return ["nft insert rule \(rule.table) \(rule.chain) ct status dnat accept"]
             }

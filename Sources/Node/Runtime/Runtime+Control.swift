@@ -428,8 +428,8 @@ extension Runtime {
     /// syslog. Called after the node has stopped. Waits at most a second for a worker that hangs.
     func endDataPlane() {
         defer { log.finish() }
-        // The next run continues with the kernel's rules and flows.
-        if !isRestarting { kernel.forwarder?.stop() }
+        kernel.forwarder?.stop(keepsFlows: isRestarting)
+        flows.outbound.finish(now: Self.now())
         for _ in 0..<100 {
             if dataPlane.isResponsive() { return dataPlane.stop() }
             usleep(10_000)

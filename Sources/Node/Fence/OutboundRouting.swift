@@ -1,0 +1,158 @@
+// OutboundRouting: lets a former owner's programs, and the packets that it routes, reach the VIP's owner.
+//
+// A former owner keeps the VIP on its interface, so the kernel would deliver all packets for it locally. Policy rules in front of
+// the rule for local addresses prevent that, except for the packets of the old connections:
+//
+//   from the VIP to the VIP           lookup local    a program connected while this node was the owner
+//   to the VIP, from its interface    lookup local    the owner forwarded the packet
+//   to the VIP                        lookup main     as on a standby
+//
+// The rules never make an address local, so those that a crash leaves can't cause a second owner. The main process's control thread
+// calls `follow`, and a short-lived thread runs `ip`.
+
+package import Gossip
+import NodeBase
+package import Proxy
+import Synchronization
+
+package final class OutboundRouting: Sendable {
+    package enum Role: Equatable, Sendable {
+        case owner
+        /// - Parameter owner: the address of the node that owns the VIPs now.
+        case formerOwner(owner: SocketAddress?)
+        /// The rules stay until the addresses are gone. Otherwise this kernel would reset its programs' connections to the owner.
+        case standby
+    }
+
+    private struct Goal: Equatable, Sendable {
+        var vips: [FenceAddress] = []
+        var role = Role.standby
+    }
+
+    private struct Work: Sendable {
+        var goal = Goal()
+        var thread: BackgroundThread?
+        var isRunning = false
+        var startedAt = Instant(nanoseconds: 0)
+        /// The VIPs that have rules; nil until the rules of an earlier run have been removed.
+        var routed: [FenceAddress]?
+        var problem: String?
+    }
+
+    /// Marks the rules as Triad's.
+    private static let owned = "proto 173"
+    private static let table = 0x5400_0000
+    /// For the IPv6 route and neighbour entry, and for rules that another program has removed.
+    private static let renewal = Duration.seconds(5)
+
+    private let work = Mutex(Work())
+
+    package init() {}
+
+    /// Call it repeatedly.
+    /// - Returns: the error of the last attempt, once.
+    package func follow(_ role: Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String? {
+        work.withLock { work in
+            let isDue = role != work.goal.role || work.startedAt.duration(to: now) >= Self.renewal
+            let isIdle = work.routed == [] && !work.isRunning && [.owner, .standby].contains(role)
+            if isIdle { work.goal.role = role }
+            guard isDue, !isIdle else { return work.problem.take() }
+            (work.goal, work.startedAt) = (Goal(vips: vips(), role: role), now)
+            if !work.isRunning {
+                work.thread = try? BackgroundThread(name: "outbound routes") { [self] in run() }
+                work.isRunning = work.thread != nil
+            }
+            return work.problem.take()
+        }
+    }
+
+    /// Removes the rules, and waits for that.
+    package func finish(now: Instant) {
+        work.withLock { $0.goal.role = .standby }
+        _ = follow(.owner, vips: [], now: now)
+        work.withLock { $0.thread }?.join()
+    }
+
+    private func run() {
+        var done: Goal?
+        while let (goal, before) = next(after: done) {
+            guard var watch = try? AddressWatch(), let addresses = try? watch.look() else { return stop() }
+            let (routed, owner): ([FenceAddress], SocketAddress?) =
+                switch goal.role {
+                case .owner: ([], nil)
+                case .formerOwner(let owner): (goal.vips, owner)
+                case .standby: (before.filter { vip in addresses.contains { $0.address == vip.address } }, nil)
+                }
+            var problem: String?
+            for (isIPv6, known) in Dictionary(grouping: before + goal.vips, by: \.address.isIPv6) {
+                let wanted = routed.filter { $0.address.isIPv6 == isIPv6 }
+                var commands = Self.commands(
+                    from: PolicyRule.all(isIPv6: isIPv6) ?? [], to: wanted.flatMap { Self.rules(for: $0, addresses) },
+                    hosts: known.map(\.address.host))
+                if isIPv6 { commands = wanted.flatMap { Self.nextHop(of: $0, owner, addresses, &watch) } + commands }
+                problem = PolicyRule.run(commands, isIPv6: isIPv6) ?? problem
+            }
+            work.withLock { [problem] in ($0.routed, $0.problem) = (routed, problem) }
+            done = goal
+        }
+    }
+
+    private func next(after done: Goal?) -> (Goal, before: [FenceAddress])? {
+        work.withLock { work in
+            work.isRunning = work.goal != done
+            return work.isRunning ? (work.goal, work.routed ?? []) : nil
+        }
+    }
+
+    private func stop() { work.withLock { $0.isRunning = false } }
+
+    /// A second interface in the same network may get forwarded packets too.
+    private static func rules(for vip: FenceAddress, _ addresses: [AddressEntry]) -> [PolicyRule] {
+        let (host, index) = (vip.address.host, Subprocess.interface(vip.interface).map { UInt32($0.index) })
+        let own = addresses.filter { $0.interfaceIndex == index && $0.isLasting && !$0.address.isLinkLocal }
+        let siblings = addresses.filter { other in
+            !other.address.isLoopback
+                && own.contains { Network(other.address, prefix: other.prefix).contains($0.address) }
+        }
+        let interfaces = Set(siblings.compactMap { Subprocess.interfaceName($0.interfaceIndex) } + [vip.interface])
+        let local = ["from \(host) to \(host)"] + interfaces.sorted().map { "from all to \(host) iif \($0)" }
+        let texts =
+            local.map { "\($0) lookup local" } + [
+                "from all to \(host) lookup \(vip.address.isIPv6 ? "\(table)" : "main")"
+            ]
+        return texts.map { PolicyRule(0, "\($0) \(owned)") }
+    }
+
+    /// For IPv6, the kernel would choose the VIP as the source, and it ignores advertisements for an address of its own.
+    private static func nextHop(
+        of vip: FenceAddress, _ owner: SocketAddress?, _ addresses: [AddressEntry], _ watch: inout AddressWatch
+    ) -> [String] {
+        guard let owner, let index = Subprocess.interface(vip.interface).map({ UInt32($0.index) }),
+            let hardware = watch.hardware(of: owner, on: index)
+        else { return [] }
+        let own = addresses.filter { $0.interfaceIndex == index && $0.isLasting && $0.address.isIPv6 }.map(\.address)
+        guard let source = own.first(where: { !$0.isLinkLocal }) ?? own.first else { return [] }
+        let place = "\(vip.address.host) dev \(vip.interface)"
+        return [
+            "neighbour replace \(place) lladdr \(hardware.hexadecimal(separator: ":")) nud reachable",
+            "route replace \(place) src \(source.host) table \(table) expires 30",
+        ]
+    }
+
+    /// The commands that replace Triad's rules for these hosts. The kernel appends a rule to those of its priority, and the rule
+    /// for local addresses has the first priority. So that rule is added again, while a copy stands in for it.
+    static func commands(from installed: [PolicyRule], to wanted: [PolicyRule], hosts: [String]) -> [String] {
+        let local = PolicyRule(0, "from all lookup local proto kernel")
+        let copy = PolicyRule(1, local.text)
+        let isOurs = { (rule: PolicyRule) in
+            rule.text.hasSuffix(owned) && hosts.contains { rule.text.contains(" to \($0) ") }
+        }
+        let ours = installed.filter(isOurs)
+        if ours == wanted, installed.prefix(while: { $0 != local }).filter(isOurs) == wanted { return [] }
+        let commands = ours.reversed().map(\.deletion) + wanted.map(\.addition)
+        guard !wanted.isEmpty, installed.contains(local) else { return commands }
+        return commands + (installed.contains(copy) ? [] : [copy.addition]) + [
+            local.deletion, local.addition, copy.deletion,
+        ]
+    }
+}

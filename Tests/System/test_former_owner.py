@@ -1,0 +1,231 @@
+"""A draining former owner is invisible to everything but its old connections, and resets them if it fails a check."""
+
+import socket
+import threading
+from contextlib import suppress
+
+import pytest
+
+from harness import VIP, wait
+from harness.kernel import PORT, VIP6, Forwarding, ask
+from harness.network import TIMEOUT, program
+
+pytestmark = pytest.mark.needs("nft")
+TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+PROXIED, SERVICE, BULK, CLOSED = 7001, 7002, 7003, 7004
+SIZE = 50_000
+IP_MTU_DISCOVER = 10
+
+
+def serve_bulk(host):
+    """Responds to `d` with many bytes, and to anything that ends in `?` with one."""
+    with host.entered():
+        listener = socket.create_server(("", BULK), family=socket.AF_INET6, dualstack_ipv6=True)
+
+    def serve(connection):
+        with connection, suppress(OSError):
+            while data := connection.recv(SIZE):
+                connection.sendall(b"x" * (SIZE if data == b"d" else data.endswith(b"?")))
+
+    def accept():
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return listener
+
+
+class Lan(Forwarding):
+    """Adds services on the nodes, a container behind each node, and a far client behind a router with a small MTU."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.enable_ipv6()
+        router, self.far = cluster.host("router", "10.80.0.1"), cluster.host("far")
+        router.ip(
+            "address add fd80::99/64 dev eth0 nodad",
+            f"link add eth1 type veth peer eth0 netns {self.far.namespace}",
+            "link set eth1 up",
+            "address add 10.81.0.1/24 dev eth1",
+            "address add fd81::1/64 dev eth1 nodad",
+            *(f"route add {host} dev eth1 mtu lock 1300" for host in ("10.81.0.2", "fd81::2")),
+            f"route add {VIP} dev eth0 mtu lock 1300",
+        )
+        router.run("sysctl", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1").expect()
+        self.far.ip(
+            "link set eth0 gso_max_segs 1 up", "address add 10.81.0.2/24 dev eth0", "address add fd81::2/64 dev eth0 nodad"
+        )
+        self.far.ip("route add default via 10.81.0.1", "route add default via fd81::1")
+        self.listeners = []
+        self.containers = {node: self.add_container(node) for node in cluster.nodes}
+        for node in cluster.nodes:
+            node.ip("link set eth0 gso_max_segs 1", "route add 10.81.0.0/24 via 10.80.0.1", "route add fd81::/64 via fd80::99")
+            node.spawn(f"service-{node}", *program("name_echo"), node.name, str(SERVICE)).wait_for("listening")
+            self.listeners.append(serve_bulk(node))
+        backend = self.backend()
+        backend["servers"].append({"id": "a6", "address": f"[fd80::2]:{PORT}"})
+        proxied = {"name": "proxied", "port": PROXIED, "mode": "tcp", "backend": "echo"}
+        vips = [{"address": address, "interface": "eth0"} for address in (VIP, VIP6)]
+        # The lease outlasts the stalls of a busy test machine.
+        cluster.config["gossip"] |= {"heartbeat": "100ms", "lease": "1s", "electionTimeout": ["1500ms", "2s"]}
+        self.start(vip=vips, frontends=[*cluster.config["frontends"], proxied], backends=[backend])
+
+    def add_container(self, node):
+        """As Docker sets it up."""
+        container = self.cluster.host(f"container-{node}")
+        node.ip(f"link add docker0 type veth peer eth0 netns {container.namespace}", "address add 172.17.0.1/24 dev docker0")
+        node.ip("link set docker0 up")
+        container.ip("link set eth0 up", "address add 172.17.0.2/24 dev eth0", "route add default via 172.17.0.1")
+        node.run("sysctl", "net.ipv4.ip_forward=1").expect()
+        masquerade = "chain out { type nat hook postrouting priority 100; ip saddr 172.17.0.2 masquerade; }"
+        node.run("nft", f"table ip docker {{ {masquerade}; }}").expect()
+        return container
+
+    def open(self, host, address, port, kind=TCP, source=""):
+        with host.entered():
+            self.sockets.append(connection := socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind))
+        connection.settimeout(TIMEOUT / 6 if kind == TCP else 0.2)
+        connection.bind((source, 0))
+        connection.connect((address, port))
+        return connection
+
+    def session(self, vip):
+        """A connection of the far client, on which no large packet has been sent."""
+        connection = self.open(self.far, vip, BULK)
+        connection.sendall(b"?")
+        assert connection.recv(1) == b"x"
+        return connection
+
+    def downloads(self, connection):
+        """The router tells the VIP that its packets are too big."""
+        for node in self.cluster.nodes:
+            node.run("sh", "-c", "ip route flush cache; ip -6 route flush cache").expect()
+        connection.sendall(b"d")
+        with connection.makefile("rb") as file:
+            return len(file.read(SIZE)) == SIZE
+
+    @staticmethod
+    def uploads_fragments(connection):
+        """The router fragments the packets. Only IPv4 has that."""
+        connection.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, 0)
+        connection.sendall(b"u" * SIZE + b"?")
+        return connection.recv(1) == b"x"
+
+    def packets(self, owner, sessions):
+        """For each kind of packet, a function that says whether it works."""
+        server, table = self.hosts["a"], {}
+
+        def reaches(host, vip, port, kind, names):
+            with self.open(host, vip, port, kind) as connection:
+                return ask(connection)[0] in names
+
+        def sends_fragments(vip):
+            with self.open(self.cluster.client, vip, PORT, UDP) as connection:
+                connection.settimeout(TIMEOUT / 6)
+                return connection.send(b"u" * 4000) and connection.recv(99)
+
+        def calls(vip, address):
+            with self.open(owner, address, PORT, source=vip) as connection:
+                return ask(connection)[1] == vip
+
+        def is_refused(vip, address):
+            with pytest.raises(ConnectionRefusedError):
+                self.open(owner, address, CLOSED, source=vip)
+            return True
+
+        for vip, address in [(VIP, server.address), (VIP6, "fd80::2")]:
+            hosts = [self.cluster.client, *self.cluster.nodes, *(self.containers.values() if vip == VIP else [])]
+            targets = [(PROXIED, TCP, "ab"), (PORT, TCP, "ab"), (PORT, UDP, "ab"), (SERVICE, TCP, [owner.name])]
+            for host, (port, kind, names) in [(host, target) for host in hosts for target in targets]:
+                table[f"{host} to {vip} port {port} {kind.name}"] = (reaches, host, vip, port, kind, names)
+            table[f"UDP fragments to {vip}"] = (sends_fragments, vip)
+            table[f"a connection from {vip}"] = (calls, vip, address)
+            table[f"a refused connection from {vip}"] = (is_refused, vip, address)
+        for name, connection in sessions.items():
+            table[f"ICMP errors for {name}"] = (self.downloads, connection)
+            if connection.family == socket.AF_INET:
+                table[f"fragments of {name}"] = (self.uploads_fragments, connection)
+        return table
+
+    def failures(self, owner, sessions):
+        failed = {}
+        for name, (function, *arguments) in self.packets(owner, sessions).items():
+            try:
+                if not function(*arguments):
+                    failed[name] = "wrong result"
+            except OSError as error:
+                failed[name] = repr(error)
+        return failed
+
+
+@pytest.fixture
+def lan(cluster):
+    lan = Lan(cluster)
+    yield lan
+    lan.close()
+    for listener in lan.listeners:
+        listener.close()
+
+
+def rules_of(node):
+    return node.run("sh", "-c", "ip -4 -d rule; ip -6 -d rule").expect()
+
+
+def is_drained(node):
+    return VIP not in node.run("ip", "address").out and VIP6 not in rules_of(node) and VIP not in rules_of(node)
+
+
+def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
+    former, (owner, _) = cluster.owner(), cluster.standbys()
+    rules = rules_of(former)
+    assert lan.failures(former, {f"a session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}) == {}, "without a move"
+
+    kept = {f"an old session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
+    local = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)]
+    cluster.handover(owner)
+    wait(
+        "the former owner's routes",
+        lambda: all(" src " + vip not in former.run("ip", "route", "get", vip).out for vip in (VIP, VIP6)),
+    )
+    fresh = {f"a new session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
+    assert lan.failures(owner, kept | fresh) == {}, "draining"
+    assert [ask(connection)[0] for connection in local] == [former.name] * 2
+
+    outbound = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)]
+    for connection in set(lan.sockets) - set(outbound):
+        connection.close()
+    wait("the end of the drain", lambda: is_drained(former))
+    assert lan.failures(owner, {f"a session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}) == {}, "drained"
+    assert [ask(connection)[0] for connection in outbound] == [owner.name] * 2
+    assert rules_of(former) == rules
+
+
+def test_a_former_owner_that_fails_a_check_resets_the_clients_of_its_services(cluster):
+    for node in cluster.add_nodes():
+        node.spawn(f"service-{node}", *program("name_echo"), node.name, str(SERVICE)).wait_for("listening")
+    agents = {node: node.spawn(f"agent-{node}", *program("name_echo"), "agent", str(PORT)) for node in cluster.nodes}
+    cluster.start_api()
+    check = {"name": "agent", "type": "tcp", "address": f"127.0.0.1:{PORT}", "interval": "200ms", "timeout": "5s"}
+    cluster.start(leadership={"checks": [check]}, timeouts={"drain": "10m"})
+
+    def connect(node):
+        with cluster.client.entered():
+            connection = socket.create_connection((VIP, SERVICE), TIMEOUT)
+        assert ask(connection)[0] == node.name
+        return connection
+
+    early, (owner, last) = cluster.owner(), cluster.standbys()
+    with connect(early) as of_early, cluster.connection_survives():
+        cluster.handover(owner)
+        with connect(owner) as of_owner:
+            assert ask(of_early)[0] == early.name
+            # One node fails while it drains, and one while it owns the VIP.
+            for node, connection in [(early, of_early), (owner, of_owner)]:
+                assert ask(of_owner)[0] == owner.name
+                agents[node].kill()
+                with pytest.raises(ConnectionResetError):
+                    connection.recv(1)
+        wait(f"{last} to own the VIP", lambda: cluster.owners() == [last])
+        connect(last).close()
+    early.process.wait_for("it reset its services' connections: 1")
