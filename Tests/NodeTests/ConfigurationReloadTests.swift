@@ -154,6 +154,23 @@ import Testing
         }
     }
 
+    /// The old backend is guarded, or it wasn't the frontend's default.
+    @Test(arguments: [
+        Example.least.with(backend: "rules: [{ answer: 403 }]"),
+        Example.least.with("backend: \"api\"", "routes: [{ host: \"a\", backend: \"api\" }]"),
+    ])
+    func aNewSiteGetsNoServersOfAnother(_ before: Example) throws {
+        let route = "{ host: \"b\", backend: \"b\" }"
+        let routed =
+            before.text.contains("routes")
+            ? before.with("routes: [", "routes: [\(route), ") : before.with(frontend: "routes: [\(route)]")
+        let after = routed.with("9001\" }] }", "9001\" }] }, { name: \"b\", servers: [] }")
+        var held = HeldServers()
+        held.begin(
+            from: try before.load(), to: try after.load(), table: table([("api", [try self.route("api/api_1")])]))
+        #expect(Set(held.byBackend.keys) == ["api"])
+    }
+
     @Test func aFrontendsNewBackendBeginsWithTheServersOfTheFormer() throws {
         let text = Examples.full.replacing("backends: [ {\n    name: \"api\"", with: "backends: [ \(Self.second)")
         let (before, after) = (

@@ -23,7 +23,11 @@ struct HeldServers: Sendable, Equatable {
         (byBackend, names) = ([:], [:])
         for (index, backend) in after.backends.enumerated() {
             self.names[backend.name] = backend.servers.compactMap(\.hostName) + [backend.discovery].compactMap(\.self)
-            let names = [backend.name] + (places[index] ?? []).map { before.backends[$0].name }
+            // Servers that a backend's rules guard must get no request that has passed other rules.
+            let others = (places[index] ?? []).map { before.backends[$0] }.filter {
+                !$0.hasGuards || $0.requestRules == backend.requestRules
+            }
+            let names = [backend.name] + others.map(\.name)
             // A copy of a selected server wouldn't follow a switch.
             let former = names.lazy.map {
                 tables[$0, default: []].filter { $0.usable && $0.weight > 0 && $0.selection == .unrestricted }
@@ -75,12 +79,17 @@ extension Configuration {
             guard let old = known[port(frontend)] else { continue }
             let routes = Dictionary(
                 old.routes.map { ([$0.host, $0.path], $0.backend) }, uniquingKeysWith: { first, _ in first })
-            places[frontend.backend, default: []].append(old.backend)
-            var seen: Set = [frontend.backend]
+            let fallback = old.hasDefaultBackend ? [old.backend] : []
+            var seen: Set = frontend.hasDefaultBackend ? [frontend.backend] : []
+            if frontend.hasDefaultBackend { places[frontend.backend, default: []] += fallback }
             for route in frontend.routes where seen.insert(route.backend).inserted {
-                places[route.backend, default: []].append(routes[[route.host, route.path]] ?? old.backend)
+                places[route.backend, default: []] += routes[[route.host, route.path]].map { [$0] } ?? fallback
             }
         }
-        return places
+        return places.filter { !$0.value.isEmpty }
     }
+}
+
+extension Configuration.Backend {
+    fileprivate var hasGuards: Bool { self[dynamicMember: \.requestRules].contains(where: \.isGuard) }
 }
