@@ -153,6 +153,7 @@ package struct ConfigurationReader {
         checkKernelPaths(frontends, backends, of: configuration)
         checkVIPs(fields.optional("vip"), configuration.vips, backends)
         checkACME(configuration, fields)
+        checkGuards(frontends, backends)
         configuration.orderedSites = orderedSites
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
