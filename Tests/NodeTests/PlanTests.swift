@@ -229,9 +229,9 @@ import Testing
     @Test func withheldValuesMakeAChangeUncertain() throws {
         let old = try load()
         let request = try Self.entry(
-            "GET /staff?key=…", fields: ["Authorization: Basic …", "X_Key: …", "Cookie: a=…; beta=…"])
+            "GET /staff?key=…", fields: ["Authorization: Basic …", "x-key: …", "Cookie: a=…; beta=…"])
         for (condition, unknown) in [
-            ("header: { \"X-Key\": \"abc\" }", "header X_Key"), ("query: { key: \"abc\" }", "query parameter key"),
+            ("header: { \"X-Key\": \"abc\" }", "header x-key"), ("query: { key: \"abc\" }", "query parameter key"),
             ("header: { Cookie: \"*beta=on*\" }", "cookie beta"), ("header: { Cookie: \"*f00d*\" }", "a cookie"),
         ] {
             let denying = try load("/*rule*/", "{ \(condition), answer: 403 },")
@@ -253,6 +253,18 @@ import Testing
         #expect(
             plan(old, routed, try Self.entry("", port: 5432, backend: "db")).text.contains("depends on the server name")
         )
+    }
+
+    @Test(arguments: ["header: { Group: \"admins\" }", "headerMatches: { Group: \"^admins$\" }"])
+    func aConditionOnTheIdentityIsUncertain(_ condition: String) throws {
+        let login = "{ forwardAuth: { backend: \"api\", path: \"/\", copyHeaders: [\"Group\"] } },"
+        func load(_ rules: String) throws -> Configuration {
+            try self.load("{ name: \"web\",", "{ name: \"web\", rules: [\(rules)],")
+        }
+        let stricter = try load("\(login) { unless: { \(condition) }, answer: 403 }")
+        let text = plan(try load(login), stricter, try Self.entry("GET /")).text
+        #expect(text.contains("may get 403") && text.contains("the value of header group"), "\(text)")
+        #expect(text.contains("rule 2 of backend web"), "\(text)")
     }
 
     @Test func redirectsAreFollowed() throws {

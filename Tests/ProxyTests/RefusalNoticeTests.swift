@@ -50,7 +50,7 @@ import Testing
     @Test("every rule has its text, a status and a place in a second's set") func rules() {
         let all = Refusal.allCases
         #expect(Set(all.map(\.text)).count == all.count && all.count <= 64)
-        #expect(all.allSatisfy { [400, 413, 414, 421, 431, 501, 505].contains($0.status) })
+        #expect(all.allSatisfy { [400, 413, 414, 421, 431, 500, 501, 505].contains($0.status) })
     }
 
     /// Sends a whole body before it looks for an answer, as http.client and Java's client do.

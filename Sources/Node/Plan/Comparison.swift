@@ -53,7 +53,7 @@ struct Comparison {
         let frontends = [old, new].compactMap { side in
             side.dryRun.frontend(at: request.local).map { side.dryRun.settings.frontends[$0] }
         }
-        let known = unknowns[request.local] ?? Unknowns(frontends)
+        let known = unknowns[request.local] ?? Unknowns(frontends, rules: rules(at: request.local))
         unknowns[request.local] = known
         var withheld = known.undecidable(in: request)
         let isTruncated = known.readsFields && request.traits.contains(.truncated)
@@ -89,6 +89,13 @@ struct Comparison {
         }
         ruleChanges[local] = rules.first != rules.last
         return rules.first != rules.last
+    }
+
+    /// The rules of both configurations that a request to this address may meet.
+    private func rules(at local: SocketAddress) -> [RequestRule] {
+        [old.dryRun, new.dryRun].flatMap { side in
+            side.frontend(at: local).map { side.settings.rules(behind: side.settings.frontends[$0]) } ?? []
+        }
     }
 
     private static func explains(_ trace: DryRun.Trace, _ request: SampledRequest) -> Bool {

@@ -11,6 +11,9 @@ package enum ExplainCommand {
         options: [
             .value("method", "METHOD", "the request's method; by default GET"),
             .repeatable("header", "'NAME: VALUE'", "a header of the request; may be repeated"),
+            .repeatable(
+                "identity", "'NAME: VALUE'",
+                "a header that the login service or the client's certificate supplies; may be repeated"),
             .value("from", "ADDRESS", "the client's IP address; by default \(Explanation.defaultClient)"),
             .value("alpn", "PROTOCOLS", "for mode tcp: the ALPN protocols that the client offers, such as h2,http/1.1"),
             .value("config", "FILE", "use this configuration file instead of querying a node", .file),
@@ -23,6 +26,7 @@ package enum ExplainCommand {
             var explanation = try Explanation(
                 url: arguments.required("URL"), method: arguments["method"],
                 fields: (arguments["header"] ?? "").split(whereSeparator: \.isNewline).map(String.init),
+                identity: (arguments["identity"] ?? "").split(whereSeparator: \.isNewline).map(String.init),
                 client: arguments["from"])
             explanation.protocols = (arguments["alpn"] ?? "").split(separator: ",").map(String.init)
             guard let file = arguments["config"] else {

@@ -16,9 +16,12 @@ struct Explanation {
     private let client: SocketAddress
     /// The ALPN protocols that the client offers.
     var protocols: [String] = []
+    /// The headers that login services or the client's certificate are assumed to supply.
+    private let identity: [String]
 
     /// - Throws: which argument is malformed.
-    init(url: String, method: String?, fields: [String], client: String?) throws(UsageProblem) {
+    init(url: String, method: String?, fields: [String], identity: [String] = [], client: String?) throws(UsageProblem)
+    {
         guard let parsed = RequestURL(url) else {
             throw UsageProblem("the URL must be http://HOST/PATH, https://HOST/PATH or tcp://HOST:PORT, without a user")
         }
@@ -29,12 +32,15 @@ struct Explanation {
             !text.isEmpty && text.utf8.allSatisfy { $0 > 32 && $0 < 127 }
         }
         guard isWord(method ?? "GET") else { throw UsageProblem("--method must be one word, such as POST") }
-        for field in fields {
+        for (option, field) in fields.map({ ("header", $0) }) + identity.map({ ("identity", $0) }) {
             guard field.contains(":"), isWord(field.prefix { $0 != ":" }),
                 !field.utf8.contains(where: { $0 == 10 || $0 == 13 })
-            else { throw UsageProblem("--header must be 'NAME: VALUE'") }
+            else { throw UsageProblem("--\(option) must be 'NAME: VALUE'") }
         }
         (self.url, self.method, self.fields, self.client) = (parsed, method ?? "GET", fields, address)
+        self.identity = identity.map { line in
+            "\(line.prefix { $0 != ":" }): \(line.drop { $0 != ":" }.dropFirst().trimmed)"
+        }
     }
 
     /// The body of a request to a node's `/admin/explain`.
@@ -45,7 +51,10 @@ struct Explanation {
             writer.field("method", method)
             writer.array("headers") { writer in for field in fields { writer.element(field) } }
             writer.field("from", client.host)
-            // Older nodes refuse this field.
+            // Older nodes refuse these fields.
+            if !identity.isEmpty {
+                writer.array("identity") { writer in for line in identity { writer.element(line) } }
+            }
             if !protocols.isEmpty { writer.array("alpn") { writer in for name in protocols { writer.element(name) } } }
         }
         return writer.bytes
@@ -56,8 +65,9 @@ struct Explanation {
         let (url, method, client) = (try body.requiredText("url"), try body.text("method"), try body.text("from"))
         let fields = try body.list("headers").map { JSONValue($0).text ?? "" }
         let protocols = try body.list("alpn").compactMap { JSONValue($0).text }
+        let identity = try body.list("identity").map { JSONValue($0).text ?? "" }
         try body.finish()
-        do { try self.init(url: url, method: method, fields: fields, client: client) } catch {
+        do { try self.init(url: url, method: method, fields: fields, identity: identity, client: client) } catch {
             throw AdminRequest.Problem(text: error.text)
         }
         self.protocols = protocols
@@ -100,6 +110,10 @@ struct Explanation {
             }
         }
         if case .forwarded(_, let path?) = trace.outcome { lines.append(("path", "rewritten to \(path)")) }
+        let unknown = unknownIdentity(trace, routing)
+        if !unknown.isEmpty {
+            lines.append(("assumes", "no \(unknown.listed) from a login or certificate; give a value with --identity"))
+        }
         let logins = routing.logins(trace)
         let condition = logins.isEmpty ? "" : ", if the login service \(logins.listed) allows it"
         let isBanned = bans.contains(trace.client) || bans.contains(client)
@@ -107,6 +121,17 @@ struct Explanation {
         lines.append((isBanned ? "unbanned" : "result", result(request, trace, routing) + condition))
         return lines.map { "\($0):" + String(repeating: " ", count: 9 - $0.count) + $1.printable }.joined(
             separator: "\n")
+    }
+
+    /// The verified headers that rules examine, and for which the operator has given no value.
+    private func unknownIdentity(_ trace: DryRun.Trace, _ routing: Routing) -> [String] {
+        let supplied = routing.gates(trace).compactMap(\.forwardAuth).flatMap(\.copiedHeaders).map(RequestRule.folded)
+        let given = identity.map { RequestRule.folded(String($0.prefix { $0 != ":" })) }
+        let rules = (routing.frontend(trace)?.requestRules ?? []) + routing.backendRules(trace)
+        return Set(rules.flatMap(\.examinedHeaders)).filter {
+            let name = RequestRule.folded($0)
+            return (supplied.contains(name) || RequestRule.isCertificateHeader(name)) && !given.contains(name)
+        }.sorted()
     }
 
     private func values(of name: String) -> [Substring] {
@@ -124,7 +149,7 @@ struct Explanation {
         }
         let local = url.address ?? served ?? SocketAddress(high: 0, low: 0, port: url.port, isIPv6: false)
         var request = SampledRequest(local: local, client: client)
-        request.protocols = protocols
+        (request.protocols, request.identity) = (protocols, identity)
         guard let frontend = routing.dryRun.frontend(at: local).map({ frontends[$0] }) else { return request }
         if frontend.acceptProxy.contains(where: { $0.contains(client) }) { request.traits.insert(.proxyHeader) }
         // A TCP frontend without TLS passes the client's TLS through.

@@ -35,9 +35,14 @@ struct Unknowns {
     private(set) var readsFields = false
     /// The header fields (see `folded`) that regular expressions examine. No text can be derived that would match them.
     private var matchedFields: Set<String> = []
+    /// The header fields (see `folded`) that rules examine, and that login services or certificates supply.
+    private var identityFields: [String] = []
 
-    init(_ frontends: [FrontendSettings]) {
-        let rules = frontends.flatMap(\.requestRules)
+    /// - Parameter rules: those of the frontends and of their backends.
+    init(_ frontends: [FrontendSettings], rules: [RequestRule]) {
+        let supplied = Set(rules.compactMap(\.forwardAuth).flatMap(\.copiedHeaders).map(RequestRule.folded))
+        identityFields = Set(rules.flatMap(\.examinedHeaders).map(RequestRule.folded))
+            .filter { supplied.contains($0) || RequestRule.isCertificateHeader($0) }.sorted()
         var (fields, parameters) = ([String: [[TextPattern]]](), [String: [[TextPattern]]]())
         for case .text(let part, let patterns) in rules.flatMap({ $0.conditions + $0.exceptions.joined() }) {
             if case .field(let name) = part { fields[Self.folded(name[...]), default: []].append(patterns) }
@@ -72,13 +77,18 @@ struct Unknowns {
 
     /// Rules treat `X_Key` and `x-key` as the same name.
     private static func folded(_ name: Substring) -> String {
-        String(name.lowercased().map { $0.isLetter || $0.isNumber ? $0 : "-" })
+        RequestRule.folded(String(name))
     }
 
     /// The withheld values of a request that regular expressions examine, as the plan names them.
     func undecidable(in request: SampledRequest) -> [String] {
         request.head.dropFirst(2).filter { $0.hasSuffix(SampledRequest.withheld) }.map { $0.prefix { $0 != ":" } }
             .filter { matchedFields.contains(Self.folded($0)) }.map { "the value of header \($0)" }
+            + identityFields(of: request).filter(matchedFields.contains).map { "the value of header \($0)" }
+    }
+
+    private func identityFields(of request: SampledRequest) -> [String] {
+        identityFields.filter { request.traits.contains(.clientCertificate) || !RequestRule.isCertificateHeader($0) }
     }
 
     /// The first variant is the request as it was sampled.
@@ -114,9 +124,15 @@ struct Unknowns {
             choices.append(("the user and password", users.map { user in { $0.user = user } }))
         }
         guard readsFields else { return choices }
+        for name in identityFields(of: request) {
+            let lines = ((fields[name] ?? []).map(\.text) + [withheld]).map { "\(name): \($0)" }
+            choices.append(("the value of header \(name)", lines.map { line in { $0.request.identity.append(line) } }))
+        }
         for (name, patterns) in parameters.sorted(by: { $0.key < $1.key }) {
             for start in ["?\(name)=", "&\(name)="] where request.head.first?.contains(start + withheld) == true {
-                add("the value of query parameter \(name)", line: 0, start + withheld, patterns.map { start + $0.text })
+                add(
+                    "the value of query parameter \(name)", line: 0, start + withheld,
+                    patterns.map { start + $0.text.replacing(" ", with: "+") })
             }
         }
         for (index, line) in request.head.enumerated().dropFirst(2) where line.hasSuffix(withheld) {

@@ -25,6 +25,10 @@ extension RuleTable {
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
             entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
+            // Removing a request header protects the server, as a guard does.
+            let onlyRemoves =
+                !entry.steers && rule.responseFields.isEmpty && rule.requestFields.allSatisfy { $0.kind == .remove }
+            if rule.isGuard || onlyRemoves { entry.readers = .any }
             let attention = Self.attention(of: rule)
             entry.looksAtPaths = attention != .none
             rules.append(entry)

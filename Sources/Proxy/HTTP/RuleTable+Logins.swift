@@ -61,6 +61,20 @@ extension RuleTable {
         }
     }
 
+    /// The ambiguities of the path that a service is asked about; nil if the path has only one reading.
+    static func ambiguities(forLogin request: RuleRequest, _ pool: borrowing BufferPool) -> Result<PathHabits?, Refusal>
+    {
+        guard !request.host.isEmpty else { return .failure(.hostCount) }
+        return pool.bytes(request.head.part(request.target)) { path in
+            guard RequestPath.isOdd(path, 0..<path.count) else { return .success(nil) }
+            guard let found = RequestPath.ambiguities(path), found.rawValue.nonzeroBitCount <= PathHabits.countMax
+            else {
+                return .failure(.pathReadings)
+            }
+            return .success(found)
+        }
+    }
+
     /// Writes the path as some servers interpret it, encoded again. Returns false if there are fewer readings.
     /// - Parameter ambiguities: those of the request's path.
     static func writeReading(

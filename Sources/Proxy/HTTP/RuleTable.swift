@@ -77,7 +77,7 @@ struct RuleTable {
         var looksAtPaths = false
 
         /// The servers by whose reading the rule matches.
-        var readers: Readers { isGuard ? .any : .usual }
+        var readers = Readers.usual
     }
 
     /// The part of a path that rules examine.

@@ -117,12 +117,8 @@ public final class DryRun {
             }
     }
 
-    /// - Parameters:
-    ///   - identity: the header lines (`Name: value`) that login services or the client's certificate would supply.
-    ///   - admits: whether the request has the password of a user on a list.
-    public func run(
-        _ request: SampledRequest, listsRules: Bool = false, identity: [String] = [], admits: (UserList) -> Bool
-    ) -> Trace {
+    /// - Parameter admits: whether the request has the password of a user on a list.
+    public func run(_ request: SampledRequest, listsRules: Bool = false, admits: (UserList) -> Bool) -> Trace {
         var trace = Trace(frontend: frontend(at: request.local), client: request.peer)
         guard let index = trace.frontend else { return trace }
         let (frontend, tables) = (settings.frontends[index], tables[index])
@@ -135,7 +131,7 @@ public final class DryRun {
         } else {
             do {
                 var incoming = try read(request, frontend, &trace)
-                let pass = Pass(listsRules: listsRules, identity: identity)
+                let pass = Pass(listsRules: listsRules, identity: request.identity)
                 try serve(&incoming, frontend, tables, pass, &trace, admits)
             } catch {
                 (trace.outcome, trace.cause) = (.response(status: error.status, location: nil), .refusal(error.text))
@@ -228,7 +224,10 @@ public final class DryRun {
     private struct Pass {
         let listsRules: Bool
         let identity: [String]
-        var isOfBackend = false
+        /// The request as the client sent it, while a backend's rules are evaluated.
+        var original: RuleRequest?
+
+        var isOfBackend: Bool { original != nil }
     }
 
     private func serve(
@@ -261,7 +260,7 @@ public final class DryRun {
         if !backendRules[backend].isEmpty {
             var seen = try send(&request, asked, tables.rules, certificate: certificate, to: backend)
             let (list, pass) = (
-                backendRules[backend], Pass(listsRules: pass.listsRules, identity: pass.identity, isOfBackend: true)
+                backendRules[backend], Pass(listsRules: pass.listsRules, identity: pass.identity, original: asked)
             )
             guard
                 let verdict = try judge(
@@ -306,6 +305,7 @@ public final class DryRun {
             gates.append(admitted - first)
             guard configured[admitted - first].users.map(admits) ?? true else { break }
             if let login = configured[admitted - first].forwardAuth {
+                _ = try RuleTable.ambiguities(forLogin: pass.original ?? asked, pool).get()
                 supply(pass.identity, login, at: admitted, &asked)
             }
         }

@@ -40,6 +40,9 @@ public struct SampledRequest: Sendable, Hashable {
     public var serverName = ""
     /// The ALPN protocols that a TCP client offers. The sample doesn't record them.
     public var protocols: [String] = []
+    /// The header lines (`Name: value`) that a dry run assumes login services or the client's certificate to supply.
+    /// The sample doesn't keep them.
+    public var identity: [String] = []
     /// The request line and the header lines, without line ends. Empty for a connection.
     public var head: [String] = []
     /// The status of the response that Triad made in place of a server; 0 if it forwarded the request.

@@ -44,13 +44,10 @@ extension Worker {
         }
         exchanges[slot].login.owner = stage == .backend ? exchanges[slot].backend : -1
         let target = asked.head.part(asked.target)
-        let isOdd = buffers.bytes(target) { RequestPath.isOdd($0, 0..<$0.count) }
-        guard let ambiguities = isOdd ? buffers.bytes(target, RequestPath.ambiguities) : [],
-            ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax
-        else { return .refusal(.pathReadings) }
-        guard !asked.host.isEmpty else { return .refusal(.hostCount) }
+        let found = RuleTable.ambiguities(forLogin: asked, buffers)
+        if case .failure(let refusal) = found { return .refusal(refusal) }
         guard exchanges[slot].login.step > 0 else { return .question(reading: BufferRange()) }
-        guard isOdd else { return nil }
+        guard case .success(let ambiguities?) = found else { return nil }
         var reading = HeadWriter(buffers, buffers.take())
         while RuleTable.writeReading(
             Int(exchanges[slot].login.step) - 1, of: ambiguities, asked, scratch: scratch, buffers, into: &reading),

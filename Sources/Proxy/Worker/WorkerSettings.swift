@@ -44,18 +44,6 @@ struct BackendEntry: Sendable {
     var backendSlots: [Int] = []
 }
 
-/// A range of a table's elements.
-struct TablePart: BitwiseCopyable {
-    var first: Int32 = 0
-    var count: Int32 = 0
-
-    init() {}
-
-    init(_ range: Range<Int>) { (first, count) = (Int32(range.lowerBound), Int32(range.count)) }
-
-    var range: Range<Int> { Int(first)..<Int(first + count) }
-}
-
 /// A worker's state for one frontend. Connections refer to it by slot, so the state of a removed frontend is kept until
 /// they have ended.
 struct FrontendState: BitwiseCopyable {
