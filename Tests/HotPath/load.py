@@ -18,8 +18,10 @@ ANSWERS = {
     b"/page": b"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: %d\r\n\r\n%s" % (len(PAGE), PAGE),
     b"/upload": b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\ntaken",
     b"/verify": b"HTTP/1.1 200 OK\r\nRemote-User: ann\r\nContent-Length: 2\r\n\r\nOK",
+    b"/renew": b"HTTP/1.1 200 OK\r\nRemote-User: ann\r\nSet-Cookie: s=new\r\nContent-Length: 0\r\n\r\n",
     b"/moved": b"HTTP/1.1 200 OK\r\nLocation: http://hot.path/small\r\nContent-Length: 0\r\n\r\n",
 }
+ANSWERS[b"/%6doved?debug=%30"] = ANSWERS[b"/moved"]
 
 
 def bare(target):
@@ -33,6 +35,7 @@ REQUESTS = {
     "chunked": bare(b"/chunked"),
     "captured": bare(b"/u/%73mall"),
     "relocated": bare(b"/app/moved"),
+    "guarded": b"GET /site/%6doved?debug=%30 HTTP/1.1\r\nHost: hot.path\r\nCookie: s=old; beta=0\r\n\r\n",
     "fixed": bare(b"/robots.txt"),
     "upload": b"POST /upload HTTP/1.1\r\nHost: hot.path\r\nContent-Length: %d\r\n\r\n%s" % (len(BODY), BODY),
 }

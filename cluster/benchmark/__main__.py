@@ -14,6 +14,7 @@ import signal
 import sys
 import tempfile
 
+import backend_rules
 import changes
 import idle
 import kernel
@@ -26,7 +27,7 @@ import sites
 from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
-ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "pairs", "kernel"]
+ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "pairs", "kernel"]
 
 
 def arguments():
@@ -165,6 +166,8 @@ class Bench:
             extra["servers"] = changes.measure(self)
         if "sites" in self.given.only:
             extra["sites"] = sites.measure(self)
+        if "backendrules" in self.given.only:
+            extra["backendRules"] = backend_rules.measure(self)
         if "pairs" in self.given.only:
             extra["pairs"] = pairs.measure(self)
         if "kernel" in self.given.only:
@@ -190,6 +193,8 @@ def say_once(extra):
         changes.say(extra["servers"])
     if "sites" in extra:
         sites.say(extra["sites"])
+    if "backendRules" in extra:
+        backend_rules.say(extra["backendRules"])
     if "pairs" in extra:
         pairs.say(extra["pairs"])
     if "kernel" in extra:
