@@ -12,17 +12,17 @@ APP, LOGIN = 8070, 9091
 
 
 class Server(ThreadingHTTPServer):
-    """Listens on the host's loopback address, and records the requests."""
+    """Listens on one of the host's addresses, and records the requests."""
 
     request_queue_size = 200
 
-    def __init__(self, host: Host, port: int, handler: type["Handler"]) -> None:
+    def __init__(self, host: Host, port: int, handler: type["Handler"], address: str = "127.0.0.1") -> None:
         self.seen: list[Config] = []
         self.connections: set[int] = set()
         # Ends the requests that are held.
         self.release = threading.Event()
         with host.entered():
-            super().__init__(("127.0.0.1", port), handler)
+            super().__init__((address, port), handler)
         threading.Thread(target=self.serve_forever, args=[0.1], daemon=True).start()
 
     def __exit__(self, *_: object) -> None:
@@ -79,16 +79,19 @@ class LoginService(Handler):
     """The cookie `session=NAME` is a login. Paths that begin with /public/, and with `Host: open` all but /admin, need none.
 
     It compares paths as they are written, like the simplest real policy, after removing the path at which it is asked.
-    The header `Misbehave` selects a fault.
+    The header `Misbehave` selects a fault. A session whose name begins with `old` is renewed, once.
     """
 
     def do_GET(self) -> None:
         self.record()
-        user = (self.headers["Cookie"] or "").partition("session=")[2]
-        host, uri = self.headers["X-Forwarded-Host"], self.headers["X-Forwarded-Uri"]
+        user = (self.headers["Cookie"] or "").partition("session=")[2].partition(";")[0]
+        host, uri = self.headers["X-Forwarded-Host"], self.headers["X-Forwarded-Uri"] or ""
         path = uri.partition("?")[0].removeprefix(self.path.rstrip("/"))
         if fault := self.headers["Misbehave"]:
             self.misbehave(fault)
+        elif user.startswith("old"):
+            is_fresh = sum(user in str(request["headers"]) for request in self.server.seen) == 1
+            self.respond(200 if is_fresh else 401, "Set-Cookie: session=ann; Path=/\r\n")
         elif user:
             self.respond(200, f"Remote-User: {user}\r\nX-Internal: yes\r\n", b"200 OK")
         elif path.startswith("/public/") or (host == "open" and not f"{path}/".startswith("/admin/")):

@@ -1,0 +1,236 @@
+"""A backend's rules hold for every way to it, rules see only verified identity, and every response gets its rules."""
+
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness import ROOT, wait
+from harness.mirror import backends
+from harness.network import run
+from test_rules import ANN, AUTH, VERSIONS, receive, stage, values
+
+__all__ = ["stage"]
+pytestmark = pytest.mark.needs("curl")
+
+
+def ruled(rules, **keys):
+    api, sso = backends()
+    return [api | {"rules": rules} | keys, sso]
+
+
+def test_a_backends_rules_see_the_request_as_it_is_sent(stage):
+    front = [
+        {"path": "/app", "stripPath": "/app", "rewriteLocation": True, "backend": "api"},
+        {"query": {"env": "test"}, "setRequestHeaders": {"X-Env": "test"}},
+        {"setResponseHeaders": {"X-Last": "frontend"}},
+    ]
+    rules = [
+        {"path": "/admin", "answer": 403},
+        {"header": {"X-Env": "test", "X-Forwarded-For": "127.0.0.1"}, "answer": 410},
+        {"path": "/once", "rateLimit": {"rate": "1/h"}},
+        {"path": "/old", "replacePath": "/new", "rewriteLocation": True},
+        {"path": "/v1*", "replacePath": "/v2"},
+        {"setResponseHeaders": {"X-Last": "backend", "X-Site": "api"}, "setRequestHeaders": {"X-Path": "{path}"}},
+    ]
+    routed = {"name": "routed", "port": 81, "routes": [{"host": "api.example", "backend": "api"}]}
+    stage.start(front)
+    stage.node.reload(frontends=[*stage.frontends(front), routed], backends=ruled(rules)).expect()
+    for version in VERSIONS:
+        for target, status in {
+            "/admin": 403,
+            "/app/admin": 403,
+            "/app/%61dmin/": 403,
+            "/?env=test": 410,
+            "/a/../app": 400,
+        }.items():
+            response = stage.get(target, version=version)
+            assert (response.status, response.headers["x-last"]) == (status, "frontend"), target
+        response = stage.get("/app/old/a?b", version=version)
+        assert response.request["target"] == "/new/a?b" and values(response.request, "x-path") == ["/old/a"]
+        assert (response.headers["x-last"], response.headers["x-site"]) == ("frontend", "api")
+        assert stage.get("/app/old?to=/new/b", version=version).headers["location"] == "/app/old/b"
+    assert stage.get("/v10/a").request["target"] == "/v20/a"
+    assert stage.logged("/app/admin")["backendRule"] == 1
+    assert [stage.get(target, f"Host: {host}").status for target, host in ((":81/admin", "api.example"), (":81/", "b"))] == [
+        403,
+        404,
+    ]
+    assert [stage.get(target, "Host: api.example").status for target in ("/once", ":81/once")] == [200, 429]
+    stage.node.triad("explain", "http://a/app/admin").expect("response 403 (rule 1 of backend api)")
+    stage.node.triad("explain", "http://a:81/").expect("response 404 (no route matches)")
+    tcp = stage.node.reload(frontends=[{"name": "tcp", "port": 82, "mode": "tcp", "backend": "api"}], backends=ruled(rules))
+    assert tcp.code != 0 and "would bypass the rules of backend" in tcp.text, tcp
+
+
+def test_a_backend_overrides_the_compression(stage):
+    compress = {"types": ["*"], "minSize": "1B", "encodings": ["gzip"]}
+    stage.start([])
+    for frontend, backend, encoding in ((False, compress, "gzip"), (compress, False, None), (compress, None, "gzip")):
+        keys = {} if backend is None else {"compress": backend}
+        rules = [{"setResponseHeaders": {"Content-Type": "text/plain"}}]
+        stage.node.reload(frontends=stage.frontends([], compress=frontend), backends=ruled(rules, **keys)).expect()
+        assert stage.get("/", more=["--compressed"]).headers.get("content-encoding") == encoding
+
+
+@pytest.mark.parametrize("place", ["frontend", "backend"])
+def test_rules_see_only_the_verified_user(stage, place):
+    early = [{"header": {"Remote-User": True}, "answer": 410}]
+    rules = [
+        {"forwardAuth": AUTH},
+        {"path": "/admin", "unless": {"header": {"Remote-User": "ann"}}, "answer": 403},
+        {"path": "/once", "rateLimit": {"rate": "1/h", "by": "header:Remote-User"}},
+    ]
+    strip = [{"stripPath": "/app"}]
+    stage.start(early + rules + strip)
+    if place == "backend":
+        stage.node.reload(frontends=stage.frontends(early + strip), backends=ruled(early + rules)).expect()
+    bob = "Cookie: session=bob"
+    assert values(stage.get("/admin", ANN, "Remote_User: root").request, "remote-user") == ["ann"]
+    assert stage.get("/admin", bob, "Remote-User: ann").status == 403
+    assert [stage.get("/once", user, f"Remote-User: u{n}").status for n, user in enumerate((ANN, ANN, bob))] == [200, 429, 200]
+    assert stage.get("/app/a").headers["location"].endswith("%2Fapp%2Fa"), "the user returns to the public URL"
+    explain = ["explain", "http://a/admin"]
+    stage.node.triad(*explain, "--header", "Remote-User: ann").expect("response 403", "assumes:  no Remote-User")
+    stage.node.triad(*explain, "--identity", "Remote-User: ann").expect("result:   backend api")
+
+
+@pytest.mark.needs("openssl")
+@pytest.mark.parametrize("place", ["frontend", "backend"])
+def test_one_host_needs_a_client_certificate(stage, place):
+    site, ann = (stage.cluster.certify(name, "IP:127.0.0.1") for name in ("site", "ann"))
+    rules = [{"host": "staff", "unless": {"header": {"X-Client-Cert-Subject": "CN=ann"}}, "answer": 403}]
+    tls = {"clientCA": ann["file"], "clientCertificate": "optional"}
+    frontends = stage.frontends(rules if place == "frontend" else [], port=443, tls=tls)
+    stage.cluster.start(vip=None, certificates=[site], frontends=frontends, backends=ruled(rules if place == "backend" else []))
+
+    def status(host, *more):
+        command = ["curl", "-sko/dev/null", "-w%{http_code}", "-H", f"Host: {host}", *more, "https://127.0.0.1/"]
+        return stage.node.run(*command).expect()
+
+    assert status("shop") == status("staff", "--cert", ann["file"], "--key", ann["keyFile"]) == "200"
+    assert status("staff") == status("staff", "-H", "X-Client-Cert-Subject: CN=ann") == "403"
+
+
+def test_an_ambiguous_request_is_not_exempt_from_later_guards(stage):
+    stage.start(
+        [
+            {"query": {"view": "public"}, "backend": "api"},
+            {"path": "/open", "rateLimit": {"rate": "100/s"}, "backend": "api"},
+            {"answer": 403},
+        ]
+    )
+    assert [stage.get(target).status for target in ("/?view=public", "/?vie%77=publi%63", "/open")] == [200] * 3
+    for target in ("/?view=public&view=all", "/?view=public&VIEW=all", "/?view=public&a=1;view=all", "/OPEN"):
+        assert stage.get(target).status == 403, target
+
+
+def test_every_response_gets_its_headers(stage):
+    stage.node.write("users", "ann:{PLAIN}secret\n")
+    policy = "default-src " + " ".join(f"https://cdn{number}.example" for number in range(200))
+    rules = [
+        {"path": "/api/limited", "rateLimit": {"rate": "1/h"}},
+        {"path": "/api/password", "users": "users"},
+        {"path": "/api/login", "forwardAuth": AUTH},
+        {"path": "/api/page", "answer": 503, "body": "x" * 15_000},
+        *({"host": f"site{number}", "setResponseHeaders": {"X-Site": str(number)}} for number in range(100)),
+        {"path": "/api", "setResponseHeaders": {"Content-Security-Policy": policy}},
+        {"setResponseHeaders": {"X-Always": "1"}},
+    ]
+    stage.start(rules, perSource={"requestRate": "9/h"})
+
+    def status(target, *headers):
+        response = stage.get(f"/api/{target}", "Host: site99", *headers)
+        assert (response.headers["x-site"], response.headers["content-security-policy"]) == ("99", policy), response.status
+        return response.status
+
+    assert [status(target) for target in ("limited", "limited", "password", "login", "page", "%00")] == [
+        200,
+        429,
+        401,
+        302,
+        503,
+        400,
+    ]
+    with stage.connect() as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: site99\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+        assert re.match(rb"(?s)HTTP/1.1 101.*X-Site: 99", receive(connection, b"\r\n\r\n"))
+    with stage.connect() as connection:
+        connection.sendall(b"\x16 not HTTP")
+        assert re.match(rb"(?s)HTTP/1.1 400.*X-Always: 1", receive(connection, b"\r\n\r\n"))
+    assert [status("") for _ in range(3)] == [200, 200, 429]
+
+
+def test_a_response_keeps_its_headers_through_a_reload(stage):
+    # The login service stands in for a slow application.
+    stage.start([{"path": "/a", "backend": "sso", "setResponseHeaders": {"Cache-Control": "no-store"}}])
+    with ThreadPoolExecutor() as pool:
+        response = pool.submit(stage.get, "/a", "Misbehave: hold")
+        wait("the request at the server", lambda: stage.login.seen)
+        stage.node.reload(frontends=stage.frontends([{"path": "/b", "setResponseHeaders": {"X-New": "1"}}])).expect()
+        wait("the new rules", lambda: "x-new" in stage.get("/b").headers)
+        stage.login.release.set()
+        assert response.result().headers["cache-control"] == "no-store"
+
+
+def test_a_renewed_cookie_reaches_the_client_and_no_shared_cache(stage):
+    cached = {"Cache-Control": "public, max-age=60, s-maxage=600", "CDN-Cache-Control": "max-age=600"}
+    stage.start([{"forwardAuth": AUTH, "setResponseHeaders": cached}, {"path": "/admin", "answer": 403}])
+    assert stage.get("/", ANN).headers["cache-control"] == cached["Cache-Control"]
+    # The service is asked twice about the last path, and accepts the old cookie only once.
+    for number, target in enumerate(("/", "/admin", "/%61")):
+        head = stage.node.run("curl", "-sSi", "-H", f"Cookie: a=b; session=old{number}", f"127.0.0.1{target}").expect()
+        assert head.split()[1] == ("403" if target == "/admin" else "200"), head
+        assert re.findall(r"(?im)^(?:set-cookie|.*cache-control): (.*)", head) == ["session=ann; Path=/", "private", "max-age=60"]
+    assert values(stage.login.seen[-1], "cookie") == ["session=ann; a=b"]
+
+
+def examples():
+    """The code blocks of the manual that have frontends, routes or rules."""
+    for page in [ROOT / "README.md", *sorted((ROOT / "cluster/docs").glob("*.md"))]:
+        for fenced, indented in re.findall(r"(?s:```json5\n(.*?)```)|\n\n((?:    .*\n)+)", page.read_text()):
+            block = (fenced or indented).strip()
+            is_rule = re.match(r"\{ (host|path|method|from|notFrom|header|query|unless|forwardAuth|users)\w*:", block)
+            if is_rule or re.search(r"(?m)^ *(frontends|routes|rules): |^\{ name: .* port: |^backends: .*rules: ", block):
+                yield page.name, f"rules: [\n{block}\n]," if is_rule else block
+
+
+@pytest.mark.needs("openssl")
+def test_the_manuals_examples_have_no_warning_about_guards(cluster):
+    certificate, found = cluster.certify("site", "DNS:a.example"), list(examples())
+    assert len(found) >= 20, found
+    for page, block in found:
+        text = re.sub(r",? …|(?<=\")/(var|etc)/[\w/-]*/", "", block)
+        if re.match("routes:|rules:", text):
+            text = f'{{ name: "f", port: 8000, backend: "default",\n{text}\n}}'
+        if text.startswith("{ name:"):
+            text = f"frontends: [\n{text}\n],"
+        if "cluster:" not in text:
+            if "frontends:" not in text:
+                text += f'\nfrontends: [{{ name: "f", port: 8000, backend: {re.findall(r"name: (.*?),", text)[0]} }}],'
+            named = set(re.findall(r'backend: "(\w+)"', text)) - set(
+                re.findall(r'name: "(\w+)"', text.partition("backends:")[2].partition("frontends:")[0])
+            )
+            missing = "".join(f'{{ name: "{name}", servers: [] }},' for name in named)
+            text = (
+                text.replace("backends: [", f"backends: [{missing}") if "backends:" in text else f"backends: [{missing}],\n{text}"
+            )
+            text = text if "certificates:" in text else f"certificates: [{json.dumps(certificate)}],\n{text}"
+            vip = 'vip: { address: "10.0.0.100/32", interface: "eth0" },' * ("vip:" not in text)
+            text = f'{{ cluster: "c", nodes: [{{ id: "n", address: "10.0.0.11" }}], {vip}\n{text}\n}}'
+        for name in re.findall(r'"([\w-]+\.(?:txt|json|htpasswd|html|pem|crt|key))"', text):
+            pem = "".join((cluster.folder / f"site.{kind}").read_text() for kind in ("crt", "key"))
+            (cluster.folder / name).touch(0o600)
+            (cluster.folder / name).write_text(
+                {"htpasswd": "ann:{PLAIN}a\n", "pem": pem, "crt": pem, "key": pem}.get(name.split(".")[1], "10.1.0.0/16\n")
+            )
+        (cluster.folder / "example.json5").write_text(text)
+        check = run(
+            cluster.binary, "check", cluster.folder / "example.json5", TRIAD_GOSSIP_KEY=cluster.key.strip(), TRIAD_TOKEN="t" * 32
+        )
+        assert check.code == 0 and not re.search(r"rules\[\d+\]|\.redirect:|port of (plain )?HTTP", check.text), (
+            page,
+            text,
+            check.text,
+        )
