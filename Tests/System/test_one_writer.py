@@ -107,13 +107,14 @@ def test_a_single_backend(cluster, chance, forward, rounds):
     writers.wait_for("a")
     for number in range(rounds):
         former, new = hosts[number % 2], hosts[1 - number % 2]
-        is_cut = chance.random() < 0.6
+        # Half-open flows stay only on an owner that isn't disturbed, so the first round has no second fault.
+        is_cut = number == 0 or chance.random() < 0.6
         if is_cut:
             former.run("nft", "table ip cut { chain in { type filter hook input priority 0; policy drop; }; }").expect()
         else:
             wait("the drain", lambda former=former: cluster.owner().triad("drain", f"db/{former}").code == 0)
         time.sleep(chance.random() * is_cut)
-        undo = disturb(cluster, chance)
+        undo = disturb(cluster, chance) if number else lambda: None
         time.sleep(chance.random() * 2)
         undo()
         writers.wait_for(new.name)

@@ -33,18 +33,26 @@ DEFAULTS = "global\n nbthread 1\ndefaults\n timeout client 30s\n timeout server 
 API = DEFAULTS + "frontend api\n mode http\n bind :8080\n http-request return status 200\n"
 BALANCER = DEFAULTS + f"listen tcp\n mode tcp\n bind :83\n server api {SERVER}:8080\n"
 # One datagram from each of many ports is the cheapest way to make flows; a TCP flow's copy has the same size.
+# A UDP flow is replicated as a session once it has a reply, and is used again after two seconds.
 MAKE_FLOWS = f"""
 import socket, time
-for number in range({FLOWS}):
+for number in [*range({FLOWS})] * 2:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.bind((f"10.77.0.{{50 + number % 4}}", 2000 + number // 4))
-        sender.sendto(b"x", ("{systems.VIP}", 53))
+        sender.sendto(b"x", ("{systems.VIP}", 5000))
     if number % 20 == 0:
         time.sleep(0.001)
 """
-HOLD_PORTS = "import socket, time\nports = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(4)]\n" + (
-    "for number, port in enumerate(ports): port.bind(('', 5300 + number))\ntime.sleep(3600)"
-)
+ECHO = """
+import select, socket
+ports = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(4)]
+for number, port in enumerate(ports):
+    port.setsockopt(socket.SOL_SOCKET, 33, 64 << 20)  # SO_RCVBUFFORCE
+    port.bind(("", 5300 + number))
+while True:
+    for port in select.select(ports, [], [])[0]:
+        port.sendto(*port.recvfrom(1))
+"""
 
 
 class Triad(systems.Triad):
@@ -53,7 +61,7 @@ class Triad(systems.Triad):
         return f"""frontends: [
                 {{ name: "kernel", port: 81, mode: "tcp", forward: "kernel", backend: "api" }},
                 {{ name: "proxy", port: 82, mode: "tcp", backend: "api" }},
-                {{ name: "udp", port: 53, mode: "udp", backend: "sink" }}],
+                {{ name: "udp", port: 5000, mode: "udp", backend: "sink" }}],
             backends: [
                 {{ name: "api", servers: [{{ id: "api", address: "{SERVER}:8080" }}] }},
                 {{ name: "sink", check: false, servers: [{sinks}] }}]"""
@@ -71,7 +79,7 @@ def measure(given: argparse.Namespace) -> dict[str, Any]:
             net.host("api", [SERVER])
             net.host("client", [f"10.77.0.{50 + number}" for number in range(4)])
             net.start("api", "api", ["haproxy", "-db", "-f", proxies.write(f"{net.folder}/api.cfg", API)])
-            net.start("sink", "api", [sys.executable, "-c", HOLD_PORTS])
+            net.start("sink", "api", [sys.executable, "-c", ECHO])
             triad = Triad(net, given.binary)
             triad.start()
             network.wait("all nodes are fit", lambda: all(_is_fit(net, node, 0) for node in systems.NODES))
@@ -123,7 +131,7 @@ def _copies(net: network.Network, triad: Triad) -> dict[str, float]:
     """The memory that many flows take in any node's processes, and how long a node that has lost them needs to be fit."""
     owner = _status(net, "n1")["leader"]
     standby = next(node for node in systems.NODES if node != owner)
-    _run(net, owner, "sh", "-c", "echo 600 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout")
+    _run(net, owner, "sh", "-c", "echo 600 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream")
 
     def memory() -> list[int]:
         return [machine.memory_bytes([net.processes[f"triad@{node}"].pid], "Pss_Anon") for node in systems.NODES]

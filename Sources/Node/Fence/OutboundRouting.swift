@@ -92,7 +92,9 @@ package final class OutboundRouting: Sendable {
                 if isIPv6 { commands = wanted.flatMap { Self.nextHop(of: $0, owner, addresses, &watch) } + commands }
                 problem = PolicyRule.run(commands, isIPv6: isIPv6) ?? problem
             }
-            work.withLock { [problem] in ($0.routed, $0.problem) = (routed, problem) }
+            // Rules that may have stayed cause another attempt.
+            let left = problem == nil ? routed : Array(Set(before + goal.vips))
+            work.withLock { [problem] in ($0.routed, $0.problem) = (left, problem) }
             done = goal
         }
     }

@@ -290,6 +290,7 @@ struct FlowKeeper: ~Copyable {
                     continue
                 }
                 requests.append(.create(flow, seconds: seconds))
+            case .update(let flow, nil) where code == ENOENT: young.remove(flow)
             default: break
             }
         }
@@ -324,7 +325,10 @@ struct FlowKeeper: ~Copyable {
             }
             if mirror.isOwner { judge(flow, isInherited: pass.inherits, isReused: young.record(of: flow) == nil) }
         }
-        for record in pass.young.prefix(Limit.slotsPerTurn) { judge(record.flow, isReused: record.isReused) }
+        for record in pass.young.prefix(Limit.slotsPerTurn) {
+            if pass.verifies, !record.isCopied { requests.append(.update(record.flow, seconds: nil)) }
+            judge(record.flow, isReused: record.isReused)
+        }
         (pass.slots, pass.young) = (pass.slots.dropFirst(Limit.slotsPerTurn), pass.young.dropFirst(Limit.slotsPerTurn))
         if pass.isDone { (selection, pass) = (ledger.plan.selection, Pass()) }
     }
