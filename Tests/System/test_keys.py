@@ -99,7 +99,9 @@ def nodes(cluster):
 
 def start(node, config):
     if hasattr(node, "process"):
-        node.process.stop()
+        node.process.kill()
+        node.run("nft", "flush", "ruleset").expect()
+        node.ip("address flush dev eth0", "address flush dev eth1", "address add 10.80.0.11/24 dev eth0")
     shutil.rmtree(node.folder / "data", ignore_errors=True)
     node.file.write_text(json.dumps(config))
     node.process = node.spawn(node.name, node.cluster.binary, "run", "--config", node.file, "--node", "n1")
@@ -109,6 +111,7 @@ def start(node, config):
 
 
 def reload(node, config):
+    assert node.process.running, "the node has crashed"
     node.file.write_text(json.dumps(config))
     code, text = ask_status_port(node, "POST", "/admin/reload")
     assert code == 200, text
@@ -148,6 +151,8 @@ def request(node, source, port, method, path, headers, tls=None, name=None):
         connection.request(method, path, "{}" if method == "POST" else None, headers)
         response = connection.getresponse()
         fields = [(key, "" if key in ("Date", "Retry-After", "X-Request-Id") else value) for key, value in response.getheaders()]
+        # A sticky cookie has a random part.
+        fields = [(key, re.sub(r"=[\w-]{22};", "=;", value)) for key, value in fields]
         return response.status, secured, fields, response.read().decode(errors="replace")
     except (OSError, http.client.HTTPException):
         return ["failed"]
@@ -221,7 +226,9 @@ def test_the_plan_names_every_key(cluster, nodes):
 def test_a_reloaded_node_equals_a_fresh_one(cluster, nodes, chance, part):
     reloaded, fresh = nodes
     keys = [row for row in manual_keys(cluster.binary) if name(*row[:2]) not in OTHER_CLUSTER]
-    keys = chance.sample(keys, 12) if part == "some" else keys[part::4]
+    # Pooled connections to servers outlive a reload, so one of their keys is always among the few.
+    some = [row for row in keys if name(*row[:2]) == "backends[].http2"] + chance.sample(keys, 10)
+    keys = some if part == "some" else keys[part::4]
     sources = (f"127.1.{high}.{low}" for high, low in itertools.product(range(256), range(1, 255)))
     start(reloaded, BASE)
     for section, key, *rest in keys:

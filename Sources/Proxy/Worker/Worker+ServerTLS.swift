@@ -14,17 +14,28 @@ extension Worker {
     mutating func secure(backend: Int, _ settings: TLSClientSettings?) {
         while securedBackends.count <= backend { securedBackends.append(nil) }
         if securedBackends[backend]?.settings == settings { return }
-        // Connections made with the old settings must not carry new requests.
-        for server in servers.indices where servers[server].backend == backend {
-            servers[server].epoch &+= 1
-            closeIdleLinks(server)
-        }
+        retireLinks(of: backend)
         // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
         // no server is reachable.
         securedBackends[backend] = settings.flatMap { settings in
             (try? TLSClient(settings)).map { BackendTLS(settings: settings, client: $0) }
         }
         backends[backend].isSecure = settings != nil
+    }
+
+    /// Call it before the backend adopts new rules.
+    mutating func retireLinks(of backend: Int, unlessFitFor new: BackendRules) {
+        let old = backends[backend].rules
+        if (old.speaksHTTP2, old.sendProxy, old.reuse) == (new.speaksHTTP2, new.sendProxy, new.reuse) { return }
+        retireLinks(of: backend)
+    }
+
+    /// Connections made with former settings must not carry new requests.
+    private mutating func retireLinks(of backend: Int) {
+        for server in servers.indices where servers[server].backend == backend {
+            servers[server].epoch &+= 1
+            closeIdleLinks(server)
+        }
     }
 
     /// The version of the PROXY header to prepend to the exchange's bytes. nil for a TLS backend, where `openTLS` sends
