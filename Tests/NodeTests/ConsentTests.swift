@@ -103,6 +103,7 @@ import Testing
 
     @Test(arguments: [
         ("users", "ann:\(hash)\nbob:\(hash)\n", false), ("users", "bob:\(hash)\n", true),
+        ("users", "ann:\(hash.replacing("HqJ", with: "abc"))\n", false),
         ("drop.txt", "198.51.100.0/24\n203.0.113.0/24\n", false), ("drop.txt", "# Empty\n", true),
         ("office.txt", "198.51.100.0/24\n203.0.113.0/24\n", true),
         ("more.txt", "198.51.100.0/24\n203.0.113.0/24\n", true), ("blog.pem", "", true),

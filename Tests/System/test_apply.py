@@ -49,7 +49,7 @@ WRONG = [
     (rule(redirect="https://{host}:444"), "redirected!", "port 444"),
     (
         frontends(HTTPS | {"rules": [{"redirect": "http://{host}"}]}, rules=[{"redirect": "https://{host}"}]),
-        "redirect-loop redirect-loop!",
+        "redirect-loop redirect-loop! setting!",
         "in a loop",
     ),
     (frontends(name="www", rules=[ADMIN, {"method": "POST", "answer": 503}]), "refused!", "POST /cart, rule 2"),

@@ -221,7 +221,7 @@ extension Configuration {
         var files: [Int: [(column: Int, file: KeyValue.File)]] = [:]
         for named in source.namedFiles {
             let file =
-                known[named.name]
+                named.content ?? known[named.name]
                 ?? KeyValue.File(name: named.name, entries: entries(of: named, beside: other, replaced, side))
             known[named.name] = file
             files[named.position.line, default: []].append((named.position.column, file))
@@ -233,7 +233,6 @@ extension Configuration {
     private func entries(of named: NamedFile, beside other: Configuration, _ replaced: [String], _ side: Int) -> Set<
         Int
     > {
-        if let entries = named.entries { return entries }
         let path = replaced.isEmpty ? "" : Disk.absolute(named.path)
         var differs = replaced.contains { $0 == path || $0.hasPrefix(path + "/") }
         let lists = [self, other].compactMap { $0.source.addressFiles.first { $0.list.name == named.name }?.list.set }

@@ -4,10 +4,11 @@
 import NodeBase
 
 enum KeyValue: Sendable, Hashable {
-    /// A file's name and its entries, such as the lines of a list of users.
+    /// A file's name and hashes of its entries and of its content, which are valid only in this process.
     struct File: Sendable, Hashable {
         let name: String
         let entries: Set<Int>
+        var content = 0
 
         func hash(into hasher: inout Hasher) { hasher.combine(name) }
     }

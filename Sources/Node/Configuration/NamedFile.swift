@@ -33,8 +33,8 @@ package struct NamedFile: Sendable, Equatable {
     let position: JSON5.Position
     /// For the script of a command: all its words. Empty for an argument and for other kinds.
     package var command: [String] = []
-    /// Hashes of a small file's content, valid only in this process: one for each line of a list of users.
-    var entries: Set<Int>?
+    /// nil for an address list, and for kinds that the reader doesn't read as text.
+    var content: KeyValue.File?
 
     /// A script that only a node which may own the VIP runs. A witness doesn't need it.
     package var isForOwners: Bool { key.hasSuffix(".platform") || key.hasPrefix("leadership.") }
@@ -66,17 +66,19 @@ extension ConfigurationReader {
         for index in first..<namedFiles.count where [.exposed, .confidential].contains(namedFiles[index].kind) {
             let named = namedFiles[index]
             let earlier = namedFiles[..<index].last { $0.name == named.name && $0.kind == named.kind }
-            namedFiles[index].entries = earlier?.entries ?? entries(of: named)
+            namedFiles[index].content = earlier?.content ?? content(of: named)
         }
     }
 
-    private func entries(of named: NamedFile) -> Set<Int>? {
+    private func content(of named: NamedFile) -> KeyValue.File? {
         let path = resolve(named.name)
         guard !addressFiles.contains(where: { $0.list.name == named.name }), Disk.isRegularFile(path),
             let bytes = try? disk.read(path, limit: JSON5.Limit.bytes)
         else { return nil }
-        if named.kind == .exposed { return [bytes.hashValue] }
-        return Set(bytes.split { $0 == 0x0a || $0 == 0x0d }.filter { $0.first != UInt8(ascii: "#") }.map(\.hashValue))
+        // The entries of a list of users are their names, so a new password isn't the loss of an entry.
+        let lines = bytes.split { $0 == 0x0a || $0 == 0x0d }.filter { $0.first != UInt8(ascii: "#") }
+        let entries = lines.map { $0.prefix { $0 != UInt8(ascii: ":") }.hashValue }
+        return KeyValue.File(name: named.name, entries: Set(entries), content: bytes.hashValue)
     }
 
     private mutating func record(_ value: JSON5, _ kind: NamedFile.Kind, key: String) {
