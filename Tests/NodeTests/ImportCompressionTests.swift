@@ -1,4 +1,4 @@
-// ImportCompressionTests: haproxy's `compression` lines become `frontends[].compress`.
+// ImportCompressionTests: haproxy's `compression` lines become `compress`.
 
 import Testing
 
@@ -42,6 +42,7 @@ import Testing
     @Test func oneBackendDoesNotDecideForTheOthers() throws {
         let result = try convert(site(second: "compression algo gzip"))
         #expect(try load(result).frontends[0].settings.compression == nil)
-        #expect(try fate(result, "compression algo") == "lost")
+        #expect(try load(result).backends.map { $0.settings.compression == .inherited } == [true, false])
+        #expect(try fate(result, "compression algo") == "converted")
     }
 }

@@ -50,10 +50,6 @@ import Testing
         ("http-request deny if { method -m reg ^DELETE$ }", #"method: "DELETE", answer: 403"#),
         ("http-request deny if { path_sub wp-login }", #"path: "*wp-login*", answer: 403"#),
         ("http-request deny if { path_reg \\.(png|css)$ }", #"pathEnds: [".png", ".css"], answer: 403"#),
-        (
-            "http-request deny if { hdr(user-agent) -i -m reg ^curl }",
-            #"header: { "user-agent": ["curl*", "*,curl*", "*, curl*"] }, answer: 403"#
-        ),
         ("http-request return status 204 if METH_OPTIONS", #"method: "OPTIONS", answer: 204"#),
         ("http-request redirect location /new if { path /old }", #"pathIs: "/old", redirect: "/new?", status: 302"#),
         (
@@ -204,14 +200,15 @@ import Testing
     }
 
     @Test("a header's value may be one of several") func listsInHeaders() throws {
+        let denial = try convert(routing("http-request deny if { hdr(user-agent) -i -m reg ^curl }"))
+        #expect(try rules(denial) == [#"headerMatches: { "user-agent": "(?i)(?:^|,)\\s*+curl" }, answer: 403"#])
         let result = try convert(routing("use_backend a if { hdr(x-a) 1 }"))
-        let texts = ["1", "1,*", "1 ,*"] + ["*,", "*, "].flatMap { ["\($0)1", "\($0)1,*", "\($0)1 ,*"] }
-        #expect(try rules(result) == [#"header: { "x-a": \#(ImportText.list(texts)) }, backend: "a""#])
+        #expect(try rules(result) == [#"headerMatches: { "x-a": "^(?:[^\"]*,)?\\s*1\\s*(?:,|$)" }, backend: "a""#])
     }
 
     @Test("more addresses, sites and texts than one rule can have") func longLists() throws {
         let files = [
-            "a.lst": (0..<600).map { "10.1.\($0 / 200).\($0 % 200)/255.255.255.255\n" }.joined(),
+            "a.lst": (0..<600).map { "10.1.\($0 / 200).\($0 % 200)\n" }.joined() + "::/0\n",
             "a.map": (0..<600).map { "s\($0).test \($0 % 2 == 0 ? "a" : "b")\n" }.joined(),
             "long.lst": (0..<1100).map { "/\(String(repeating: "p", count: 1000))/\($0)/\n" }.joined(),
         ]
@@ -219,7 +216,7 @@ import Testing
             try ImportCommand.convert(haproxy: ("haproxy.cfg", routing(line)), open: { files[$0] })
         }
         let refused = try load(try result("http-request deny if { src -f a.lst }")).frontends[0].requestRules
-        #expect(refused.map(\.answer) == [403, 403, 403] && refused.map(\.conditions.from.count) == [256, 256, 88])
+        #expect(refused.map(\.answer) == [403, 403, 403] && refused.map(\.conditions.from.count) == [256, 256, 90])
         let sites = try load(try result("use_backend %[hdr(host),lower,map(a.map,d)]")).frontends[0]
         #expect(sites.requestRules.isEmpty && sites.routes.count == 600)
         let closed = try result("http-request deny if { path_beg -f long.lst }")
@@ -283,8 +280,8 @@ import Testing
     @Test(
         "other rules are left out and named",
         arguments: [
-            "http-request set-method GET", "http-request del-header content- -m beg",
-            "http-request set-header Content-Length 0", "http-request replace-uri (a|b)/(.*) /\\2", "rspidel ^X-.*:.1",
+            "http-request set-method GET",
+            "http-request set-header Content-Length 0", "http-request replace-uri (a|b)/(.*) /\\2",
             "use_backend a if { path_len 4 }",
             "use_backend gone if { path /a }", "http-request disable-l7-retry",
             "http-request deny deny_status 429 if { sc_http_req_rate(0) gt 9 }", "use_backend a if { nbsrv(b) eq 0 }",
@@ -299,27 +296,6 @@ import Testing
     func believedHeaders(condition: String) throws {
         let result = try convert(routing("http-request set-header X-User %[ssl_c_s_dn(cn)]\(condition)"))
         #expect(try rules(result) == [#"removeRequestHeaders: ["X-User"]"#])
-    }
-
-    @Test("a backend's rules are for the requests that it gets") func ofBackends() throws {
-        let lines = "http-request deny if { path_beg /x }\n  http-request set-header X-A b"
-        #expect(
-            try rules(
-                try convert(
-                    routing(
-                        "use_backend a if { path_beg /a/ }\n  use_backend b if { hdr(host) -i x.y }", backend: lines)))
-                == [
-                    #"path: "/a/", backend: "a""#, #"host: "x.y", path: "/x*", answer: 403"#,
-                    #"host: "x.y", unless: { path: "/a/" }, setRequestHeaders: { "X-A": "b" }"#,
-                    #"host: "x.y", backend: "b""#,
-                ])
-    }
-
-    @Test("a backend's refusal counts in any case, whatever paths lead there") func refusalsOfBackends() throws {
-        let line = "http-request deny if { path_beg -i /app/admin }"
-        let result = try convert(routing("use_backend b if { path_beg /App }", backend: line))
-        #expect(
-            try rules(result) == [#"path: "/app/admin*", answer: 403"#, #"path: "/App*", backend: "b""#])
     }
 
     @Test("a use_backend without a condition ends the list") func last() throws {
@@ -467,10 +443,9 @@ import Testing
             """)
         #expect(
             try rules(result) == [
-                #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#,
-                #"path: "/admin*", unless: { from: ["10.1.2.0/24"] }, answer: 403"#,
+                #"path: "*/../*", answer: 400"#, #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#,
                 #"path: "/admin*", backend: "admin""#,
-                #"unless: { from: ["10.1.2.0/24"] }, answer: 403"#,
             ])
+        #expect(try rules(result, ofBackends: true) == [#"unless: { from: ["10.1.2.0/24"] }, answer: 403"#])
     }
 }

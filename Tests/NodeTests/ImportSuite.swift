@@ -33,14 +33,15 @@ extension ImportSuite {
         "defaults\n  \(defaults)\nfrontend web\n  bind :80\n  default_backend api\nbackend api\n  \(lines)\n"
     }
 
-    /// The first frontend's rules and routes, as written, without braces and comments.
-    func rules(_ result: ImportCommand.Result) throws -> [String] {
+    /// The rules and routes of all frontends, or the rules of all backends, as written, without braces and comments.
+    func rules(_ result: ImportCommand.Result, ofBackends: Bool = false) throws -> [String] {
         _ = try load(result)
         let lines = try #require(result.text).split(separator: "\n").map(\.trimmed)
         let end = lines.firstIndex(of: "backends: [") ?? lines.endIndex
-        let rules = lines[..<end].filter { $0.hasPrefix("{ ") || $0.hasPrefix("// { ") }.filter {
-            !$0.contains("name: ") && !$0.contains("id: ")
-        }
+        let rules = (ofBackends ? lines[end...] : lines[..<end]).filter { $0.hasPrefix("{ ") || $0.hasPrefix("// { ") }
+            .filter {
+                !$0.contains("name: ") && !$0.contains("id: ")
+            }
         return rules.filter { !$0.contains("vip:") }.map { rule in
             let end = rule.firstRange(of: "  // ")?.lowerBound ?? rule.endIndex
             return String(rule[..<end].dropLast(3)).replacing("{ ", with: "", maxReplacements: 1)

@@ -92,3 +92,10 @@ def test_a_result_that_cannot_be_written_is_a_failure(cluster, tmp_path):
     imported = run("sh", "-c", '"$0" import "$1" >/dev/full', str(cluster.binary), str(tmp_path / "haproxy.cfg"))
     assert imported.code == 1
     assert "can't write the result" in imported.err
+
+
+def test_the_error_for_a_large_file_names_the_limit(cluster, tmp_path):
+    (tmp_path / "haproxy.cfg").write_text("listen web\n    bind :80\n" + "#\n" * 2**19)
+    imported = run(cluster.binary, "import", tmp_path / "haproxy.cfg")
+    assert imported.code == 1
+    assert "is larger than 1 MiB, the limit of an import" in imported.err

@@ -19,13 +19,13 @@ struct HAProxyAction {
     var rewrite: HAProxyRewrite?
     /// The file that the members name.
     var file: String?
-    /// See `ImportDraft.Rule.responseStage`.
-    var responseStage: Int?
+    /// haproxy also applies the action to its own responses.
+    var isAfterResponse = false
     /// The realm of `auth`, which may be empty; nil for other actions.
     var realm: String?
     /// The action is this limit on connections, instead of a rule.
     var perSource: HAProxyLimit?
-    /// The requests that a limit counts.
+    /// The requests that a limit counts, or that have a header which can't be removed.
     var counted = HAProxyMatch.all
     /// A hint on what the operator can write instead of the 403.
     var advice: String?
@@ -43,6 +43,14 @@ struct HAProxyAction {
     /// The header's value can't be converted. The rule only removes the header, so that clients can't forge it.
     var losesValue: Bool { loss != nil && !fields.isEmpty && members.isEmpty }
 
+    /// The action denies access or only removes headers, so it must apply to every request that might match.
+    var isGuard: Bool { denies || members.isEmpty && !fields.isEmpty && fields.allSatisfy { $0.value == nil } }
+    /// The removals of the client's headers that the action replaces.
+    var removals: [ImportDraft.Rule.Field] {
+        fields.filter { $0.key == "setRequestHeaders" && $0.name.lowercased() != "host" }
+            .map { .init(key: "removeRequestHeaders", name: $0.name) }
+    }
+
     static let refused = "answer: 403"
     private static let responses = "rules can't test responses"
     static let requestID = "a request ID is the client's X-Request-Id or 32 hexadecimal digits"
@@ -52,6 +60,11 @@ struct HAProxyAction {
 
     private init(lost loss: String, _ changes: Set<HAProxyScope.Part> = []) {
         (self.loss, self.changes) = (loss, changes)
+    }
+
+    /// A header removal that can't be converted. Its requests are denied instead.
+    private init(unremoved why: String) {
+        (members, denies, loss, advice) = ([Self.refused], true, why, "list the headers to remove instead of answer")
     }
 
     /// An action that needs no rule, and whose remaining words don't matter.
@@ -68,6 +81,7 @@ struct HAProxyAction {
             self.init(refusing: &words, status: HAProxyObsolete.denials[keyword] ?? 403)
             loss = context.isResponse ? Self.responses : "rules can't match a pattern against all lines of a request"
             if !context.isResponse { advice = "add pathMatches or headerMatches" }
+        case let keyword where HAProxyObsolete.removals.contains(keyword): self.init(unremoved: Self.removing)
         case _ where verb.hasPrefix("set-var") || verb.hasPrefix("unset-var") || verb.hasPrefix("track-sc"):
             self.init(skipping: &words, needless: "this has no effect by itself; see the lines that use its value")
         case _ where verb == "capture" || verb == "set-log-level":
@@ -78,7 +92,9 @@ struct HAProxyAction {
         case "http-response" where words.next == "allow", "http-after-response" where words.next == "allow":
             self.init()
             spares = words.take() != nil
-        case "http-response", "http-after-response": self.init(change: &words, "Response", context)
+        case "http-response", "http-after-response":
+            self.init(change: &words, "Response", context)
+            isAfterResponse = words.keyword == "http-after-response"
         case "redirect": self.init(redirection: &words, context)
         case "block": self.init(refusing: &words, status: 403)
         case "tcp-request":
@@ -170,6 +186,8 @@ struct HAProxyAction {
             && fetch.arguments.dropFirst().allSatisfy { $0 == "-1" } && fetch.converters.isEmpty
     }
 
+    private static let removing =
+        "a rule can remove headers only by their name, or by its beginning, its end or a part of it"
     private static let rewriting =
         "rules can only set, add and remove headers, and rewrite paths; see rules in cluster/docs/routing.md"
 
@@ -232,7 +250,14 @@ struct HAProxyAction {
             message == "Response" || lower != "host" || verb == "set-header"
         else {
             let why = "Triad manages the header \(lower) itself"
-            guard ["connection", "keep-alive", "upgrade"].contains(lower) else {
+            // Triad passes these on to no server.
+            let isHopByHop = ["connection", "keep-alive", "proxy-connection"].contains(lower)
+            if verb == "del-header", message == "Request", !isHopByHop, token(name[...]) != nil {
+                self = HAProxyAction(unremoved: why)
+                (counted, advice) = (HAProxyMatch(asking { $0.headers = [.init(name: name, texts: [])] }), nil)
+                return
+            }
+            guard isHopByHop || lower == "upgrade" else {
                 loss = why
                 return
             }
@@ -265,7 +290,12 @@ struct HAProxyAction {
         }
         _ = words.take()
         difference = format.remark
-        fields = [ImportDraft.Rule.Field(key: "\(verb.prefix(3))\(message)Headers", name: name, value: value)]
+        var kind = verb.prefix(3)
+        // Triad writes these headers itself, and applications don't recognize "https, https".
+        if kind == "add", message == "Request", ["x-forwarded-proto", "x-forwarded-host"].contains(lower) {
+            (kind, difference) = ("set", "the header replaces any earlier one, so that servers get it once")
+        }
+        fields = [ImportDraft.Rule.Field(key: "\(kind)\(message)Headers", name: name, value: value)]
     }
 
     /// `del-header NAME -m METHOD` removes every header whose name matches.
@@ -277,14 +307,14 @@ struct HAProxyAction {
         guard arguments.count == 4, !removals.isEmpty, removals.allSatisfy({ token($0.name[...]) != nil }),
             texts.patterns?.contains(where: { $0.text.contains("*") }) == false
         else {
-            loss = "a rule can remove headers only by their name, or by its beginning, its end or a part of it"
+            self = HAProxyAction(unremoved: Self.removing)
             return
         }
         for removal in removals {
             guard let own = Configuration.RequestRule.ownField(in: removal, inResponse: message == "Response") else {
                 continue
             }
-            loss = "the pattern also matches \(own), which Triad manages itself; list the other headers in a rule"
+            self = HAProxyAction(unremoved: "the pattern also matches \(own), which Triad manages itself")
             return
         }
         fields = removals.map { .init(key: "remove\(message)Headers", name: $0.name) }

@@ -17,7 +17,7 @@ extension HAProxyReader {
             let name = takenNames.add(proxy.name)
             // The rules of a `listen` section also apply to requests that other frontends send to it.
             backendNames[proxy.name] = HAProxyBackendName(
-                name: name, rules: proxy.rules, refuses: proxy.kind == "backend" && proxy.refuses)
+                name: name, section: proxy.name, rules: proxy.rules, refuses: proxy.kind == "backend" && proxy.refuses)
             if name != proxy.name {
                 notes.add(proxy.line.number, proxy.line.text, .converted("backends[], renamed to \(name)"))
             }
@@ -63,6 +63,7 @@ extension HAProxyReader {
 
     private mutating func backend(_ proxy: HAProxyProxy, name: String, clients: [HAProxyTimeouts]) {
         var backend = ImportDraft.Backend(name: name, balance: proxy.balance.name)
+        if proxy.kind == "backend" { backend.commented = proxy.commented }
         // haproxy also falls back to roundrobin in TCP mode, where there is no request to hash.
         if proxy.isTCP, let key = proxy.balance.hashOn, key != "source" {
             backend.balance = "roundrobin"
@@ -207,6 +208,7 @@ extension HAProxyReader {
         }
         var (added, outcome) = withAddress(server, address)
         added.id = names.add(server.name)
+        added.comments.insert(contentsOf: line.comments, at: 0)
         (added.weight, added.maxConnections, added.isBackup) = (
             options.weight, options.maxConnections, options.isBackup
         )

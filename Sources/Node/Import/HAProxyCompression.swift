@@ -1,4 +1,4 @@
-// HAProxyCompression: converts haproxy's `compression` lines to `frontends[].compress`.
+// HAProxyCompression: converts haproxy's `compression` lines to `compress`.
 
 import Proxy
 import NodeConfiguration
@@ -9,9 +9,6 @@ struct HAProxyCompression: Sendable, Equatable {
     private(set) var isOn = false
     /// Empty: all types.
     private(set) var types: [String] = []
-    fileprivate var lines: [ImportLine] = []
-
-    static func == (left: Self, right: Self) -> Bool { (left.isOn, left.types) == (right.isOn, right.types) }
 
     mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         if words.keyword == "filter", words.take("compression") { return .needless("compression needs no filter") }
@@ -22,13 +19,12 @@ struct HAProxyCompression: Sendable, Equatable {
                 return .lost("Triad has only zstd, br and gzip; add compress: true to the frontend to use them")
             }
             isOn = true
-            lines.append(words.line)
             let others = algorithms.filter { $0 != "gzip" && $0 != "identity" }
             if others.contains(where: { !$0.hasSuffix("deflate") }) { return .unknown }
             if !others.isEmpty {
-                return .differs("frontends[].compress has no deflate; clients get gzip or no compression")
+                return .differs("compress has no deflate; clients get gzip or no compression")
             }
-            return .converted("frontends[].compress; remove its encodings key to offer zstd and br as well")
+            return .converted("compress; remove its encodings key to offer zstd and br as well")
         }
         if words.take("offload") {
             return .differs("servers still get Accept-Encoding, and their compressed responses pass unchanged")
@@ -44,34 +40,18 @@ struct HAProxyCompression: Sendable, Equatable {
                 words.leave(word)
             }
         }
-        lines.append(words.line)
-        return .converted("frontends[].compress.types")
+        return .converted("compress.types")
     }
 
-    /// The value of `compress`. haproxy has no minimum size.
-    var text: String {
+    /// The value of `compress`; nil if it is off. haproxy has no minimum size.
+    var text: String? {
         let list = (types.isEmpty ? ["*"] : types).map { "\"\($0)\"" }.joined(separator: ", ")
-        return "{ encodings: [\"gzip\"], types: [\(list)], minSize: \"1B\" }"
+        return isOn ? "{ encodings: [\"gzip\"], types: [\(list)], minSize: \"1B\" }" : nil
     }
-}
 
-extension HAProxyReader {
-    /// The compression of a frontend. haproxy also has it in backends, whose lines take precedence. They convert only
-    /// if all backends of the frontend end up with the same settings: compressing more could expose secrets (BREACH).
-    mutating func compression(_ proxy: HAProxyProxy, backends: [HAProxyProxy]) -> HAProxyCompression? {
-        let all = (backends + (proxy.isBackend || backends.isEmpty ? [proxy] : [])).map {
-            $0.compression.inheriting(proxy.compression)
-        }
-        guard let first = all.first, all.contains(where: \.isOn) else { return nil }
-        if all.allSatisfy({ $0 == first }) { return first }
-        let remedy = "compress is set per frontend, but this frontend's backends differ; add it if it suits all of them"
-        for line in ([proxy] + backends).flatMap(\.compression.lines) { notes.add(line, .notConverted(remedy)) }
-        return nil
-    }
-}
-
-extension HAProxyCompression {
-    fileprivate func inheriting(_ frontend: HAProxyCompression) -> HAProxyCompression {
-        HAProxyCompression(isOn: isOn || frontend.isOn, types: types.isEmpty ? frontend.types : types)
+    /// The value of a backend's `compress`; nil if its own lines add nothing to those of the frontend.
+    func text(behind frontend: HAProxyCompression) -> String? {
+        if self == HAProxyCompression() { return nil }
+        return HAProxyCompression(isOn: isOn || frontend.isOn, types: types.isEmpty ? frontend.types : types).text
     }
 }

@@ -18,8 +18,14 @@ struct HAProxyCondition {
     /// The condition holds if all terms of any row match.
     private var rows: [[Term]] = []
     private let isUnless: Bool
+    /// A word that makes the structure of the whole condition uncertain, such as an undefined ACL.
+    private var mistake: String?
     /// The ACL names that the condition uses.
     private(set) var names: Set<String> = []
+    /// The condition as it was written, if it names ACLs.
+    private(set) var label: String?
+    /// A further test that requests must pass: the key of a map's entry.
+    var required: HAProxyTest?
 
     /// haproxy's predefined ACLs.
     private static let standard: ACLs =
@@ -47,11 +53,12 @@ struct HAProxyCondition {
         for (index, word) in zip(terms.indices, terms) {
             // Inside braces, `||` is a pattern and not an operator.
             isInside = word.last == "{" || isInside && word != "}"
-            guard !isInside, word == "or" || word == "||" else { continue }
+            guard !isInside, word.lowercased() == "or" || word == "||" else { continue }
             rows.append(row(terms[start..<index], acls, context))
             start = index + 1
         }
         rows.append(row(terms[start...], acls, context))
+        if names.contains(where: { acls[$0] != nil }) { label = words.joined(separator: " ") }
     }
 
     private mutating func row(_ words: ArraySlice<String>, _ acls: ACLs, _ context: HAProxyScope) -> [Term] {
@@ -68,15 +75,17 @@ struct HAProxyCondition {
             // A negated term is an exception to the denial, and exceptions match paths exactly as written.
             var context = context
             context.isRefusal = context.isRefusal && isNegated == isUnless
+            if isNegated != isUnless { context.bounds = Set(context.bounds.map(\.opposite)) }
             if word == "{" {
                 let test = rest.prefix { $0 != "}" }
-                let isClosed = test.endIndex < rest.endIndex
-                add([isClosed ? HAProxyTest(test, context) : HAProxyTest(unknown: "unclosed {")])
+                if test.endIndex == rest.endIndex { mistake = "unclosed {" }
+                add([HAProxyTest(test, context)])
                 rest = rest.dropFirst(test.count +| 1)
             } else if !word.isEmpty {
                 names.insert(word)
                 let lines = acls[word] ?? Self.standard[word]
-                add(lines?.map { HAProxyTest($0, context) } ?? [HAProxyTest(unknown: "acl \(word) is not defined")])
+                if lines == nil { mistake = "acl \(word) is not defined" }
+                add(lines?.map { HAProxyTest($0, context) } ?? [HAProxyTest(unknown: mistake ?? "")])
             }
         }
         // A connection with a server name or protocol began with a ClientHello.
@@ -94,22 +103,26 @@ struct HAProxyCondition {
 
     // MARK: conversion
 
-    private var tests: [HAProxyTest] { rows.joined().flatMap(\.tests) }
+    private var tests: [HAProxyTest] { rows.joined().flatMap(\.tests) + [required].compactMap(\.self) }
 
     /// The ways in which the converted condition differs from haproxy's.
-    var differences: [String] { Self.unique(tests.compactMap(\.difference)) }
-    /// The differences of tests whose result is only assumed.
-    var assumptions: [String] { tests.filter { $0.near != nil }.compactMap(\.difference) }
+    var differences: [String] { ([mistake].compactMap(\.self) + tests.compactMap(\.difference)).unique }
     /// A test's result is assumed even in its bounds, so they can't be relied on to grant access.
     var isAssumed: Bool { tests.contains { $0.difference != nil && $0.outside == nil && $0.above == $0.below } }
-    var slips: [String] { Self.unique(tests.compactMap(\.slip) + tests.compactMap(\.gap)) }
-    /// A gap through which requests escape the rule, as opposed to one that only narrows an exception.
-    var gap: String? { rows.joined().filter { $0.isNegated == isUnless }.flatMap(\.tests).compactMap(\.gap).first }
-    var remarks: [String] { Self.unique(tests.compactMap(\.remark)) }
-    /// The note for a condition that no request matches.
-    var never: String {
-        tests.contains(where: \.isOfListener)
-            ? "the condition never matches on this port" : "no request can match the condition"
+    var slips: [String] { (tests.compactMap(\.slip) + tests.compactMap(\.leniency)).unique }
+    var fragilePaths: [Configuration.Conditions] { tests.flatMap(\.fragilePaths) }
+    /// The superset has no more than unusual requests that haproxy doesn't match.
+    var isBoundedClosely: Bool {
+        let above = match(.above)
+        return above?.isApproximate == false && (differences.isEmpty || above == match(.near))
+    }
+    var needsHostHeader: Bool { tests.contains(where: \.needsHostHeader) }
+    /// The note for a line whose condition no request matches. It is needless only if every test was understood.
+    var outcomeIfNever: ImportNote.Outcome {
+        if let first = differences.first { return .notConverted(first) }
+        return .notNeeded(
+            tests.contains(where: \.isOfListener)
+                ? "the condition never matches on this port" : "no request can match the condition")
     }
     var gates: [HAProxyGate] { tests.compactMap(\.gate) }
     var isWiderInRefusals: Bool { tests.contains(where: \.isWiderInRefusals) }
@@ -125,12 +138,9 @@ struct HAProxyCondition {
         }
     }
 
-    private static func unique(_ texts: [String]) -> [String] {
-        texts.enumerated().filter { !texts[..<$0.offset].contains($0.element) }.map(\.element)
-    }
-
     /// The requests that match, approximated as `bound` says; nil if `.near` has no close equivalent.
     func match(_ bound: HAProxyMatch.Bound) -> HAProxyMatch? {
+        if mistake != nil { return .unknown(bound) }
         var result = isUnless ? HAProxyMatch.all : .none
         for row in rows {
             var own = isUnless ? HAProxyMatch.none : .all
@@ -143,12 +153,13 @@ struct HAProxyCondition {
             guard let next = isUnless ? result.and(own, bound) : result.or(own, bound) else { return nil }
             result = next
         }
-        return result
+        guard let required else { return result }
+        return Self.match([required], isNegated: false, bound)?.and(result, bound)
     }
 
     private static func match(_ tests: [HAProxyTest], isNegated: Bool, _ bound: HAProxyMatch.Bound) -> HAProxyMatch? {
         if tests.contains(where: \.isInverted) {
-            guard tests.count == 1 else { return bound == .near ? nil : bound == .above ? .all : HAProxyMatch.none }
+            guard tests.count == 1 else { return .unknown(bound) }
             var test = tests[0]
             test.isInverted = false
             return match([test], isNegated: !isNegated, bound)
@@ -170,5 +181,13 @@ struct HAProxyCondition {
                 isNegated ? match?.and(HAProxyMatch(outside), bound) : match?.or(HAProxyMatch(unless: outside), bound)
         }
         return match
+    }
+}
+
+extension [String] {
+    /// The first of each group of equal texts.
+    var unique: [String] {
+        var known: Set<String> = []
+        return filter { known.insert($0).inserted }
     }
 }

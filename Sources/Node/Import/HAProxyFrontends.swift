@@ -38,6 +38,8 @@ extension HAProxyReader {
             }
         }
         let counts = backends.mapValues(\.allServers.count)
+        let named = Set(proxies.flatMap(\.backendsNamed))
+        var (uses, sections): ([HAProxyBackendUse], [HAProxyProxy]) = ([], [])
         for proxy in proxies {
             let everywhere = Dictionary(grouping: proxy.binds.filter { $0.address == nil }, by: \.port)
             let ofIPv6 = Set(proxy.binds.filter { !$0.isIPv4Only }.map(\.port))
@@ -46,10 +48,15 @@ extension HAProxyReader {
                 guard isFree(bind, proxy, everywhere[bind.port] ?? []) else { continue }
                 // `*:80` and `:80` are IPv4 only; `:::80` is dual-stack.
                 if bind.address == nil, !ofIPv6.contains(bind.port) { bind.address = HAProxyBind.everyIPv4 }
-                add(bind, proxy, backends, serverCounts: counts)
+                uses += add(bind, proxy, backends, serverCounts: counts, isNamed: named.contains(proxy.name))
             }
+            sections += repeatElement(proxy, count: draft.frontends.count - earlier)
             noteSeparateLimits(proxy, Array(draft.frontends[earlier...]))
             if proxy.kind == "frontend" { missing(proxy) }
+        }
+        completeBackends(uses, sections: backends)
+        for (proxy, frontend) in zip(sections, draft.frontends) where frontend.isHTTP {
+            noteProxies(proxy, [proxy] + proxy.backendsNamed.compactMap { backends[$0] }, frontend)
         }
     }
 
@@ -66,12 +73,16 @@ extension HAProxyReader {
         }
     }
 
+    /// - Parameter isNamed: other frontends send requests to this section.
+    /// - Returns: the backends that the new frontend uses.
     private mutating func add(
-        _ bind: HAProxyBind, _ proxy: HAProxyProxy, _ backends: [String: HAProxyProxy], serverCounts: [String: Int]
-    ) {
+        _ bind: HAProxyBind, _ proxy: HAProxyProxy, _ backends: [String: HAProxyProxy], serverCounts: [String: Int],
+        isNamed: Bool
+    ) -> [HAProxyBackendUse] {
         let security = security(bind, of: proxy)
         if let tls = security.tls, tls.certificates.isEmpty {
-            return notes.add(bind.line.number, bind.text, .notConverted(HAProxyKnown.tls))
+            notes.add(bind.line.number, bind.text, .notConverted(HAProxyKnown.tls))
+            return []
         }
         var context = HAProxyScope(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
         let address = bind.address == HAProxyBind.everyIPv4 ? nil : bind.address
@@ -81,52 +92,93 @@ extension HAProxyReader {
         if let tls = security.tls, tls.clientCA != nil {
             context.hasCertificate = tls.isClientCertificateOptional ? nil : true
         }
-        var rules = HAProxyRules(context, backends: backendNames.mapValues { $0.at(bind.port) }, file: notes.file)
+        var rules = HAProxyRules(context, file: notes.file)
         for host in security.guarded {
             var rule = ImportDraft.Rule(members: [HAProxyAction.refused])
             rule.match.conditions.hosts = [host]
             rule.question = "line \(bind.line.number) requires a client certificate for this host only"
             rules.add(rule)
         }
-        rules.convert(keepOutIPv4(bind, proxy) + proxy.rules.filter(\.kind.isOfConnections))
-        if let line = proxy.monitor { monitor(line, isTCP: proxy.isTCP, &rules) }
-        rules.convert(proxy.rules.filter { !$0.kind.isOfConnections })
-        for choice in proxy.choices { rules.choose(choice) }
-        let named = proxy.defaultBackend.map { $0.words.last ?? "" }
-        if rules.rest == nil, let rest = named.flatMap({ backendNames[$0] }) { rules.convertDefault(rest) }
-        if rules.rest == nil, named == nil, proxy.isBackend { rules.pin(backendNames[proxy.name]?.pins ?? []) }
+        let fallback = convert(bind, proxy, isNamed: isNamed, &rules)
         if let denialReason = security.denialReason ?? Self.denialReason(bind, proxy) {
             rules.close(bind.line, denialReason)
         }
         notes.add(rules.notes)
         var frontend = ImportDraft.Frontend(
             name: ports.names.add(proxy.name), address: bind.address, port: Int(bind.port), isHTTP: !proxy.isTCP,
-            backend: rules.rest ?? target(proxy, named)?.at(bind.port).name ?? nobody)
-        frontend.rules = rules.rules
+            backend: rules.rest ?? fallback)
+        (frontend.rules, frontend.commented) = (rules.rules, proxy.commented)
         frontend.questions = rules.questions
         frontend.maxConnections = [proxy.maxConnections, bind.maxConnections].compactMap { $0 }.min()
         frontend.perSource = rules.perSource
         frontend.tls = security.tls
         frontend.http2 = proxy.isTCP ? nil : http2(bind, proxy, security.protocols)
         if bind.acceptsProxy { frontend.acceptProxy = ["0.0.0.0/0", "::/0"] }
+        var uses = rules.uses.map { completed($0, of: proxy, backends[$0.backend.section], isNamed: isNamed) }
         let reached = [proxy] + proxy.backendsNamed.compactMap { backends[$0] }
-        if !proxy.isTCP { clients(proxy, reached, source: rules.sourceLine, &frontend) }
-        if proxy.isTCP { connections(&frontend) }
-        for loss in frontend.arrange() { notes.add(proxy.line.number, proxy.line.text, .notConverted(loss)) }
-        if frontend.backend == nobody { addNobody() }
+        if proxy.isTCP {
+            connections(&frontend)
+        } else {
+            clients(proxy, reached, source: rules.sourceLine, &frontend, &uses)
+        }
+        if let loss = frontend.arrange() { notes.add(proxy.line, loss) }
+        if uses.contains(where: { $0.backend.rules.contains(where: \.isGuard) }) { frontend.refuseDotSegments() }
+        if uses.contains(where: { $0.backend.name == nobody }) { addNobody() }
         notes.add(bind.line.number, bind.text, .converted("frontends[]: \(frontend.name)"))
         if let line = proxy.defaultBackend {
             let reached: ImportNote.Outcome =
-                frontend.backend == nobody
+                fallback == nobody
                 ? .notConverted("the result has no backend with this name, so clients receive 503")
                 : .converted("frontends[].backend")
-            notes.add(line, rules.unreached ?? reached)
+            notes.add(line, frontend.backend == fallback ? reached : rules.unreached ?? reached)
         }
         for line in proxy.aclLines where rules.acls.contains(line.words[1]) {
-            notes.add(line.number, line.text, .converted("frontends[].rules or routes, wherever the acl is used"))
+            notes.add(line.number, line.text, .converted("rules or routes, wherever the acl is used"))
         }
         draft.frontends.append(frontend)
         ports.claim(bind.port, address, frontend.name)
+        return uses
+    }
+
+    /// Converts the section's rules, and those of its backends.
+    /// - Returns: the backend for requests that match no `use_backend`.
+    private mutating func convert(
+        _ bind: HAProxyBind, _ proxy: HAProxyProxy, isNamed: Bool, _ rules: inout HAProxyRules
+    ) -> String {
+        var backends = backendNames.mapValues { $0.at(bind.port) }
+        rules.convert(keepOutIPv4(bind, proxy) + proxy.rules.filter(\.kind.isOfConnections))
+        if let line = proxy.monitor { monitor(line, isTCP: proxy.isTCP, &rules) }
+        // The rules of a `listen` section run once: in its backend if other frontends need them there, and else here.
+        if !(isNamed && proxy.isBackend && !proxy.isTCP && proxy.backendsNamed.isEmpty) {
+            rules.convert(proxy.rules.filter { !$0.kind.isOfConnections })
+            if proxy.isBackend { backends[proxy.name]?.rules = [] }
+        }
+        let name = proxy.defaultBackend?.words.last ?? (proxy.isBackend ? proxy.name : "")
+        let fallback = backends[name] ?? HAProxyBackendName(name: nobody)
+        rules.choose(proxy.choices, among: backends, fallback: fallback)
+        if rules.rest == nil { rules.enter(fallback, within: .all) }
+        return fallback.name
+    }
+
+    /// Adds what a backend's lines other than rules do for the next frontend.
+    private mutating func completed(
+        _ use: HAProxyBackendUse, of proxy: HAProxyProxy, _ backend: HAProxyProxy?, isNamed: Bool
+    ) -> HAProxyBackendUse {
+        var use = use
+        use.frontend = draft.frontends.count
+        guard !proxy.isTCP, let backend, backend.name != proxy.name || isNamed else { return use }
+        use.behaviour.compression = backend.compression.text(behind: proxy.compression)
+        if backend.name != proxy.name { noteLateChanges(of: backend, behind: proxy) }
+        return use
+    }
+
+    /// haproxy applies a backend's `http-after-response` after the frontend's `http-response`.
+    private mutating func noteLateChanges(of backend: HAProxyProxy, behind frontend: HAProxyProxy) {
+        let header = { (rule: HAProxyProxy.Rule) in rule.words.rest.dropFirst().first?.lowercased() }
+        let early = frontend.rules.filter { $0.kind == .response || $0.kind == .oldResponse }.map(header)
+        for rule in backend.rules where rule.kind == .afterResponse && early.contains(header(rule)) {
+            notes.add(rule.line, .differs("frontend \(frontend.name) changes this header too, and its rules run last"))
+        }
     }
 
     /// The rule for `v6only`, because a frontend without an address listens on both families.
@@ -152,11 +204,6 @@ extension HAProxyReader {
             other.port == bind.port && other.tls?.verifies == "required" && other.tls?.demand != bind.tls?.demand
         }
         return isEverywhere && isAsked ? "another address on this port requires client certificates" : nil
-    }
-
-    /// The default backend, for requests that match no rule.
-    private func target(_ proxy: HAProxyProxy, _ named: String?) -> HAProxyBackendName? {
-        (named ?? (proxy.isBackend ? proxy.name : nil)).flatMap { backendNames[$0] }
     }
 
     /// The frontend's `http2` value. haproxy detects cleartext HTTP/2 from the connection's first bytes.
@@ -212,10 +259,11 @@ extension HAProxyReader {
     ///   - all: the section and the backends that it routes to.
     ///   - source: a line that depends on the client's address.
     private mutating func clients(
-        _ proxy: HAProxyProxy, _ all: [HAProxyProxy], source: ImportLine?, _ frontend: inout ImportDraft.Frontend
+        _ proxy: HAProxyProxy, _ all: [HAProxyProxy], source: ImportLine?, _ frontend: inout ImportDraft.Frontend,
+        _ uses: inout [HAProxyBackendUse]
     ) {
         frontend.timeouts = proxy.timeouts.ofFrontend
-        frontend.compression = compression(proxy, backends: Array(all.dropFirst()))?.text
+        frontend.compression = proxy.compression.text
         // For server failures haproxy serves the backend's page. That converts only if the frontend has a single
         // backend.
         let isOnly = !proxy.isBackend && Set(all.dropFirst().map(\.name)).count == 1
@@ -230,13 +278,23 @@ extension HAProxyReader {
             let shown = "errorPages are set per frontend, so this backend's clients get \(pages[status]?.file ?? "")"
             notes.add(page.line, .differs(shown))
         }
-        forwardingHeaders(proxy, all, source: source, &frontend)
-        forwardedSource(all, frontend)
+        forwardingHeaders(proxy, all, source: source, &frontend, &uses)
         if let line = proxy.idHeader { writeID(line, proxy.makesIDs, &frontend) }
     }
 
-    /// Notes where `trustedProxies` doesn't replace `set-src`.
-    private mutating func forwardedSource(_ all: [HAProxyProxy], _ frontend: ImportDraft.Frontend) {
+    static func trustingNobody(_ what: String) -> String {
+        "only the connection's \(what) may count here, so trustedProxies is []: X-Forwarded-* headers from clients "
+            + "and upstream proxies are removed"
+    }
+
+    /// Notes a guess of `trustedProxies`, and where it doesn't replace `set-src`.
+    private mutating func noteProxies(_ proxy: HAProxyProxy, _ all: [HAProxyProxy], _ frontend: ImportDraft.Frontend) {
+        let told =
+            "trustedProxies: X-Forwarded-* headers are accepted only from private networks (haproxy accepts them from anyone); "
+            + "list your upstream proxies there, or set clientScheme: \"https\" if one terminates TLS without adding a header"
+        if frontend.asksForProxies {
+            notes.add(proxy.line.number, "\(proxy.line.text) … X-Forwarded-*", .differs(told))
+        }
         for rule in all.flatMap(\.rules) where HAProxyAction.trustsForwardedFor(rule.line.words) {
             if !frontend.asksForProxies || frontend.sendsForwarded {
                 let why = "other lines decide this frontend's trustedProxies and forwarded; review both"
@@ -252,7 +310,8 @@ extension HAProxyReader {
     }
 
     private mutating func forwardingHeaders(
-        _ proxy: HAProxyProxy, _ all: [HAProxyProxy], source: ImportLine?, _ frontend: inout ImportDraft.Frontend
+        _ proxy: HAProxyProxy, _ all: [HAProxyProxy], source: ImportLine?, _ frontend: inout ImportDraft.Frontend,
+        _ uses: inout [HAProxyBackendUse]
     ) {
         let naming = all.compactMap(\.forwardFor)
         if naming.count < all.count, proxy.forwardFor == nil, naming.count < all.dropFirst().count, !naming.isEmpty {
@@ -270,22 +329,17 @@ extension HAProxyReader {
         }
         frontend.namesClients = naming.first?.isPlain ?? false
         frontend.sendsForwarded = all.contains { $0.options.contains("forwarded") }
-        var source = frontend.sendsForwarded ? keepForwarded(&frontend) ?? source : source
-        if let naming = naming.first {
-            // haproxy writes its header after the rules, so they only remove what the client sent.
-            let removal = frontend.rules.lastIndex { $0.fields.contains { $0.removes(fromRequests: naming.header) } }
-            if let removal { source = source ?? frontend.rules[removal].source }
-            if removal != nil || !naming.isPlain {
-                frontend.rules.insert(Self.rule(naming), at: removal.map { $0 + 1 } ?? 0)
-            }
+        let isForwarded = frontend.sendsForwarded
+        var removal = keepOwnHeaders(naming.first, isForwarded: isForwarded, in: &frontend.rules)
+        if let naming = naming.first, !naming.isPlain, !frontend.rules.contains(Self.rule(naming)) {
+            frontend.rules.insert(Self.rule(naming), at: 0)
         }
-        let text = proxy.line.text
-        if let source = source ?? naming.first(where: { !$0.isUsual })?.line {
-            frontend.trustedProxies = []
-            let how =
-                "only the connection's source address may count here, so trustedProxies is []: X-Forwarded-* headers from clients "
-                + "and upstream proxies are removed"
-            return notes.add(source.number, source.text, .differs(how))
+        for index in uses.indices {
+            removal =
+                keepOwnHeaders(naming.first, isForwarded: isForwarded, in: &uses[index].behaviour.rules) ?? removal
+        }
+        if let source = source ?? removal ?? naming.first(where: { !$0.isUsual })?.line {
+            return notes.add(source, .differs(Self.trustingNobody("source address")))
         }
         if let known = naming.first?.except {
             frontend.trustedProxies = [known.description]
@@ -293,28 +347,31 @@ extension HAProxyReader {
         }
         frontend.trustedProxies = Self.privateNetworks
         frontend.asksForProxies = true
-        let told =
-            "trustedProxies: X-Forwarded-* headers are accepted only from private networks (haproxy accepts them from anyone); "
-            + "list your upstream proxies there, or set clientScheme: \"https\" if one terminates TLS without adding a header"
-        notes.add(proxy.line.number, "\(text) … X-Forwarded-*", .differs(told))
     }
 
-    /// Drops the removals of `Forwarded`, which would remove Triad's own header instead of the client's.
+    /// haproxy writes its forwarding headers after the rules, so they only remove what the client sent. Triad's rules
+    /// would remove its own headers too, so these are kept or written again.
     /// - Returns: the line of such a removal. The frontend must then trust no proxies.
-    private mutating func keepForwarded(_ frontend: inout ImportDraft.Frontend) -> ImportLine? {
+    private mutating func keepOwnHeaders(
+        _ naming: HAProxyForwardFor?, isForwarded: Bool, in rules: inout [ImportDraft.Rule]
+    ) -> ImportLine? {
         var found: ImportLine?
-        for (index, rule) in frontend.rules.enumerated() {
+        for (index, rule) in rules.enumerated() where isForwarded {
             for field in rule.fields where field.removes(fromRequests: "forwarded") {
                 found = found ?? rule.source
                 if !field.name.contains("*") {
-                    frontend.rules[index].fields.removeAll { $0 == field }
+                    rules[index].fields.removeAll { $0 == field }
                 } else if let line = rule.source {
                     notes.add(line, .notConverted("the pattern also removes Triad's own Forwarded header"))
                 }
             }
         }
-        frontend.rules.removeAll { $0.fields.isEmpty && $0.members.isEmpty && $0.backend == nil }
-        return found
+        rules.removeAll { $0.fields.isEmpty && $0.members.isEmpty && $0.backend == nil }
+        guard let naming,
+            let last = rules.lastIndex(where: { $0.fields.contains { $0.removes(fromRequests: naming.header) } })
+        else { return found }
+        rules.insert(Self.rule(naming), at: last + 1)
+        return found ?? rules[last].source
     }
 
     /// `unique-id-header X-Request-Id`

@@ -14,6 +14,7 @@ struct HAProxySection: Sendable, Equatable {
 struct HAProxyLines {
     enum Limit {
         static let bytes = 1 << 20
+        static let size = "\(bytes >> 20) MiB"
         static let wordsPerLine = 256
     }
 
@@ -33,6 +34,11 @@ struct HAProxyLines {
     /// Overrides from `setenv`, `presetenv` and `unsetenv`; a nil value means unset.
     private var variables: [String: String?] = [:]
     private var branches = HAProxyBranches()
+    /// The comments since the last directive.
+    private var comments: [(text: String, isIndented: Bool)] = []
+
+    /// Comments with these words may be disabled directives that have a secret, so they aren't copied.
+    private static let secretive = ["stats auth", "password", "authorization", "tcp-check send", "setenv"]
 
     init(_ text: String, file: String, environment: @escaping Environment = { _ in nil }) throws(ImportProblem) {
         notes = ImportNotes(file: file)
@@ -42,6 +48,11 @@ struct HAProxyLines {
             number += 1
             var splitter = HAProxySplitter(line) { [variables] in variables[$0] ?? environment($0) }
             let words = try splitter.words(file: file, number: number)
+            if let comment = splitter.comment, branches.isRead, comment.contains(where: { $0.isLetter || $0.isNumber }),
+                !Self.secretive.contains(where: comment.lowercased().contains)
+            {
+                comments.append((comment, words.isEmpty && line.first != "#"))
+            }
             if words.isEmpty { continue }
             if branches.isRead {
                 for name in splitter.missing {
@@ -52,6 +63,7 @@ struct HAProxyLines {
             }
             try read(ImportLine(number: number, words: words), file: file)
         }
+        endSection()
         if sections.isEmpty {
             throw ImportProblem(file: file, line: 1, text: "no section found; is this an haproxy configuration?")
         }
@@ -59,13 +71,24 @@ struct HAProxyLines {
 
     private func isSet(_ name: String) -> Bool { (variables[name] ?? environment(name)) != nil }
 
+    /// Indented comments after a section's last directive still belong to that section.
+    private mutating func endSection() {
+        let own = comments.prefix(while: \.isIndented).map(\.text)
+        if !sections.isEmpty { sections[sections.count - 1].head.comments.append(contentsOf: own) }
+        comments.removeFirst(own.count)
+    }
+
     private mutating func read(_ line: ImportLine, file: String) throws(ImportProblem) {
+        var line = line
         let keyword = line.keyword
         if keyword.hasPrefix(".") {
             return notes.add(line.number, line.text, branches.read(line, isSet: isSet))
         }
         guard branches.isRead else { return }
-        if Self.sectionKeywords.contains(keyword) {
+        let beginsSection = Self.sectionKeywords.contains(keyword)
+        if beginsSection { endSection() }
+        (line.comments, comments) = (comments.map(\.text), [])
+        if beginsSection {
             sections.append(HAProxySection(head: line))
         } else if sections.isEmpty, keyword == "global_defs" || keyword.hasPrefix("vrrp_") {
             throw ImportProblem(
@@ -99,6 +122,8 @@ struct HAProxyLines {
 struct HAProxySplitter {
     /// Variables that the line uses but that aren't set.
     private(set) var missing: [String] = []
+    /// The text after `#`.
+    private(set) var comment: String?
     private let value: (String) -> String?
     private var rest: Substring
     private var words: [String] = []
@@ -123,7 +148,7 @@ struct HAProxySplitter {
             case "\"" where quote == nil, "'" where quote == nil:
                 quote = character
                 word = word ?? ""
-            case "#" where quote == nil: rest = ""
+            case "#" where quote == nil: (comment, rest) = (String(rest.drop { $0 == "#" }.trimmed), "")
             // Text copied from web pages may contain non-breaking spaces.
             case " " where quote == nil, "\t" where quote == nil, "\u{a0}" where quote == nil: endWord()
             case "$" where quote != nil || Self.addressed.contains(words.first ?? ""): variable()

@@ -7,7 +7,7 @@ import Proxy
 typealias HAProxyFile = (String) -> String?
 
 struct HAProxyMap {
-    /// A condition and a backend. Longer keys first, as haproxy prefers them.
+    /// A condition and a backend. In the order in which haproxy prefers them.
     private(set) var entries: [(words: [String], backend: String)] = []
     /// The default backend, for keys that aren't in the map.
     private(set) var standard: String?
@@ -27,7 +27,8 @@ struct HAProxyMap {
         let lines = Self.lines(text).map {
             $0.split(maxSplits: 1, whereSeparator: \.isWhitespace).map { String($0.trimmed) }
         }
-        let sorted = lines.sorted { $0[0].utf8.count > $1[0].utf8.count }
+        let isTree = ["", "str", "beg"].contains(method)
+        let sorted = isTree ? lines.sorted { $0[0].utf8.count > $1[0].utf8.count } : lines
         entries = sorted.filter { $0.count == 2 }.map { line in
             ([criterion, "-m", method.isEmpty ? "str" : method, "--", line[0]], line[1])
         }

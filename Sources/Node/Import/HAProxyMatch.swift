@@ -24,10 +24,15 @@ struct HAProxyMatch: Sendable, Equatable {
         case above
         /// Use a subset.
         case below
+
+        /// The bound of the complement.
+        var opposite: Bound { self == .near ? .near : self == .above ? .below : .above }
     }
 
     /// A request matches if any alternative does; empty matches nothing.
     private(set) var alternatives: [Alternative]
+    /// An AND or OR couldn't be expressed, and its bound was taken instead.
+    private(set) var isApproximate = false
 
     static let all = HAProxyMatch(alternatives: [Alternative()])
     static let none = HAProxyMatch(alternatives: [])
@@ -46,7 +51,14 @@ struct HAProxyMatch: Sendable, Equatable {
         alternatives = choices.contains(where: \.isEmpty) ? [] : [Alternative(unless: choices)]
     }
 
-    private init(alternatives: [Alternative]) { self.alternatives = alternatives }
+    private init(alternatives: [Alternative], isApproximate: Bool = false) {
+        (self.alternatives, self.isApproximate) = (alternatives, isApproximate)
+    }
+
+    /// The widest superset or the narrowest subset; nil for `.near`.
+    static func unknown(_ bound: Bound) -> HAProxyMatch? {
+        bound == .near ? nil : HAProxyMatch(alternatives: bound == .above ? [Alternative()] : [], isApproximate: true)
+    }
 
     var isAll: Bool { alternatives.contains(where: \.isCommon) }
     var isNone: Bool { alternatives.isEmpty }
@@ -62,12 +74,16 @@ struct HAProxyMatch: Sendable, Equatable {
     // MARK: combining
 
     func or(_ other: HAProxyMatch, _ bound: Bound) -> HAProxyMatch? {
-        if isAll || other.isAll { return .all }
-        return Self.limited(alternatives + other.alternatives.filter { !alternatives.contains($0) }, bound)
+        if self == .all || other == .all { return .all }
+        let either =
+            isAll || other.isAll
+            ? [Alternative()] : alternatives + other.alternatives.filter { !alternatives.contains($0) }
+        return Self.limited(either, bound, isApproximate: isApproximate || other.isApproximate)
     }
 
     func and(_ other: HAProxyMatch, _ bound: Bound) -> HAProxyMatch? {
-        var both: [Alternative] = []
+        if self == .none || other == .none { return HAProxyMatch.none }
+        var (both, isApproximate): ([Alternative], Bool) = ([], isApproximate || other.isApproximate)
         for left in alternatives {
             for right in other.alternatives {
                 if left.conditions.excludes(right.conditions) { continue }
@@ -78,19 +94,18 @@ struct HAProxyMatch: Sendable, Equatable {
                     both.append(Alternative(conditions: conditions, unless: kept))
                 } else if bound == .near {
                     return nil
-                } else if bound == .above {
-                    both.append(Alternative(conditions: left.conditions, unless: unless))
+                } else {
+                    isApproximate = true
+                    if bound == .above { both.append(Alternative(conditions: left.conditions, unless: unless)) }
                 }
-                if both.count > Self.alternativesMax { return Self.limited(both, bound) }
+                if both.count > Self.alternativesMax { return Self.unknown(bound) }
             }
         }
-        return Self.limited(both, bound)
+        return HAProxyMatch(alternatives: both, isApproximate: isApproximate)
     }
 
-    private static func limited(_ all: [Alternative], _ bound: Bound) -> HAProxyMatch? {
-        if all.count <= alternativesMax { return HAProxyMatch(alternatives: all) }
-        return bound == .near
-            ? nil : bound == .above ? .all : HAProxyMatch(alternatives: Array(all.prefix(alternativesMax)))
+    private static func limited(_ all: [Alternative], _ bound: Bound, isApproximate: Bool) -> HAProxyMatch? {
+        all.count <= alternativesMax ? HAProxyMatch(alternatives: all, isApproximate: isApproximate) : unknown(bound)
     }
 }
 
@@ -108,7 +123,8 @@ extension Configuration.Conditions {
             + other.hosts.filter { host in !hosts.contains(host) && hosts.contains { Self.covers($0, host) } }
         if !hosts.isEmpty, !other.hosts.isEmpty { both.hosts = common } else { both.hosts = hosts + other.hosts }
         guard take(\.paths, []), take(\.wholePaths, []), take(\.pathEnds, []), take(\.methods, []), take(\.from, []),
-            take(\.notFrom, []), take(\.scheme, nil), take(\.pathPatterns, []), take(\.fromFiles, [])
+            take(\.notFrom, []), take(\.scheme, nil), take(\.pathPatterns, []), take(\.fromFiles, []),
+            take(\.hostPatterns, [])
         else { return nil }
         for one in other.headers where !both.headers.contains(one) { both.headers.append(one) }
         for one in other.parameters where !both.parameters.contains(one) { both.parameters.append(one) }

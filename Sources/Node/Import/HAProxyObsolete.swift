@@ -9,6 +9,9 @@ enum HAProxyObsolete {
         "reqdeny": 403, "reqideny": 403, "reqtarpit": 500, "reqitarpit": 500, "rspdeny": 502, "rspideny": 502,
     ]
 
+    /// The directives that remove the headers that match a pattern.
+    static let removals: Set = ["reqdel", "reqidel", "rspdel", "rspidel"]
+
     /// Returns nil if the line has no equivalent.
     static func modern(_ line: [String]) -> [String]? {
         var words = ImportWords(ImportLine(number: 0, words: line))

@@ -50,6 +50,15 @@ struct HAProxyProxy: Sendable {
             kind == .block || HAProxyObsolete.denials.keys.contains(line.keyword)
                 || ["deny", "reject", "auth", "tarpit", "silent-drop"].contains(verb)
         }
+        /// The rule keeps requests or their headers from the servers.
+        var isGuard: Bool {
+            let name = (modern ?? line.words).dropFirst(2).first?.lowercased() ?? ""
+            let replaces = verb == "set-header" && name != "host" && !name.hasPrefix("x-forwarded-")
+            return denies || kind == .redirect || HAProxyObsolete.removals.contains(line.keyword)
+                || !kind.isOfResponses
+                    && (replaces || ["del-header", "redirect", "return", "use-service"].contains(verb)
+                        || verb.hasPrefix("lua."))
+        }
         var tracks: Bool { verb.hasPrefix("track-sc") }
         var exportsMetrics: Bool { verb == "use-service" && line.words.contains("prometheus-exporter") }
     }
@@ -63,6 +72,8 @@ struct HAProxyProxy: Sendable {
     var kind: String
     var name: String
     var line: ImportLine
+    /// The header and the lines that have comments, except for servers.
+    var commented: [ImportLine] = []
     /// haproxy's default mode.
     var isTCP = true
     var isDisabled = false
@@ -134,10 +145,11 @@ struct HAProxyProxy: Sendable {
     /// Whether the section denies every request.
     var refuses: Bool {
         servers.isEmpty && discovery == nil
-            || rules.contains {
-                $0.line.words.starts(with: ["http-request", "deny"]) && !$0.line.words.contains("if")
-                    && !$0.line.words.contains("unless")
-            }
+            || !rules.contains(where: \.accepts)
+                && rules.contains {
+                    $0.line.words.starts(with: ["http-request", "deny"]) && !$0.line.words.contains("if")
+                        && !$0.line.words.contains("unless")
+                }
     }
 
     /// The section as a copy of its defaults.
@@ -147,6 +159,7 @@ struct HAProxyProxy: Sendable {
         check.beginSection()
         timeouts.beginSection()
         (acls, aclLines) = ([:], [])
+        commented = ([section.head] + section.lines).filter { !$0.comments.isEmpty && $0.keyword != "server" }
     }
 
     private init(kind: String, name: String, line: ImportLine) {
@@ -253,7 +266,9 @@ struct HAProxyProxy: Sendable {
             if rules.last?.exportsMetrics == true { statsLine = statsLine ?? words.line }
         case _ where words.keyword.hasPrefix("req") || words.keyword.hasPrefix("rsp"):
             let modern = HAProxyObsolete.modern(words.line.words)
-            guard modern != nil || HAProxyObsolete.denials[words.keyword] != nil else { return .unknown }
+            let isGuard =
+                HAProxyObsolete.denials[words.keyword] != nil || HAProxyObsolete.removals.contains(words.keyword)
+            guard modern != nil || isGuard else { return .unknown }
             rules.append(
                 Rule(
                     line: words.line, kind: words.keyword.hasPrefix("req") ? .oldRequest : .oldResponse, modern: modern)

@@ -46,6 +46,67 @@ struct HAProxyRegex {
 
     static func escaped(_ text: String) -> String { text.map { special.contains($0) ? "\\\($0)" : "\($0)" }.joined() }
 
+    /// The expression without `\d`, `\.` and the like.
+    static func withoutEscapes(_ expression: String) -> String {
+        var isEscaped = false
+        return expression.filter { character in
+            defer { isEscaped = !isEscaped && character == "\\" }
+            return !isEscaped
+        }
+    }
+
+    /// Adapts an expression for one value to a text that contains the value.
+    /// - Parameters:
+    ///   - start: replaces `^`, as `end` replaces `$`.
+    ///   - staysInValue: no part of the expression may match a comma.
+    /// - Returns: nil if the expression looks beyond its match, or has escapes that hide what it matches.
+    static func embedded(_ expression: String, start: String, end: String, staysInValue: Bool = false) -> String? {
+        var (result, rest) = ("", expression[...])
+        while let character = rest.popFirst() {
+            var atom = String(character)
+            switch character {
+            case "^": atom = start
+            case "$": atom = end
+            case "(" where ["?=", "?!", "?<=", "?<!", "*"].contains(where: rest.hasPrefix): return nil
+            case "{":
+                let count = rest.prefix { $0.isNumber || $0 == "," }
+                if rest.dropFirst(count.count).first == "}" {
+                    (atom, rest) = (atom + count, rest.dropFirst(count.count))
+                }
+            case "." where staysInValue: atom = "[^,]"
+            case "," where staysInValue: atom = "(?:(?!))"
+            case "\\", "[":
+                guard let tail = character == "[" ? takeClass(&rest) : rest.popFirst().map(String.init),
+                    character == "[" || !"AzZGKQxopPcCNXR0".contains(tail)
+                else { return nil }
+                atom += tail
+                let mayBeComma =
+                    character == "[" ? tail.contains { $0 < "-" || "^\\[".contains($0) } : "SWDHV,".contains(tail)
+                if staysInValue, mayBeComma { atom = "(?:(?!,)\(atom))" }
+            default: break
+            }
+            result += atom
+        }
+        return result
+    }
+
+    /// Consumes a character class after its `[`, including the `]`.
+    private static func takeClass(_ rest: inout Substring) -> String? {
+        var members = ""
+        while let character = rest.popFirst() {
+            members.append(character)
+            if character == "\\", let next = rest.popFirst() {
+                members.append(next)
+            } else if character == "[", rest.first == ":", let close = rest.firstIndex(of: "]") {
+                members += rest[...close]
+                rest = rest[close...].dropFirst()
+            } else if character == "]", members != "]", members != "^]" {
+                return members
+            }
+        }
+        return nil
+    }
+
     /// Expands `a|b` up to the closing parenthesis. Returns nil for unsupported syntax or too many alternatives.
     private static func choices(_ rest: inout Substring, depth: Int) -> [[Piece]]? {
         var (all, current): ([[Piece]], [[Piece]]) = ([], [[]])

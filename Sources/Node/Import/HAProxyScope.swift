@@ -1,5 +1,5 @@
 // HAProxyScope: the context in which haproxy evaluates a condition: the listener, and the parts of the request that
-// earlier rules modified. Triad's conditions see only the unmodified request.
+// earlier rules modified. Triad's conditions don't see the changes of earlier rules in the same list.
 
 import Proxy
 
@@ -26,9 +26,21 @@ struct HAProxyScope {
     var isResponse = false
     /// The rule responds with 403. Such rules match paths case-insensitively.
     var isRefusal = false
+    /// The rule denies access or removes headers. Triad applies such a rule to every reading of a request.
+    var isGuard = false
+    /// The rule belongs to a backend, so it sees the headers that Triad writes.
+    var isOfBackend = false
     /// The condition belongs to `use_backend`.
     var selectsBackend = false
+    /// The frontend's routes compare the Host header as haproxy does, and not the name in it.
+    var routesByHeader = false
+    /// The approximations of a test that its rule relies on. They decide which differences matter.
+    var bounds: Set<HAProxyMatch.Bound> = []
+    /// The sample is that of a variable or a map, which take one value of a header that has several.
+    var readsLastValue = false
     var changed: Set<Part> = []
+    /// The changes that conditions see as haproxy's do: in a backend, those that the frontend makes exactly.
+    var visible: Set<Part> = []
     /// The number of servers in each backend.
     var serverCounts: [String: Int] = [:]
     /// The section has a `unique-id-format`. Without one, haproxy's request IDs are empty.

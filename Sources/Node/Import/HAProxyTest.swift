@@ -18,12 +18,14 @@ struct HAProxyTest {
     var near: [Conditions]?
     /// How `near` differs, or why there is none; nil if all three are exact.
     var difference: String?
-    /// A difference that affects only unusual requests.
-    var remark: String?
-    /// A difference that is reported, but is too small to fail closed for.
+    /// How the bounds differ from haproxy's test, for unusual requests only.
     var slip: String?
-    /// Requests that match in haproxy, but can't be denied without denying everyone.
-    var gap: String?
+    /// Other spellings of a request that rules can't tell from it. They get what haproxy gives the normal spelling.
+    var leniency: String?
+    /// Regular expressions that may match a path only before it is decoded, which the rule can't see.
+    var fragilePaths: [Conditions] = []
+    /// A route with this test can't read the host as a name; see `HAProxyScope.routesByHeader`.
+    var needsHostHeader = false
     /// The test may identify or authenticate the client.
     var isAboutClient = true
     /// The test matches requests that lack something: `req.cook_cnt(sid) eq 0`.
@@ -47,9 +49,7 @@ struct HAProxyTest {
         (self.difference, self.isAboutClient) = (difference, isAboutClient)
     }
 
-    init(_ exact: [Conditions], remark: String? = nil) {
-        (above, below, near, self.remark) = (exact, exact, exact, remark)
-    }
+    init(_ exact: [Conditions]) { (above, below, near) = (exact, exact, exact) }
 
     /// A test with the same result for every request.
     init(_ holds: Bool, difference: String? = nil) {
@@ -68,7 +68,9 @@ struct HAProxyTest {
         var (fetch, context) = (HAProxyFetch(criterion), context)
         if fetch.name == "var", let expression = context.variables[fetch.arguments.first ?? ""] {
             fetch = HAProxyFetch(([expression] + fetch.converters).joined(separator: ","))
-            context.isResponse = false
+            (context.isResponse, context.readsLastValue) = (false, true)
+        } else {
+            context.changed.subtract(context.visible)
         }
         var lists: [AddressList] = []
         var (rest, ignoresCase, values) = (words.dropFirst(), false, [String]())
@@ -76,7 +78,8 @@ struct HAProxyTest {
         while let flag = rest.first, flag.hasPrefix("-"), flag.count == 2 {
             rest.removeFirst()
             switch flag {
-            case "-i": ignoresCase = true
+            // `-i` doesn't apply to the files before it.
+            case "-i" where ignoresCase || values.isEmpty || fetch.name == "src": ignoresCase = true
             case "-n": break
             case "-m": method = rest.popFirst() ?? ""
             case "-f":
@@ -86,7 +89,7 @@ struct HAProxyTest {
                     continue
                 }
                 guard let text = context.open(file) else {
-                    self.init(unknown: "\(file) can't be read")
+                    self.init(unknown: "\(file) can't be read, or is larger than \(HAProxyLines.Limit.size)")
                     return
                 }
                 values += fetch.name == "src" ? HAProxyMap.lines(text) : HAProxyMap.texts(text)
@@ -99,35 +102,51 @@ struct HAProxyTest {
             if flag == "--" { break }
         }
         values += rest
-        // An empty pattern file matches nothing.
-        if values.isEmpty, lists.isEmpty, words.contains("-f") {
+        // A test of a text without patterns matches nothing.
+        let comparesText = HAProxyFetch.texts.contains(fetch.name) && fetch.converters.isEmpty && method.isEmpty
+        if values.isEmpty, lists.isEmpty, words.contains("-f") && method != "found" || comparesText {
             self.init(false)
             return
         }
-        // Converters that only select a part of the text keep its case.
-        if let last = fetch.converters.last(where: { !$0.hasPrefix("field(") && $0 != "host_only" }),
-            last == "lower" || last == "upper"
-        {
-            fetch.drop("lower", "upper")
-            if fetch.name == "method", method.isEmpty { method = "str" }
-            // After `lower` or `upper`, a pattern in the other case never matches.
-            let fitting = values.filter {
-                ignoresCase || method == "reg" || $0 == (last == "lower" ? $0.lowercased() : $0.uppercased())
-            }
-            if fitting.isEmpty, !values.isEmpty {
-                self.init(false)
-                return
-            }
-            (values, ignoresCase) = (fitting, true)
+        var texts = HAProxyTexts(method: method, values, ignoresCase: ignoresCase)
+        if let known = Self.dropCaseConverter(&fetch, &texts) {
+            self = known
+            return
         }
-        let texts = HAProxyTexts(method: method, values, ignoresCase: ignoresCase)
         if fetch.name == "src", fetch.converters.isEmpty, !context.hasChanged(.source) {
             self = Self.source(values, lists) ?? Self(unknown: "rules can't test \(criterion) against a host name")
             return
         }
         self.init(fetch, texts, context, shown: criterion)
+        if context.readsLastValue, context.bounds.contains(.below), fetch.argument != "host", !texts.isFound,
+            ["hdr", "fhdr", "cook", "urlp", "url_param"].contains(fetch.name)
+        {
+            below = []
+            difference = difference ?? "haproxy reads only one value of \(criterion) here, but rules test all of them"
+        }
         asksForAbsence = fetch.name.hasSuffix("_cnt") && texts.compare(0) == true
         isOfListener = ["ssl_fc", "ssl_c_", "dst", "fc_dst"].contains { fetch.name.hasPrefix($0) }
+    }
+
+    /// Replaces `lower` or `upper` with `-i`.
+    /// - Returns: the whole test, if the patterns are in the other case.
+    private static func dropCaseConverter(_ fetch: inout HAProxyFetch, _ texts: inout HAProxyTexts) -> HAProxyTest? {
+        // Converters that only select a part of the text keep its case.
+        guard let last = fetch.converters.last(where: { !$0.hasPrefix("field(") && $0 != "host_only" }),
+            last == "lower" || last == "upper"
+        else { return nil }
+        fetch.drop("lower", "upper")
+        let fitting = texts.values.filter { value in
+            let letters = texts.method == "reg" ? HAProxyRegex.withoutEscapes(value) : value
+            return texts.hasFlag || letters == (last == "lower" ? letters.lowercased() : letters.uppercased())
+        }
+        if texts.method == "reg", fitting != texts.values {
+            return Self(unknown: "rules can't apply \(last) before an expression with letters of the other case")
+        }
+        if fitting.isEmpty, !texts.values.isEmpty { return Self(false) }
+        let method = fetch.name == "method" && texts.method.isEmpty ? "str" : texts.method
+        texts = HAProxyTexts(method: method, fitting, ignoresCase: true)
+        return nil
     }
 
     /// Why a test can't be converted, as precisely as is known.
@@ -170,7 +189,7 @@ struct HAProxyTest {
             self = isExact ? Self(asking { $0.headers = [.init(name: Self.alpn, texts: texts.values)] }) : unknown
             impliesHello = fetch.name == "ssl_alpn"
         case "ssl_sni", "ssl_fc_sni":
-            self = (isPlain ? Self.serverName(fetch, texts) : nil) ?? unknown
+            self = (isPlain ? Self.serverName(texts, context) : nil) ?? unknown
             impliesHello = fetch.name == "ssl_sni"
             if near != nil, !context.isTCP { slip = "HTTP rules match the Host header, not the TLS SNI" }
         case "src": self = unknown
@@ -178,31 +197,31 @@ struct HAProxyTest {
         case _ where context.isResponse: self = HAProxyTest(unknown: "response rules can't test \(shown)")
         case "method" where isPlain && !context.hasChanged(.method): self = Self.method(texts) ?? unknown
         case "hdr" where fetch.argument == "host", "fhdr" where fetch.argument == "host":
-            self = context.hasChanged(.host) ? Self(unknown: Self.changed) : Self.host(fetch, texts) ?? unknown
+            self = context.hasChanged(.host) ? Self(unknown: Self.changed) : Self.host(fetch, texts, context) ?? unknown
         case "hdr_cnt", "fhdr_cnt":
             guard isPlain, token(fetch.argument[...]) != nil, !context.hasChanged(.field(fetch.argument)),
                 let isAbsence = texts.compare(0), (1...256).allSatisfy({ texts.compare($0) == !isAbsence })
             else { self = unknown; return }
             self = Self(asking { $0.headers = [.init(name: fetch.argument, texts: [])] })
             isInverted = isAbsence
+            noteName(fetch.argument, isException: context.bounds.contains(isAbsence ? .above : .below), context)
         case "hdr", "fhdr", "cook":
             let name = fetch.name == "cook" ? "cookie" : fetch.argument
             if context.hasChanged(.field(name)) { self = Self(unknown: Self.changed); return }
             guard isPlain, token(name[...]) != nil else { self = unknown; return }
-            self =
+            let test =
                 fetch.name == "cook"
-                ? Self.cookie(fetch.arguments.first ?? "", texts) : Self.field(name, texts, fetch.name) ?? unknown
+                ? Self.cookie(fetch.arguments.first ?? "", texts)
+                : Self.field(name, texts, isList: fetch.name == "hdr", context)
+            self = test ?? unknown
         case "path", "url", "base":
             if context.hasChanged(.path) { self = Self(unknown: Self.changed, isAboutClient: false); return }
             let isDecoded = fetch.converters.allSatisfy { $0 == "url_dec" }
-            self = (isDecoded ? Self.path(fetch.name, texts, takesAnyCase: context.isRefusal) : nil) ?? unknown
+            self = (isDecoded ? Self.path(fetch.name, texts, context) : nil) ?? unknown
             isAboutClient = false
         case "urlp", "url_param":
             if context.hasChanged(.query) { self = Self(unknown: Self.changed); return }
-            self = isPlain ? Self.parameter(fetch.arguments.first ?? "", texts) ?? unknown : unknown
-            if above != [Conditions()] {
-                gap = "haproxy also splits the query at `;`, but rules don't find the parameter in ?a=1;name=value"
-            }
+            self = isPlain ? Self.parameter(fetch.arguments.first ?? "", texts, context) ?? unknown : unknown
         default: self = unknown
         }
     }
@@ -226,7 +245,7 @@ struct HAProxyTest {
                 + (lists.isEmpty ? [] : asking { $0.fromFiles = lists }))
     }
 
-    /// The address list in a file; nil if Triad would read that text differently, or not at all (netmasks).
+    /// The address list in a file; nil if Triad would read that text differently, or not at all.
     private static func list(_ file: String, _ text: String) -> AddressList? {
         let isWide = { (line: String) in line.contains(":") && Network(line)?.coversIPv4 == true }
         if HAProxyMap.lines(text).contains(where: isWide) { return nil }

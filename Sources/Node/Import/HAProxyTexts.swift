@@ -7,10 +7,10 @@ struct HAProxyTexts {
     var values: [String]
     var ignoresCase: Bool
     /// `-i`, as opposed to `(?i)` in one of the values.
-    private let hasFlag: Bool
+    let hasFlag: Bool
     /// The match method: `beg`, `reg`.
     let method: String
-    /// The test only checks for presence: `-m found`, or no patterns.
+    /// The test only checks for presence: `-m found`.
     let isFound: Bool
     /// Equivalent patterns, any of which may match; nil if there is no exact equivalent.
     private(set) var patterns: [TextPattern]?
@@ -20,7 +20,7 @@ struct HAProxyTexts {
     init(method: String, _ values: [String], ignoresCase: Bool) {
         (self.method, self.values, self.ignoresCase) = (method, values, ignoresCase)
         hasFlag = ignoresCase
-        isFound = method == "found" || method.isEmpty && values.isEmpty
+        isFound = method == "found"
         let fits: [String: TextPattern.Fit] = [
             "": .whole, "str": .whole, "beg": .beginning, "end": .end, "sub": .within,
         ]
@@ -30,35 +30,54 @@ struct HAProxyTexts {
         } else if method == "reg" {
             let all = values.map { HAProxyRegex($0) }
             if all.contains(where: \.ignoresCase) { self.ignoresCase = true }
-            patterns = Self.joined(all.map(\.patterns))
+            let hasOneCase = ignoresCase || Set(all.map(\.ignoresCase)).count == 1
+            patterns = hasOneCase ? Self.joined(all.map(\.patterns)) : nil
             above = Self.joined(all.map(\.above))
-        } else if method == "dir" {
-            let names = values.map { $0.trimmed("/") }
-            patterns = names.map { TextPattern("/\($0)/", .within) } + names.map { TextPattern("/\($0)", .end) }
-            above = patterns
-        } else if method == "dom" {
-            above = values.map { TextPattern($0, .within) }
+        } else if method == "dir" || method == "dom" {
+            above = values.map { TextPattern($0.trimmed(delimiters), .within) }
         }
     }
 
-    /// Equivalent regular expressions; nil if there are none, or PCRE2 is missing.
-    /// - Parameters:
-    ///   - start: matches before a tested value.
-    ///   - end: matches after it.
-    func expressions(start: String = "^", end: String = "$") -> [RegularExpression]? {
-        let texts: [String]
-        if method == "reg" {
-            texts = values.map { value in
-                let hasEnd = value.hasSuffix("$") && !value.hasSuffix("\\$")
-                let open = hasEnd ? String(value.dropLast()) + end : value
-                return open.hasPrefix("^") ? start + String(open.dropFirst()) : open
-            }
-        } else if method == "dom" {
-            texts = values.map { "(?:\(start)|[/?.:])\(HAProxyRegex.escaped($0.trimmed(".")))(?:[/?.:]|\(end))" }
-        } else {
-            texts = (patterns ?? []).map { $0.expression(start: start, end: end) }
+    /// The characters that separate the words of `-m dir` and `-m dom`.
+    private var delimiters: String { method == "dom" ? "/?.:" : "/?" }
+
+    /// The same test for a path, which begins with a slash and has no `?`. So `-m dir` has literal patterns.
+    var forPaths: HAProxyTexts {
+        let names = values.map { $0.trimmed(delimiters) }
+        guard method == "dir", !names.contains("") else { return self }
+        var texts = self
+        texts.patterns = names.map { TextPattern("/\($0)/", .within) } + names.map { TextPattern("/\($0)", .end) }
+        return texts
+    }
+
+    /// The patterns, if `header` conditions can express them. Those ignore case, and `*` is their wildcard.
+    var wildcardPatterns: [TextPattern]? {
+        let isPlain = { (one: TextPattern) in
+            (ignoresCase || !one.hasLetters) && !one.text.isEmpty && !one.text.contains("*")
         }
-        let all = texts.compactMap { try? RegularExpression((hasFlag ? "(?i)" : "") + $0) }
+        return patterns?.allSatisfy(isPlain) == true ? patterns : nil
+    }
+
+    /// The values as regular expressions for a whole text, without `-i`; empty if the match method has none.
+    var sources: [String] {
+        if method == "reg" { return values }
+        if let patterns { return patterns.map { $0.expression() } }
+        guard method == "dir" || method == "dom" else { return [] }
+        return values.map {
+            "(?:^|[\(delimiters)])\(HAProxyRegex.escaped($0.trimmed(delimiters)))(?:[\(delimiters)]|$)"
+        }
+    }
+
+    /// Equivalent regular expressions; nil if there are none.
+    /// - Parameter end: matches after a tested value.
+    func expressions(end: String = "$") -> [RegularExpression]? {
+        compiled(sources.map { end == "$" ? $0 : HAProxyRegex.embedded($0, start: "^", end: end) })
+    }
+
+    /// nil if there is no text, one is missing or invalid, or PCRE2 isn't installed.
+    func compiled(_ texts: [String?]) -> [RegularExpression]? {
+        let flag = hasFlag || ignoresCase && patterns != nil ? "(?i)" : ""
+        let all = texts.compactMap { $0.flatMap { try? RegularExpression(flag + $0) } }
         return all.count == texts.count && !all.isEmpty ? all : nil
     }
 
@@ -102,8 +121,8 @@ struct HAProxyTexts {
 }
 
 extension String {
-    fileprivate func trimmed(_ end: Character) -> String {
-        String(String(drop { $0 == end }.reversed()).drop { $0 == end }.reversed())
+    fileprivate func trimmed(_ ends: String) -> String {
+        String(drop(while: ends.contains).reversed().drop(while: ends.contains).reversed())
     }
 }
 

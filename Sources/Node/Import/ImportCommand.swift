@@ -102,14 +102,18 @@ package enum ImportCommand {
     ) -> Bool {
         var (isChanged, known) = (false, Set<[Int]>())
         for problem in problems {
-            // The path is `frontends[0].rules[3].redirect`, or `frontends[0].rules` for the list as a whole.
+            // The path is `frontends[0].rules[3].redirect`, or `backends[0].rules` for the list as a whole.
             let numbers = problem.path.split { !$0.isNumber }.prefix(2).compactMap { Int(String($0)) }
-            let isAboutAll = problem.path.hasSuffix("].rules")
-            guard problem.path.hasPrefix("frontends["), isAboutAll || problem.path.contains("].rules["),
-                let frontend = numbers.first, draft.frontends.indices.contains(frontend),
-                known.insert(numbers).inserted,
-                let rule = draft.frontends[frontend].refuse(rule: isAboutAll ? nil : numbers.last, problem.text)
+            let (isAboutAll, isFrontend) = (problem.path.hasSuffix("].rules"), problem.path.hasPrefix("frontends["))
+            guard isAboutAll || problem.path.contains("].rules["), let owner = numbers.first,
+                owner < (isFrontend ? draft.frontends.count : draft.backends.count),
+                known.insert([isFrontend ? 0 : 1] + numbers).inserted
             else { continue }
+            let list: WritableKeyPath<ImportDraft, [ImportDraft.Rule]> =
+                isFrontend ? \.frontends[owner].rules : \.backends[owner].rules
+            guard let rule = draft[keyPath: list].refuse(rule: isAboutAll ? nil : numbers.last, problem.text) else {
+                continue
+            }
             notes.add(rule.source?.number ?? 1, rule.source?.text ?? "a rule", .failingClosed(problem.text))
             isChanged = true
         }
@@ -189,6 +193,11 @@ package enum ImportCommand {
         let bytes: [UInt8]
         do {
             bytes = try Disk().read(file, limit: HAProxyLines.Limit.bytes)
+        } catch  where error.code == EFBIG {
+            let remedy = "remove comments and unused sections, or split the file and import the parts"
+            throw ImportProblem(
+                file: file, line: 1,
+                text: "is larger than \(HAProxyLines.Limit.size), the limit of an import; \(remedy)")
         } catch {
             throw ImportProblem(file: file, line: 1, text: "can't be read: \(error.readingProblem)")
         }

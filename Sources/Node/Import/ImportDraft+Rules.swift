@@ -1,4 +1,4 @@
-// ImportDraft+Rules: a frontend's rules, arranged as `ConfigurationReader` requires. Header changes with the same
+// ImportDraft+Rules: lists of rules, arranged as `ConfigurationReader` requires. Header changes with the same
 // condition are merged, plain backend selections become routes, and rules after a catch-all rule are commented out.
 
 import NodeConfiguration
@@ -30,18 +30,21 @@ extension ImportDraft {
         var isWaiting = false
         /// The haproxy line that the rule came from.
         var source: ImportLine?
+        /// A comment that names the line's ACLs.
+        var label: String?
         /// The file that the members name.
         var file: String?
-        /// When haproxy applies the rule's changes to a response, from 0; nil for other rules.
-        var responseStage: Int?
 
         var decides: Bool {
             backend != nil || members.contains { $0.hasPrefix("answer: ") || $0.hasPrefix("redirect: ") }
         }
 
-        var mayRespond: Bool {
-            members.contains { member in
-                ["answer: ", "redirect: ", "users: ", "rateLimit: "].contains { member.hasPrefix($0) }
+        /// One rule for each alternative.
+        func copies(for match: HAProxyMatch) -> [Self] {
+            match.alternatives.map { alternative in
+                var rule = self
+                rule.match = alternative
+                return rule
             }
         }
 
@@ -69,48 +72,23 @@ extension ImportDraft {
     }
 }
 
-extension ImportDraft.Frontend {
-    /// - Returns: a message for each limit that forced rules to be dropped.
-    mutating func arrange() -> [String] {
-        rules = rules.flatMap(\.parts)
-        orderResponseChanges()
+extension [ImportDraft.Rule] {
+    /// - Parameter makeRoutes: removes the rules that become routes.
+    /// - Returns: the note for the section, if there are too many rules.
+    mutating func arrange(makeRoutes: (inout Self) -> Void = { _ in }) -> ImportNote.Outcome? {
+        self = flatMap(\.parts)
         joinChanges()
-        makeRoutes()
-        groupRoutes()
-        var losses: [String] = []
-        let changing = rules.indices.filter { !rules[$0].fields.isEmpty }
-        if changing.count > RequestRule.changingMax {
-            losses.append(
-                "\(changing.count) rules change headers, but the limit is \(RequestRule.changingMax); the rest are dropped"
-            )
-            let others = Set(changing.dropFirst(RequestRule.changingMax))
-            rules = rules.indices.filter { !others.contains($0) }.map { rules[$0] }
-        }
-        if rules.count > RequestRule.countMax {
-            losses.append(
-                "there are \(rules.count) rules, but the limit is \(RequestRule.countMax); requests that reach the excess rules are denied"
-            )
-            rules = Array(rules.prefix(RequestRule.countMax - 1))
-            rules.append(ImportDraft.Rule(members: [HAProxyAction.refused], question: losses.last))
-            routes = []
-        }
-        markWaiting()
-        return losses
-    }
-
-    /// Moves each change of responses behind those that haproxy applies earlier, because the last change wins.
-    private mutating func orderResponseChanges() {
-        for stage in Set(rules.compactMap(\.responseStage)).sorted() {
-            guard let last = rules.lastIndex(where: { $0.responseStage ?? stage < stage }) else { continue }
-            let head = rules[...last]
-            let moved = head.filter { $0.responseStage != stage } + head.filter { $0.responseStage == stage }
-            rules.replaceSubrange(...last, with: moved)
-        }
+        makeRoutes(&self)
+        defer { markWaiting() }
+        guard count > RequestRule.countMax else { return nil }
+        let why = "there are \(count) rules, but the limit is \(RequestRule.countMax)"
+        self = prefix(RequestRule.countMax - 1) + [ImportDraft.Rule(members: [HAProxyAction.refused], question: why)]
+        return .failingClosed(why)
     }
 
     private mutating func markWaiting() {
-        guard let last = rules.firstIndex(where: { $0.decides && $0.match.isCommon }) else { return }
-        for index in rules.indices where index > last && rules[index].decides { rules[index].isWaiting = true }
+        guard let last = firstIndex(where: { $0.decides && $0.match.isCommon }) else { return }
+        for index in indices where index > last && self[index].decides { self[index].isWaiting = true }
     }
 
     /// Replaces an invalid rule with a deny rule. If it already is one, it is widened to deny all requests.
@@ -118,6 +96,7 @@ extension ImportDraft.Frontend {
     ///   the longest.
     /// - Returns: the replaced rule; nil if nothing can be replaced.
     mutating func refuse(rule position: Int?, _ why: String) -> ImportDraft.Rule? {
+        var rules = self
         let active = rules.indices.filter { !rules[$0].isWaiting }
         let longest = active.max { ImportText.text(rules[$0]).utf8.count < ImportText.text(rules[$1]).utf8.count }
         guard let index = position.map({ active.dropFirst($0).first }) ?? longest else { return nil }
@@ -128,6 +107,7 @@ extension ImportDraft.Frontend {
         }
         (rules[index].members, rules[index].fields, rules[index].backend) = ([HAProxyAction.refused], [], nil)
         rules[index].question = why
+        self = rules
         markWaiting()
         return old
     }
@@ -139,9 +119,11 @@ extension ImportDraft.Frontend {
         }
         // The headers that the previous rule changes.
         var names: Set<String> = []
-        rules = rules.reduce(into: []) { all, rule in
+        self = reduce(into: []) { all, rule in
             let own = rule.fields.map { $0.name.lowercased() }
-            let isLike = all.last.map { isChange($0) && $0.match == rule.match } ?? false
+            let isLike =
+                all.last.map { isChange($0) && $0.match == rule.match && rule.source?.comments.isEmpty != false }
+                ?? false
             // A rule applies removals with wildcards before its other changes.
             let isInOrder =
                 !own.contains { $0.contains("*") } || all.last?.fields.allSatisfy { $0.value == nil } == true
@@ -154,22 +136,51 @@ extension ImportDraft.Frontend {
             }
         }
     }
+}
+
+extension ImportDraft.Frontend {
+    mutating func arrange() -> ImportNote.Outcome? {
+        var arranged = rules
+        let loss = arranged.arrange { rules in
+            makeRoutes(&rules)
+            groupRoutes(&rules)
+        }
+        rules = arranged
+        return loss
+    }
+
+    /// A rule for `/open` also selects its backend for `/admin/../open`, which haproxy sent to the guards of another.
+    mutating func refuseDotSegments() {
+        let hasPaths = { (one: Configuration.Conditions) in
+            !(one.paths + one.wholePaths + one.pathEnds).isEmpty || !one.pathPatterns.isEmpty
+        }
+        guard
+            rules.contains(where: {
+                $0.backend != nil && ([$0.match.conditions] + $0.match.unless).contains(where: hasPaths)
+            })
+        else { return }
+        var rule = ImportDraft.Rule(members: ["answer: 400"], label: "/a/../b must not take the route of /b")
+        rule.match.conditions.paths = ["*/../*"]
+        rules.insert(rule, at: 0)
+    }
 
     /// Converts trailing backend selections to routes. Earlier ones must stay rules, because routes are evaluated last.
-    private mutating func makeRoutes() {
+    private mutating func makeRoutes(_ rules: inout [ImportDraft.Rule]) {
         var start = rules.count
         while start > 0, rules[start - 1].routes != nil { start -= 1 }
         var known = ImportRoutes()
         for rule in rules[start...] {
             for (host, path) in rule.routes ?? [] where known.add(host, path) {
-                routes.append(ImportDraft.Route(host: host, path: path, backend: rule.backend ?? ""))
+                routes.append(
+                    ImportDraft.Route(
+                        host: host, path: path, backend: rule.backend ?? "", source: rule.source, label: rule.label))
             }
         }
         rules = Array(rules[..<start])
     }
 
     /// If there are too many routes, replaces them with one rule per backend. Order is irrelevant for exact host names.
-    private mutating func groupRoutes() {
+    private mutating func groupRoutes(_ rules: inout [ImportDraft.Rule]) {
         let isGrouped = routes.allSatisfy { $0.path == nil && $0.host?.hasPrefix("*") == false }
         guard isHTTP, isGrouped, routes.count > ConfigurationReader.Bound.routes else { return }
         let hosts = Dictionary(grouping: routes, by: \.backend).mapValues { $0.compactMap(\.host) }

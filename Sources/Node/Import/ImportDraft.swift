@@ -78,6 +78,8 @@ struct ImportDraft: Sendable, Equatable {
         var forwarding = Forwarding.proxy
         var rules: [Rule] = []
         var routes: [Route] = []
+        /// The source lines that have comments.
+        var commented: [ImportLine] = []
         /// The texts of the frontend's DECIDE comments.
         var questions: [String] = []
         var acceptProxy: [String] = []
@@ -101,6 +103,8 @@ struct ImportDraft: Sendable, Equatable {
         var tls: TLS?
         /// nil: over TLS only.
         var http2: Bool?
+
+        mutating func trustNoProxy() { (trustedProxies, asksForProxies) = ([], false) }
     }
 
     struct TLS: Sendable, Equatable {
@@ -128,16 +132,24 @@ struct ImportDraft: Sendable, Equatable {
         var certificate: String?
     }
 
-    struct Route: Sendable, Hashable {
+    struct Route: Sendable, Equatable {
         /// The Host header, or the SNI for a TCP frontend.
         var host: String?
         var path: String?
         var backend: String
+        /// See `Rule`.
+        var source: ImportLine?
+        var label: String?
     }
 
     struct Backend: Sendable, Equatable {
         var name: String
         var balance = "roundrobin"
+        var rules: [Rule] = []
+        /// The value of `compress`; nil: as the frontend.
+        var compression: String?
+        /// The source lines that have comments.
+        var commented: [ImportLine] = []
         /// The key that `balance: "hash"` hashes.
         var hashOn: String?
         /// Percent; nil: none.
@@ -265,11 +277,11 @@ extension ImportDraft {
             }
             add(frontend.tls?.clientCA)
             all.formUnion(frontend.errorPages.values)
-            for rule in frontend.rules {
-                add(rule.file)
-                let conditions = [rule.match.conditions] + rule.match.unless
-                all.formUnion(conditions.flatMap { $0.fromFiles + $0.notFromFiles }.map(\.name))
-            }
+        }
+        for rule in frontends.flatMap(\.rules) + backends.flatMap(\.rules) {
+            add(rule.file)
+            let conditions = [rule.match.conditions] + rule.match.unless
+            all.formUnion(conditions.flatMap { $0.fromFiles + $0.notFromFiles }.map(\.name))
         }
         for backend in backends {
             add(backend.tls?.caFile)

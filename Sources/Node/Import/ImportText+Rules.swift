@@ -1,9 +1,43 @@
-// ImportText+Rules: renders a frontend's rules and routes as JSON5.
+// ImportText+Rules: renders rules and routes as JSON5, with the comments of the lines that they came from.
 
 import Proxy
 import NodeConfiguration
 
 extension ImportText {
+    /// The members `rules` and `routes` of a frontend or backend.
+    static func lines(_ rules: [ImportDraft.Rule], _ routes: [ImportDraft.Route] = [], isTCP: Bool = false) -> [String]
+    {
+        var shown: Set<Int> = []
+        func comments(_ source: ImportLine?) -> [String] {
+            guard let source, shown.insert(source.number).inserted else { return [] }
+            return source.comments.map { "// \($0.printable)" }
+        }
+        func list(_ key: String, _ elements: [String]) -> [String] {
+            elements.isEmpty ? [] : ["      \(key): ["] + elements.map { "        \($0)" } + ["      ],"]
+        }
+        let waiting = rules.firstIndex(where: \.isWaiting)
+        let hint = "// Disabled: an earlier rule matches all requests. Uncomment these rules after you fix that one:"
+        let ruleLines = rules.enumerated().flatMap { index, rule in
+            (index == waiting ? [hint] : []) + comments(rule.source) + [text(rule, isTCP: isTCP)]
+        }
+        return list("rules", ruleLines)
+            + list("routes", routes.flatMap { comments($0.source) + [text($0, isTCP: isTCP)] })
+    }
+
+    /// The comments of a section's lines, except those that stand with their rules.
+    static func comments(_ commented: [ImportLine], except sources: [ImportLine?]) -> [String] {
+        let shown = Set(sources.compactMap { $0?.number })
+        return commented.filter { !shown.contains($0.number) }.flatMap { line in
+            let count =
+                ["acl", "timeout", "option", "http-request", "http-response", "use_backend"].contains(line.keyword)
+                ? 2 : 1
+            let subject =
+                HAProxyLines.sectionKeywords.contains(line.keyword)
+                ? "" : line.words.prefix(count).joined(separator: " ") + ": "
+            return line.comments.map { "      // \((subject + $0).printable)" }
+        }
+    }
+
     static func text(_ rule: ImportDraft.Rule, isTCP: Bool = false) -> String {
         var members = conditions(rule.match.conditions, isTCP: isTCP)
         let unless = rule.match.unless.map { "{ \(conditions($0).joined(separator: ", ")) }" }
@@ -20,14 +54,15 @@ extension ImportText {
                 values.isEmpty ? "\(key): \(list(fields.map(\.name)))" : "\(key): { \(values.joined(separator: ", ")) }"
             )
         }
-        return "\(rule.isWaiting ? "// " : "")\(object(members))," + comment(rule.question.map { "DECIDE: \($0)" })
+        return "\(rule.isWaiting ? "// " : "")\(object(members)),"
+            + comment(rule.question.map { "DECIDE: \($0)" } ?? rule.label)
     }
 
-    static func text(_ route: ImportDraft.Route, isTCP: Bool) -> String {
+    private static func text(_ route: ImportDraft.Route, isTCP: Bool) -> String {
         let asked = [
             route.host.map { "\(isTCP ? "sni" : "host"): \(quoted($0))" }, route.path.map { "path: \(quoted($0))" },
         ].compactMap { $0 }
-        return "\(object(asked + ["backend: \(quoted(route.backend))"])),"
+        return "\(object(asked + ["backend: \(quoted(route.backend))"]))," + comment(route.label)
     }
 
     private static func object(_ members: [String]) -> String { "{ \(members.joined(separator: ", ")) }" }
@@ -46,6 +81,8 @@ extension ImportText {
             isTCP ? ("alpn", texts(conditions.headers.flatMap(\.texts))) : ("header", choices(conditions.headers)),
             ("query", choices(conditions.parameters)),
             ("pathMatches", texts(conditions.pathPatterns.map(\.text))),
+            ("hostMatches", texts(conditions.hostPatterns.map(\.text))),
+            ("scheme", conditions.scheme.map { quoted($0.rawValue) }),
             ("headerMatches", patterns.isEmpty ? nil : object(patterns)),
             ("fromFile", texts(conditions.fromFiles.map(\.name))),
             ("notFromFile", texts(conditions.notFromFiles.map(\.name))),

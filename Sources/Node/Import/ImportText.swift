@@ -161,29 +161,14 @@ struct ImportText {
         for frontend in draft.frontends {
             let start = lines.count
             lines.append("    {")
+            lines += Self.comments(
+                frontend.commented, except: frontend.rules.map(\.source) + frontend.routes.map(\.source))
             write(frontend)
             if lines.count == start + 2, frontend.rules.isEmpty, frontend.routes.isEmpty, let only = lines.popLast() {
                 lines[start] = "    { \(only.dropFirst(6)) },".replacing(", },", with: " },")
                 continue
             }
-            if !frontend.rules.isEmpty {
-                lines.append("      rules: [")
-                let waiting = frontend.rules.firstIndex { $0.isWaiting }
-                for (index, rule) in frontend.rules.enumerated() {
-                    if index == waiting {
-                        lines.append(
-                            "        // Disabled: an earlier rule matches all requests. Uncomment these rules after you fix that one:"
-                        )
-                    }
-                    lines.append("        \(Self.text(rule, isTCP: !frontend.isHTTP))")
-                }
-                lines.append("      ],")
-            }
-            if !frontend.routes.isEmpty {
-                lines.append("      routes: [")
-                lines += frontend.routes.map { "        \(Self.text($0, isTCP: !frontend.isHTTP))" }
-                lines.append("      ],")
-            }
+            lines += Self.lines(frontend.rules, frontend.routes, isTCP: !frontend.isHTTP)
             lines.append("    },")
         }
         lines.append("  ],")
@@ -267,6 +252,7 @@ struct ImportText {
             return
         }
         lines.append("    {")
+        lines += Self.comments(backend.commented, except: backend.rules.map(\.source))
         var balance = "name: \(Self.quoted(backend.name)), balance: \"\(backend.balance)\","
         if let key = backend.hashOn {
             let bound = backend.hashBound.map { "\($0)%" } ?? "none"
@@ -299,6 +285,8 @@ struct ImportText {
         let timeouts = Self.timeouts(backend.timeouts)
         if !timeouts.isEmpty { lines.append("      timeouts: { \(timeouts) },") }
         lines.append(backend.check.isOn ? "      check: { \(check(backend)) }," : "      check: false,")
+        if let compression = backend.compression { lines.append("      compress: \(compression),") }
+        lines += Self.lines(backend.rules)
         servers(backend)
         lines.append("    },")
     }

@@ -7,6 +7,8 @@ struct ImportLine: Sendable, Equatable {
     var number: Int
     /// Never empty.
     var words: [String]
+    /// The comments above the directive and behind it.
+    var comments: [String] = []
 
     var text: String { words.joined(separator: " ") }
     var keyword: String { words[0] }

@@ -64,8 +64,6 @@ public struct RequestRule: Sendable, Equatable {
     /// The maximum number of rules in one frontend or backend, and in all backends together.
     public static let countMax = 4_096
     public static let backendsCountMax = 65_536
-    /// The number of rules that change headers which `triad import` writes into one frontend.
-    public static let changingMax = 64
     /// The maximum size of one text other than a header value, and of all texts in one list of rules.
     public static let textBytesMax = 2_048
     public static let textsBytesMax = 1 << 20

@@ -439,8 +439,14 @@ backend graph
         "a frontend changes responses after its backends",
         web("http-response set-header X-A front\n    http-response del-header Server\n    use_backend second if { path /b }")
         .replace("server a", "http-response set-header X-A first\n    http-response add-header Server first\n    server a")
-        .replace("server b", "http-after-response set-header X-A last\n    http-response set-header Server b\n    server b"),
+        .replace("server b", "http-response set-header Server b\n    server b"),
         seen("/", "/b"),
+    ),
+    Feature(
+        "a backend changes a response after its frontend",
+        web("http-response set-header X-A front").replace("server a", "http-after-response set-header X-A last\n    server a"),
+        seen("/"),
+        differs="its rules run last",
     ),
     *(
         Feature(f"an IPv4 client and src {pattern}", web(f"http-request deny if {{ src {pattern} }}"), asking("/"), files=files)
@@ -469,9 +475,7 @@ backend graph
     Feature(
         "a denied parameter",
         web("http-request deny if { urlp(debug) 1 }"),
-        asking("/?debug=1", "/?a=1&debug=1", "/?debug=2"),
-        lost="splits the query at `;`",
-        is_same=True,
+        asking("/?debug=1", "/?a=1&debug=1", "/?a=1;debug=1", "/?debug=2"),
     ),
     Feature(
         "a backend's headers stay off the frontend's own responses",

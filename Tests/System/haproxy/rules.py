@@ -272,6 +272,20 @@ backend guarded
         asking("/one/no", "/one/x", "/two/a.bak", "/two/old", "/two/", "/a.bak"),
     ),
     Feature(
+        "dot segments don't lead past a backend's guard",
+        """
+frontend web
+    bind 127.0.0.1:$web
+    use_backend first if { path_beg /open }
+    default_backend guarded
+backend guarded
+    http-request deny deny_status 400 unless { src 10.0.0.0/8 }
+    server a $a check inter 100
+"""
+        + BACKENDS,
+        asking("/open/x", "/admin/x", "/admin/../open/x"),
+    ),
+    Feature(
         "regular expressions that are lists",
         r"""
 frontend web

@@ -1,0 +1,154 @@
+// ImportGuardsTests: guards fail closed, backends keep their own rules, and comments survive.
+
+import Testing
+
+@testable import NodeConfiguration
+@testable import NodeImport
+
+@Suite("Import: guards") struct ImportGuardsTests: ImportSuite {
+    private func site(_ frontend: String, a: String = "", b: String = "") -> String {
+        """
+        defaults
+          mode http
+        frontend web
+          bind :80
+          \(frontend)
+          default_backend b
+        backend a
+          \(a)
+          server a 10.0.1.1:80
+        backend b
+          \(b)
+          server b 10.0.1.2:80
+
+        """
+    }
+
+    @Test(arguments: ["or", "OR", "Or", "||"]) func alternatives(word: String) throws {
+        let result = try convert(site("http-request deny if { path_beg /a/ } \(word) { path_beg /b/ }"))
+        #expect(try rules(result) == [#"path: "/a/", answer: 403"#, #"path: "/b/", answer: 403"#])
+    }
+
+    @Test(
+        "a line with a word that isn't understood is never needless",
+        arguments: [("FALSE ODER TRUE", ["answer: 403"]), ("FALSE { rand(2) 1 }", [])])
+    func unknownWords(condition: String, expected: [String]) throws {
+        let result = try convert(site("http-request deny if \(condition)"))
+        #expect(try rules(result) == expected && fate(result, "http-request deny") == "lost")
+    }
+
+    @Test(
+        "a denial matches every spelling of a host, and an exception only haproxy's",
+        arguments: [
+            ("if { hdr_end(host) -i x.y }", #"header: { "Host": ["*x.y", "*x.y:*", "*x.y.", "*x.y.:*"] }"#, "differs"),
+            ("unless { hdr(host) -i x.y }", #"unless: { header: { "Host": "x.y" } }"#, "converted"),
+            ("unless { hdr(host) x.y }", #"unless: { headerMatches: { "Host": "^x\\.y$" } }"#, "converted"),
+        ]) func hosts(condition: String, expected: String, mark: String) throws
+    {
+        let result = try convert(site("http-request deny \(condition)"))
+        #expect(try rules(result) == ["\(expected), answer: 403"] && fate(result, "http-request deny") == mark)
+    }
+
+    @Test("routes read the Host header if a host with a port must miss them") func hostsOfRoutes() throws {
+        let line = "use_backend a if { hdr(host) -i x.y x.y:80 }"
+        #expect(try rules(try convert(site(line))) == [#"host: "x.y", backend: "a""#])
+        let exact = #"header: { "Host": ["x.y", "x.y:80"] }, backend: "a""#
+        #expect(try rules(try convert(site(line, b: "http-request deny"))) == [exact])
+        #expect(try rules(try convert(site("\(line)\n  use_backend b if { hdr(host) -i x.y:81 }"))).first == exact)
+    }
+
+    @Test("requests that a lost route might take to a guarded backend are denied") func lostRoutes() throws {
+        let line = "use_backend a if { path_beg /a/ } { path_len gt 9 }"
+        #expect(try rules(try convert(site(line))).isEmpty)
+        let result = try convert(site(line, a: "http-request del-header X-User"))
+        #expect(try rules(result) == [#"path: "/a/", answer: 403"#] && fate(result, "use_backend") == "lost")
+    }
+
+    @Test(
+        "a removal that can't be converted applies to more requests, or denies them",
+        arguments: [
+            ("http-request del-header X-User if { path_len gt 9 }", #"removeRequestHeaders: ["X-User"]"#),
+            ("http-request set-header X-User me if { path_len gt 9 }", #"removeRequestHeaders: ["X-User"]"#),
+            ("http-request del-header ^x-[0-9]+ -m reg if { path_beg /a/ }", #"path: "/a/", answer: 403"#),
+            ("http-request del-header content- -m beg", "answer: 403"), ("rspidel ^X-.*:.1", "answer: 403"),
+            ("http-request del-header Upgrade", #"header: { "Upgrade": true }, answer: 403"#),
+        ]) func removals(line: String, expected: String) throws
+    {
+        let result = try convert(site(line))
+        #expect(try rules(result) == [expected] && result.notes.contains { $0.isLost && $0.line == 5 })
+        #expect(result.text?.contains("DECIDE: line 5") == true)
+    }
+
+    @Test("a backend's rules stand once, in the backend") func ofBackends() throws {
+        let routes = "bind :81\n  use_backend a if { path_beg /a/ } !{ src 10.0.0.0/8 }"
+        let result = try convert(site(routes, a: "http-request deny if METH_PUT", b: "http-request del-header X-User"))
+        #expect(try rules(result).allSatisfy { !$0.contains("PUT") && !$0.contains("X-User") })
+        #expect(
+            try rules(result, ofBackends: true) == [
+                #"method: "PUT", answer: 403"#, #"removeRequestHeaders: ["X-User"]"#,
+            ])
+    }
+
+    @Test("no number of backends or rules loses a removal") func manyRemovals() throws {
+        let routes = (0..<70).map {
+            "use_backend s\($0) if { hdr(host) -i s\($0).test }\n  http-request del-header X-\($0) if { path /\($0) }"
+        }
+        let backends = (0..<70).map { "backend s\($0)\n  http-request del-header X-User\n  server s 10.0.1.1:80\n" }
+        let result = try convert(site(routes.joined(separator: "\n  ")) + backends.joined())
+        let frontend = try load(result).frontends[0]
+        #expect(
+            frontend.routes.count == 70 && frontend.requestRules.count == 70 && !result.notes.contains(where: \.isLost))
+        #expect(
+            try rules(result, ofBackends: true) == Array(repeating: #"removeRequestHeaders: ["X-User"]"#, count: 70))
+    }
+
+    @Test("a backend's rules see what the frontend has changed, if it does so exactly") func earlierChanges() throws {
+        let line = "http-request deny if { hdr(x-a) -m found }"
+        let seen = try convert(site("http-request del-header X-A", b: line))
+        #expect(try rules(seen, ofBackends: true) == [#"header: { "x-a": true }, answer: 403"#])
+        let hidden = try convert(site("http-request replace-header X-A a b", b: line))
+        #expect(try rules(hidden, ofBackends: true) == ["answer: 403"])
+        let own = try convert(site("", b: "http-request deny unless { hdr(x-forwarded-for) -m found }"))
+        #expect(try rules(own, ofBackends: true) == ["answer: 403"])
+    }
+
+    @Test("rules that differ by listener get a scheme, or else a copy of their backend") func listeners() throws {
+        let lines = "redirect scheme https if !{ ssl_fc }\n  http-request set-header X-Port %[dst_port]"
+        let both = try convert(site("bind :443 ssl crt /etc/site.pem", b: lines))
+        let draft = try HAProxyReader(site("bind :443 ssl crt /etc/site.pem", b: lines), file: "a").draft
+        #expect(
+            draft.backends.count == 2
+                && draft.backends[1].rules.map(\.match.conditions.scheme) == [.http, .http, .https])
+        #expect(draft.frontends.allSatisfy(\.trustedProxies.isEmpty) && both.problems.isEmpty)
+        let ports = try load(try convert(site("bind :81", b: lines)))
+        #expect(ports.frontends.map(\.backendName) == ["b", "b-web-2"])
+    }
+
+    @Test func theSchemeIsSentOnce() throws {
+        let result = try convert(site("option forwardfor\n  http-request add-header X-Forwarded-Proto https"))
+        #expect(try rules(result) == [#"setRequestHeaders: { "X-Forwarded-Proto": "https" }"#])
+    }
+
+    @Test("comments and the names of ACLs survive, but no disabled password") func comments() throws {
+        let frontend = """
+            acl office src 10.0.0.0/8  # the VPN too
+              #stats auth admin:hunter22
+              # Only staff.
+              http-request deny unless office
+              acl api path_beg /api/
+              use_backend a if api
+            """
+        let text = site(frontend, a: "timeout server 5m # reports are slow").replacing(
+            "backend b\n  \n", with: "#----\n# The shop\nbackend b\n")
+        let result = try convert(text + "  # server c is away\n")
+        _ = try load(result)
+        let lines = try #require(result.text).split(separator: "\n").map(\.trimmed).joined(separator: "\n")
+        let expected = [
+            "// acl office: the VPN too\nname: \"web\"",
+            "// Only staff.\n{ unless: { from: [\"10.0.0.0/8\"] }, answer: 403 },  // unless office",
+            "{ path: \"/api/\", backend: \"a\" },  // if api", "// timeout server: reports are slow\nname: \"a\"",
+            "{\n// The shop\n// server c is away\nname: \"b\"",
+        ]
+        #expect(expected.filter { !lines.contains($0) }.isEmpty && !lines.contains("hunter22"))
+    }
+}
