@@ -92,6 +92,7 @@ def say(found: Figures) -> None:
     print(f"\nCPU per request with three rules on each backend; haproxy has {BACKENDS} backends:")
     for label, rounds in found.items():
         print(f"  {label:<24} {report.median(rounds, 'cpu'):6.2f} µs")
-    for base in (ONE, "haproxy"):
-        ratio, low, high = report.ratio(found[MANY], found[base], "cpu")
-        print(f"  {MANY} to {base}: {ratio:.2f} ({low:.2f}–{high:.2f})")
+    # Only Triad checks its servers, so its worker alone shows the cost of a request.
+    for base, key, counted in ((ONE, "worker_cpu", "the worker"), (ONE, "cpu", "all threads"), ("haproxy", "cpu", "all threads")):
+        ratio, low, high = report.ratio(found[MANY], found[base], key)
+        print(f"  {MANY} to {base}, {counted}: {ratio:.2f} ({low:.2f}–{high:.2f})")
