@@ -12,7 +12,7 @@ from harness.network import TIMEOUT, program
 
 pytestmark = pytest.mark.needs("nft")
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
-PROXIED, SERVICE, BULK, CLOSED = 7001, 7002, 7003, 7004
+PROXIED, SERVICE, BULK, CLOSED, PUBLISHED = range(7001, 7006)
 SIZE = 50_000
 IP_MTU_DISCOVER = 10
 
@@ -34,6 +34,21 @@ def serve_bulk(host):
 
     threading.Thread(target=accept, daemon=True).start()
     return listener
+
+
+def add_container(cluster, node):
+    """A container with a published port, as Docker sets it up."""
+    container = cluster.host(f"container-{node}")
+    node.ip(f"link add docker0 type veth peer eth0 netns {container.namespace}", "address add 172.17.0.1/24 dev docker0")
+    node.ip("link set docker0 up")
+    container.ip("link set eth0 up", "address add 172.17.0.2/24 dev eth0", "route add default via 172.17.0.1")
+    container.spawn(container.name, *program("name_echo"), node.name, str(PUBLISHED)).wait_for("listening")
+    node.run("sysctl", "net.ipv4.ip_forward=1").expect()
+    published = f"fib daddr type local tcp dport {PUBLISHED} dnat to 172.17.0.2"
+    for hook, rule in {"prerouting": published, "output": published, "postrouting": "ip saddr 172.17.0.2 masquerade"}.items():
+        priority = 100 if hook == "postrouting" else -100
+        node.run("nft", f"table ip docker {{ chain {hook} {{ type nat hook {hook} priority {priority}; {rule}; }}; }}").expect()
+    return container
 
 
 class Lan(Forwarding):
@@ -58,7 +73,7 @@ class Lan(Forwarding):
         )
         self.far.ip("route add default via 10.81.0.1", "route add default via fd81::1")
         self.listeners = []
-        self.containers = {node: self.add_container(node) for node in cluster.nodes}
+        self.containers = {node: add_container(cluster, node) for node in cluster.nodes}
         for node in cluster.nodes:
             node.ip("link set eth0 gso_max_segs 1", "route add 10.81.0.0/24 via 10.80.0.1", "route add fd81::/64 via fd80::99")
             node.spawn(f"service-{node}", *program("name_echo"), node.name, str(SERVICE)).wait_for("listening")
@@ -70,17 +85,6 @@ class Lan(Forwarding):
         # The lease outlasts the stalls of a busy test machine.
         cluster.config["gossip"] |= {"heartbeat": "100ms", "lease": "1s", "electionTimeout": ["1500ms", "2s"]}
         self.start(vip=vips, frontends=[*cluster.config["frontends"], proxied], backends=[backend])
-
-    def add_container(self, node):
-        """As Docker sets it up."""
-        container = self.cluster.host(f"container-{node}")
-        node.ip(f"link add docker0 type veth peer eth0 netns {container.namespace}", "address add 172.17.0.1/24 dev docker0")
-        node.ip("link set docker0 up")
-        container.ip("link set eth0 up", "address add 172.17.0.2/24 dev eth0", "route add default via 172.17.0.1")
-        node.run("sysctl", "net.ipv4.ip_forward=1").expect()
-        masquerade = "chain out { type nat hook postrouting priority 100; ip saddr 172.17.0.2 masquerade; }"
-        node.run("nft", f"table ip docker {{ {masquerade}; }}").expect()
-        return container
 
     def open(self, host, address, port, kind=TCP, source=""):
         with host.entered():
@@ -139,6 +143,8 @@ class Lan(Forwarding):
             targets = [(PROXIED, TCP, "ab"), (PORT, TCP, "ab"), (PORT, UDP, "ab"), (SERVICE, TCP, [owner.name])]
             for host, (port, kind, names) in [(host, target) for host in hosts for target in targets]:
                 table[f"{host} to {vip} port {port} {kind.name}"] = (reaches, host, vip, port, kind, names)
+            for host in set(hosts if vip == VIP else []) - {self.containers[owner]}:
+                table[f"{host} to a published port"] = (reaches, host, vip, PUBLISHED, TCP, [owner.name])
             table[f"UDP fragments to {vip}"] = (sends_fragments, vip)
             table[f"a connection from {vip}"] = (calls, vip, address)
             table[f"a refused connection from {vip}"] = (is_refused, vip, address)
@@ -182,7 +188,7 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
     assert lan.failures(former, {f"a session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}) == {}, "without a move"
 
     kept = {f"an old session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
-    local = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)]
+    local = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)] + [lan.open(lan.containers[former], VIP, SERVICE)]
     cluster.handover(owner)
     wait(
         "the former owner's routes",
@@ -190,7 +196,7 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
     )
     fresh = {f"a new session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
     assert lan.failures(owner, kept | fresh) == {}, "draining"
-    assert [ask(connection)[0] for connection in local] == [former.name] * 2
+    assert [ask(connection)[0] for connection in local] == [former.name] * 3
 
     outbound = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)]
     for connection in set(lan.sockets) - set(outbound):
@@ -198,16 +204,41 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
     wait("the end of the drain", lambda: is_drained(former))
     assert lan.failures(owner, {f"a session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}) == {}, "drained"
     assert [ask(connection)[0] for connection in outbound] == [owner.name] * 2
-    assert rules_of(former) == rules
+    assert rules_of(former) == rules and "former_" not in former.run("nft", "list tables").out
+
+
+def start_with_agents(cluster):
+    """Returns the processes that the nodes' leadership checks connect to."""
+    agents = {node: node.spawn(f"agent-{node}", *program("name_echo"), "agent", str(PORT)) for node in cluster.nodes}
+    cluster.start_api()
+    check = {"name": "agent", "type": "tcp", "address": f"127.0.0.1:{PORT}", "interval": "200ms", "timeout": "5s"}
+    cluster.config["gossip"] |= {"heartbeat": "100ms", "lease": "1s", "electionTimeout": ["1500ms", "2s"]}
+    cluster.start(leadership={"checks": [check]}, timeouts={"drain": "10m"})
+    return agents
+
+
+def test_connections_to_published_ports_survive_moves_until_the_check_fails(cluster):
+    for node in cluster.add_nodes():
+        add_container(cluster, node)
+    agents = start_with_agents(cluster)
+    former, (owner, last) = cluster.owner(), cluster.standbys()
+    with cluster.client.entered(), socket.create_connection((VIP, PUBLISHED), TIMEOUT) as connection:
+        for node in (owner, last, former, owner):
+            assert ask(connection)[0] == former.name
+            cluster.handover(node)
+        wait("the other drains to end", lambda: is_drained(last))
+        wait("its count", lambda: "draining (1)" in owner.triad("status").out)
+        assert ask(connection)[0] == former.name
+        agents[former].kill()
+        wait("the end of the drain", lambda: is_drained(former))
+        with pytest.raises(ConnectionError):
+            ask(connection)
 
 
 def test_a_former_owner_that_fails_a_check_resets_the_clients_of_its_services(cluster):
     for node in cluster.add_nodes():
         node.spawn(f"service-{node}", *program("name_echo"), node.name, str(SERVICE)).wait_for("listening")
-    agents = {node: node.spawn(f"agent-{node}", *program("name_echo"), "agent", str(PORT)) for node in cluster.nodes}
-    cluster.start_api()
-    check = {"name": "agent", "type": "tcp", "address": f"127.0.0.1:{PORT}", "interval": "200ms", "timeout": "5s"}
-    cluster.start(leadership={"checks": [check]}, timeouts={"drain": "10m"})
+    agents = start_with_agents(cluster)
 
     def connect(node):
         with cluster.client.entered():

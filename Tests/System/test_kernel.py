@@ -188,17 +188,18 @@ def test_replies_use_the_routes_of_their_vip(cluster, net):
     router, far = cluster.host("router"), cluster.host("far")
     for number, host in enumerate([router, *cluster.nodes], 1):
         cluster.plug(host, "eth1", f"10.82.0.{number}/24")
-        host.run("sysctl", "net.ipv4.conf.all.arp_ignore=1").expect()
+        host.run("sysctl", "net.ipv4.conf.all.arp_ignore=1", "net.ipv4.conf.all.rp_filter=1").expect()
     router.ip(f"link add eth2 type veth peer eth0 netns {far.namespace}", "link set eth2 up", "address add 10.83.0.1/24 dev eth2")
     router.run("sysctl", "net.ipv4.ip_forward=1").expect()
     far.ip("link set eth0 up", "address add 10.83.0.2/24 dev eth0", "route add default via 10.83.0.1")
     public = {"address": "10.82.0.100/24", "interface": "eth1", "routes": [{"to": "default", "via": "10.82.0.1"}]}
+    untouched = settings_of(cluster.nodes[0])
     net.start(vip=[{"address": f"{VIP}/24", "interface": "eth0"}, public])
     flows = {flow: ask(flow) for flow in (net.connect(kind, "10.82.0.100", host=far) for kind in (TCP, UDP))}
     cluster.handover(owner := cluster.standbys()[0])
     owner.run("nft", "flush ruleset").expect()
     assert {flow: ask(flow) for flow in flows} == flows
-    assert owner.process.stop() == 0 and "fwmark" not in settings_of(owner)
+    assert owner.process.stop() == 0 and settings_of(owner) == untouched
 
 
 def test_settings_of_other_programs_that_break_flows_are_reported(cluster, net):

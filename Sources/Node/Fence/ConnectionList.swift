@@ -36,10 +36,13 @@ package enum ConnectionList {
     }
 
     /// At most `limit` connections; nil when the kernel doesn't answer.
+    /// - Parameter hasSocket: omit the connections that NAT passes on (`TranslatedConnections`).
     package static func records(
-        local: [SocketAddress], states: UInt32 = ConnectionList.openStates, limit: Int
+        local: [SocketAddress], states: UInt32 = ConnectionList.openStates, hasSocket: Bool = false, limit: Int
     ) -> [FlowRecord]? {
-        dump(matching: local.map { condition(7, $0) }, states: states, limit: limit)
+        guard let own = dump(matching: local.map { condition(7, $0) }, states: states, limit: limit) else { return nil }
+        if hasSocket || own.count >= limit { return own }
+        return own + TranslatedConnections.records(at: local, limit: limit &- own.count)
     }
 
     /// Whether a program on this machine has an established connection to one of these addresses.

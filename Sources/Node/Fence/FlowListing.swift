@@ -26,9 +26,12 @@ struct FlowListing {
     var isRunning: Bool { job != nil }
 
     /// Starts a listing, which replaces any earlier one.
-    /// - Parameter lastingOnly: want only the connections that the previous listing had too.
+    /// - Parameters:
+    ///   - lastingOnly: want only the connections that the previous listing had too.
+    ///   - hasServed: the VIPs' packets have reached this machine lately. Otherwise NAT passes no connection on, and a
+    ///     successor needn't wait for that list.
     /// - Returns: the number of parts, or nil if `finish` will return it.
-    mutating func start(_ vips: [SocketAddress], lastingOnly: Bool) -> Int? {
+    mutating func start(_ vips: [SocketAddress], lastingOnly: Bool, hasServed: Bool) -> Int? {
         let previous = lastingOnly ? lists.all : nil
         let job = Job()
         self.job = job
@@ -37,7 +40,9 @@ struct FlowListing {
             let lists = Lists(all: all, wanted: previous.map { Array(Set($0).intersection(all)) } ?? all)
             job.result.withLock { $0 = lists }
         }
-        if !lastingOnly, let all = ConnectionList.records(local: vips, limit: Self.shortMax), all.count < Self.shortMax
+        if !lastingOnly, !(hasServed && TranslatedConnections.mayExist),
+            let all = ConnectionList.records(local: vips, hasSocket: true, limit: Self.shortMax),
+            all.count < Self.shortMax
         {
             job.result.withLock { $0 = Lists(all: all, wanted: all) }
         } else if (try? BackgroundThread(name: "flows", list)) == nil {

@@ -39,6 +39,11 @@ struct Gate: ~Copyable {
     /// The last command had `dup` rules, and how many such commands in a row the kernel has refused.
     private var copying = (isPending: false, refusals: 0)
 
+    /// When the gate was last renewed. The previous fence may have renewed it until this one started.
+    private var servedAt = Instant(nanoseconds: System.bootNanoseconds())
+
+    /// Longer than a deposed leader keeps its connections.
+    private static let servedMax: Duration = .seconds(10)
     /// The kernel sends three solicitations, one second apart.
     private static let seekingMax: Duration = .seconds(3)
 
@@ -192,6 +197,7 @@ struct Gate: ~Copyable {
     /// stalled meanwhile, the kill timer would end it.
     private mutating func set(owns: Bool, serves: Bool, _ milliseconds: Int, _ id: UInt64) -> GateState.Event? {
         let problem = elements?.set(owns: owns, serves: serves, milliseconds: milliseconds)
+        if serves { servedAt = Instant(nanoseconds: System.bootNanoseconds()) }
         if let problem {
             return .refused(
                 line: id, reason: "can't update the nftables rules that pass or block the VIP's traffic: \(problem)")
@@ -205,7 +211,8 @@ struct Gate: ~Copyable {
     /// Lists this machine's open connections to the VIPs, and returns how many commands it takes to record them.
     /// - Returns: nil if `readEvents` will report that.
     mutating func findFlows(lastingOnly: Bool) -> Int? {
-        listing.start(settings.vips.map(\.address), lastingOnly: lastingOnly)
+        let hasServed = servedAt.duration(to: Instant(nanoseconds: System.bootNanoseconds())) < Self.servedMax
+        return listing.start(settings.vips.map(\.address), lastingOnly: lastingOnly, hasServed: hasServed)
     }
 
     /// Sets the VIPs for the next `install` or `renew`.

@@ -4,11 +4,15 @@
 // the rule for local addresses prevent that, except for the packets of the old connections:
 //
 //   from the VIP to the VIP           lookup local    a program connected while this node was the owner
+//   a connection's addresses, ports   lookup local    a container connected while this node was the owner
 //   to the VIP, from its interface    lookup local    the owner forwarded the packet
 //   to the VIP                        lookup main     as on a standby
 //
+// Other programs' NAT rules, such as Docker's for published ports, still take the VIP for local. So on a machine that tracks
+// connections, an earlier NAT chain gives the other packets their own destination.
+//
 // The rules never make an address local, so those that a crash leaves can't cause a second owner. The main process's control thread
-// calls `follow`, and a short-lived thread runs `ip`.
+// calls `follow`, and a short-lived thread runs `ip` and `nft`.
 
 package import Gossip
 import NodeBase
@@ -45,9 +49,14 @@ package final class OutboundRouting: Sendable {
     /// For the IPv6 route and neighbour entry, and for rules that another program has removed.
     private static let renewal = Duration.seconds(5)
 
-    private let work = Mutex(Work())
+    /// Every packet to the VIP passes these rules.
+    private static let connectionsMax = 1_024
 
-    package init() {}
+    private let work = Mutex(Work())
+    /// Doesn't start with `triad_`: the fence would take such a table for the gate of another node.
+    private let natTable: String
+
+    package init(gate: String) { natTable = "former_\(gate)" }
 
     /// Call it repeatedly.
     /// - Returns: the error of the last attempt, once.
@@ -66,8 +75,11 @@ package final class OutboundRouting: Sendable {
         }
     }
 
-    /// Removes the rules, and waits for that.
-    package func finish(now: Instant) {
+    /// Removes the rules, also the fence's for `vip.routes`, and waits for that. Call it when the VIPs are gone.
+    package func finish(_ vips: [FenceAddress], now: Instant) {
+        for line in vips.filter({ !$0.routes.isEmpty }).flatMap(FenceLines.clearRoutes) {
+            _ = PolicyRule.run([line], isIPv6: false)
+        }
         work.withLock { $0.goal.role = .standby }
         _ = follow(.owner, vips: [], now: now)
         work.withLock { $0.thread }?.join()
@@ -83,7 +95,7 @@ package final class OutboundRouting: Sendable {
                 case .formerOwner(let owner): (goal.vips, owner)
                 case .standby: (before.filter { vip in addresses.contains { $0.address == vip.address } }, nil)
                 }
-            var problem: String?
+            var problem = (before + goal.vips).isEmpty ? nil : translate(routed, hasChanged: routed != before)
             for (isIPv6, known) in Dictionary(grouping: before + goal.vips, by: \.address.isIPv6) {
                 let wanted = routed.filter { $0.address.isIPv6 == isIPv6 }
                 var commands = Self.commands(
@@ -97,6 +109,32 @@ package final class OutboundRouting: Sendable {
             work.withLock { [problem] in ($0.routed, $0.problem) = (left, problem) }
             done = goal
         }
+    }
+
+    /// Replaces the NAT table. A table that a crash leaves matches nothing on an owner.
+    private func translate(_ vips: [FenceAddress], hasChanged: Bool) -> String? {
+        let isWanted = !vips.isEmpty && TranslatedConnections.mayExist
+        guard isWanted != hasTable || isWanted && hasChanged, let nft = Subprocess.find("nft") else { return nil }
+        let table = "inet \(natTable)"
+        var commands = ["add table \(table)", "delete table \(table)"]
+        for hook in isWanted ? ["prerouting", "output"] : [] {
+            commands += ["add table \(table)", "add chain \(table) \(hook) { type nat hook \(hook) priority -110; }"]
+            commands += vips.map { vip in
+                let (ip, host) = (vip.address.isIPv6 ? "ip6" : "ip", vip.address.host)
+                let leaves = hook == "output" ? "oif != \"lo\"" : "iifname != \"\(vip.interface)\" fib daddr oif exists"
+                return "add rule \(table) \(hook) \(ip) daddr \(host) \(leaves) dnat \(ip) to \(host)"
+            }
+        }
+        return Subprocess.feed(nft, ["nft", "-f", "-"], commands.joined(separator: "\n") + "\n", timeoutMs: 5_000)
+    }
+
+    private var hasTable: Bool {
+        guard let socket = try? Netlink.socket(Netlink.netfilter) else { return false }
+        defer { System.close(socket) }
+        // NFT_MSG_GETTABLE for NFPROTO_INET; NFTA_TABLE_NAME.
+        let tables = try? NetlinkMessage.dump(10 << 8 | 1, body: [1, 0, 0, 0], sequence: 1, on: socket, limit: .max)
+        return tables?.contains { Netlink.attributes($0.body.dropFirst(4)).first { $0.kind == 1 }?.text == natTable }
+            ?? false
     }
 
     private func next(after done: Goal?) -> (Goal, before: [FenceAddress])? {
@@ -117,7 +155,18 @@ package final class OutboundRouting: Sendable {
                 && own.contains { Network(other.address, prefix: other.prefix).contains($0.address) }
         }
         let interfaces = Set(siblings.compactMap { Subprocess.interfaceName($0.interfaceIndex) } + [vip.interface])
-        let local = ["from \(host) to \(host)"] + interfaces.sorted().map { "from all to \(host) iif \($0)" }
+        let inside = addresses.filter { $0.isLasting && !siblings.contains($0) }.map {
+            Network($0.address, prefix: $0.prefix)
+        }
+        let connections =
+            ConnectionList.records(local: [vip.address], hasSocket: true, limit: GateTable.flowsMax)?.sorted() ?? []
+        let old = connections.lazy.map(Flow.init).filter { flow in
+            inside.contains { $0.contains(flow.remote) } || own.contains { $0.address.hasSameHost(as: flow.remote) }
+        }.prefix(connectionsMax).map {
+            "from \($0.remote.host) to \(host) sport \($0.remote.port) dport \($0.local.port)"
+        }
+        let local =
+            ["from \(host) to \(host)"] + Array(old) + interfaces.sorted().map { "from all to \(host) iif \($0)" }
         let texts =
             local.map { "\($0) lookup local" } + [
                 "from all to \(host) lookup \(vip.address.isIPv6 ? "\(table)" : "main")"
@@ -150,7 +199,10 @@ package final class OutboundRouting: Sendable {
             rule.text.hasSuffix(owned) && hosts.contains { rule.text.contains(" to \($0) ") }
         }
         let ours = installed.filter(isOurs)
-        if ours == wanted, installed.prefix(while: { $0 != local }).filter(isOurs) == wanted { return [] }
+        let kept = Set(wanted)
+        if installed.prefix(while: { $0 != local }).filter(kept.contains) == wanted {
+            return ours.reversed().filter { !kept.contains($0) }.map(\.deletion)
+        }
         let commands = ours.reversed().map(\.deletion) + wanted.map(\.addition)
         guard !wanted.isEmpty, installed.contains(local) else { return commands }
         return commands + (installed.contains(copy) ? [] : [copy.addition]) + [

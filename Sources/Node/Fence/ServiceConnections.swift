@@ -1,4 +1,5 @@
-// ServiceConnections: resets the connections of other programs at the VIPs, for a former owner that fails a leadership check.
+// ServiceConnections: resets the connections of other programs at the VIPs, for a node that fails a leadership check and
+// doesn't own them.
 //
 // The kernel walks its whole connection table to find them, so a short-lived thread does the work.
 
@@ -11,25 +12,27 @@ import Synchronization
 package final class ServiceConnections: Sendable {
     package struct Outcome: Sendable {
         package var closed = 0
-        /// The kernel can't close connections (CONFIG_INET_DIAG_DESTROY).
+        /// Some connections may continue for as long as their packets arrive: NAT passes them on, or the kernel can't close
+        /// sockets (CONFIG_INET_DIAG_DESTROY).
         package var hasFailed = false
     }
 
-    /// A client with an outdated ARP entry can still connect.
-    private static let interval = Duration.milliseconds(250)
-
-    private let work = Mutex((isRunning: false, dueAt: Instant(nanoseconds: 0), outcome: Outcome()))
+    private let work = Mutex((isRunning: false, startedAt: Instant(nanoseconds: 0), outcome: Outcome()))
 
     package init() {}
 
     /// Call it repeatedly.
     /// - Parameter proxied: the VIPs with the ports of Triad's own frontends.
     /// - Returns: what has happened since the last call.
-    package func reset(at vips: [SocketAddress], except proxied: Set<SocketAddress>, now: Instant) -> Outcome {
+    package func reset(
+        at vips: [SocketAddress], except proxied: @autoclosure () -> Set<SocketAddress>, every interval: Duration,
+        now: Instant
+    ) -> Outcome {
         work.withLock { work in
-            if !work.isRunning, now >= work.dueAt {
+            if !work.isRunning, work.startedAt.duration(to: now) >= interval {
+                let proxied = proxied()
                 let thread = try? BackgroundThread(name: "services") { [self] in run(vips, proxied) }
-                (work.isRunning, work.dueAt) = (thread != nil, now.advanced(by: Self.interval))
+                (work.isRunning, work.startedAt) = (thread != nil, now)
                 if thread == nil { work.outcome.hasFailed = true }
             }
             return exchange(&work.outcome, with: Outcome())
@@ -37,7 +40,8 @@ package final class ServiceConnections: Sendable {
     }
 
     private func run(_ vips: [SocketAddress], _ proxied: Set<SocketAddress>) {
-        var outcome = Outcome()
+        let translated = TranslatedConnections.delete(at: vips)
+        var outcome = Outcome(closed: translated, hasFailed: translated > 0)
         defer { work.withLock { [outcome] in ($0.isRunning, $0.outcome) = (false, outcome) } }
         guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { return outcome.hasFailed = true }
         defer { System.close(socket) }

@@ -23,7 +23,7 @@ struct FlowSharing {
     var cutOffAt: Instant?
     var peers = PeerConnections()
     let tickler = Tickler()
-    let outbound = OutboundRouting()
+    var outbound: OutboundRouting?
     var outboundProblem: String?
     let services = ServiceConnections()
     var nextStep = Instant(nanoseconds: 0)
@@ -114,8 +114,10 @@ extension Runtime {
         guard age >= flows.scanPause else { return }
         let (accepted, open) = (dataPlane.totals[.accepted], dataPlane.connections)
         let hasChanged = open != flows.scanned.open || open > 0 && accepted != flows.scanned.accepted
-        // The surplus belongs to other programs, or is still closing.
-        guard hasChanged || flows.log.count > open || age >= FlowTiming.quietScanPause else { return }
+        // The surplus belongs to other programs, or is still closing. An operator waits for a former owner's count.
+        guard hasChanged || core.keepsFlows || flows.log.count > open || age >= FlowTiming.quietScanPause else {
+            return
+        }
         flows.scanned = (now, accepted, open)
         flows.isScanning = flows.scanner.start(vipAddresses)
     }

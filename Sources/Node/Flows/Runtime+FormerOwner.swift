@@ -30,7 +30,7 @@ extension Runtime {
 
     func elapseKeptConnections(now: Instant) {
         routeOutbound(now: now)
-        if checks.result == .failing, core.keepsFlows { resetServiceConnections(now: now) }
+        if checks.result == .failing, core.keepsFlows || isOwnedElsewhere(now) { resetServiceConnections(now: now) }
         guard var kept = moves.kept else { return }
         // The core ends the drain by itself when the last VIP is removed.
         guard core.isDraining else { return endKeptConnections() }
@@ -64,22 +64,33 @@ extension Runtime {
         let owner = core.knownLeader(now: now).flatMap { configuration.nodes[$0.index].gossipAddress }
         let role: OutboundRouting.Role =
             core.keepsFlows ? .formerOwner(owner: owner) : core.role == .leader || core.isForced ? .owner : .standby
-        let problem = flows.outbound.follow(role, vips: configuration.fenceAddresses(on: me), now: now)
+        if flows.outbound == nil {
+            let gate = GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id)
+            flows.outbound = OutboundRouting(gate: gate)
+        }
+        let problem = flows.outbound?.follow(role, vips: configuration.fenceAddresses(on: me), now: now)
         guard let problem, problem != exchange(&flows.outboundProblem, with: problem) else { return }
-        log.log(.warning, "programs on this node can't reach the VIP's owner while it drains: ip rule: \(problem)")
+        log.log(.warning, "programs on this node can't reach the VIP's owner while it drains: \(problem)")
     }
 
     /// A failed check may mean that this machine's database is no longer the primary, so its clients must move at once.
     private func resetServiceConnections(now: Instant) {
-        let proxied = configuration.frontends.filter { !$0.isForwardedByKernel }.flatMap { frontend in
+        let proxied = configuration.frontends.lazy.filter { !$0.isForwardedByKernel }.flatMap {
+            [vipAddresses] frontend in
             frontend.hosts(among: vipAddresses).map { $0.at(frontend.port) }
         }
-        let outcome = flows.services.reset(at: vipAddresses, except: Set(proxied), now: now)
+        // While this node drains, a client with an outdated ARP entry can still connect.
+        let interval: Duration = core.keepsFlows ? .milliseconds(250) : .seconds(5)
+        let outcome = flows.services.reset(at: vipAddresses, except: Set(proxied), every: interval, now: now)
         if outcome.closed > 0 {
             log.add(.drain, "this node fails a leadership check: it reset its services' connections: \(outcome.closed)")
         }
         // Without the address, the connections get no more packets.
-        if outcome.hasFailed { moves.kept?.drain.limit(to: now) }
+        guard outcome.hasFailed else { return }
+        moves.kept?.drain.limit(to: now)
+        guard case .draining(var drain) = moves.current?.phase else { return }
+        drain.limit(to: now)
+        moves.current?.phase = .draining(drain)
     }
 
     /// Why this node can't keep its connections for as long as they last.

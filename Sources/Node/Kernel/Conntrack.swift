@@ -136,13 +136,7 @@ struct Conntrack: ~Copyable {
         return failures
     }
 
-    /// IPCTNL_MSG_CT_NEW, _GET and _DELETE.
-    enum Kind {
-        static let new: UInt16 = 0x100
-        static let get: UInt16 = 0x101
-        static let delete: UInt16 = 0x102
-    }
-
+    typealias Kind = ConntrackEntry.Kind
 }
 
 extension NetlinkWriter {

@@ -29,7 +29,7 @@ struct ForwardingSwitch {
 
     /// The interfaces that forward, or are about to, only because of Triad.
     private(set) var opened: Set<Interface> = []
-    /// Those on which Triad has also set `markSetting`.
+    /// The interfaces on which Triad has set `markSetting`.
     private var marking: Set<Interface> = []
     /// Without it, the reverse path filter ignores the packet mark, and finds no route (`ForwardingRoutes`).
     private static let markSetting = "src_valid_mark"
@@ -56,17 +56,18 @@ struct ForwardingSwitch {
     }
 
     /// Updates `opened`, and disables forwarding where it is no longer needed. Install both kinds of rules for `opened` before `open`.
-    mutating func prepare(_ needed: Set<Interface>) {
+    /// - Parameter routed: the interfaces of the VIPs that have routes.
+    mutating func prepare(_ needed: Set<Interface>, routed: [String] = []) {
         // When another program, such as Docker, makes the machine a router, the settings are no longer Triad's.
         var next = opened.filter { !$0.isRouter }
         for interface in next.subtracting(needed) { _ = interface.set(0) }
         next = next.intersection(needed).union(needed.filter { !$0.isRouter && $0.value == 0 && $0.set(0) })
-        guard next != opened || !isSaved else { return }
-        opened = next
-        for interface in marking.subtracting(opened) { _ = interface.set(0, of: Self.markSetting) }
-        marking = opened.filter {
+        let marked = next.union(routed.map { Interface(name: $0, isIPv6: false) }).filter {
             marking.contains($0) || !$0.isIPv6 && KernelSettings.value(Self.markSetting, of: $0.name) == 0
         }
+        guard next != opened || marked != marking || !isSaved else { return }
+        for interface in marking.subtracting(marked) { _ = interface.set(0, of: Self.markSetting) }
+        (opened, marking) = (next, marked)
         let lines = opened.map(\.text) + marking.map { "\($0.text) \(Self.markSetting)" }
         let text = ([boot] + lines.sorted()).joined(separator: "\n") + "\n"
         // A full disk must not stop the traffic.

@@ -120,7 +120,9 @@ struct RuleKeeper: ~Copyable {
             machine.hops[host] = Ruleset.Hop(interface: name, neighbour: route.router ?? host)
         }
         machine.indices = plan.vips.map { Subprocess.interface($0.interface)?.index ?? 0 }
-        forwarding.prepare(interfaces(of: plan))
+        forwarding.prepare(
+            interfaces(of: plan), routed: plan.vips.filter { !$0.address.isIPv6 && !$0.routes.isEmpty }.map(\.interface)
+        )
         machine.opened = forwarding.opened
     }
 

@@ -103,7 +103,7 @@ struct Ruleset: Equatable {
         addChain(
             "selected", hook: "filter hook postrouting priority 90",
             plan.services.compactMap { Self.selectionRule($0, plan) })
-        let marks = Self.markChains(plan, gate: gate)
+        let marks = Self.markChains(plan, machine, gate: gate)
         for chain in marks { addChain(chain.name, hook: chain.hook, chain.rules) }
         keepCommand = Self.keepCommand(plan, others: others, marks: marks, table: "inet keep_\(gate)")
     }
@@ -339,15 +339,20 @@ struct Ruleset: Equatable {
         return "ct direction original \(flows(of: service)) \(condition)drop"
     }
 
-    /// The marks exist only during routing. A reply that another program has marked keeps that program's routes.
-    private static func markChains(_ plan: ForwardingPlan, gate: String) -> [BaseChain] {
+    /// The marks exist only during routing. A packet that another program has marked keeps that program's routes. A client's packet
+    /// has its VIP's mark for the reverse path filter, unless those routes could keep it from a server behind another router.
+    private static func markChains(_ plan: ForwardingPlan, _ machine: Machine, gate: String) -> [BaseChain] {
         let bit = GateTable.kernelMark
         let ours = Dictionary(grouping: plan.vips.map(\.address), by: \.isIPv6).map { isIPv6, vips in
             "ct status dnat ct original \(Family(isIPv6: isIPv6).ip) daddr { \(vips.map(\.host).joined(separator: ", ")) }"
         }.sorted()
         let routed = ForwardingRoutes.marks(of: plan.vips, gate: gate)
-        let replies = routed.map {
-            "meta mark \(bit) ct direction reply ct original ip daddr \($0.address.host) meta mark set \($1)"
+        let replies = routed.map { vip, mark in
+            let far = machine.hops.filter { host, hop in
+                !host.isIPv6 && hop.neighbour != host && hop.interface != vip.interface
+            }.keys.map(\.host).sorted()
+            let servers = far.isEmpty ? "" : "ip daddr != { \(far.joined(separator: ", ")) } "
+            return "meta mark \(bit) ct original ip daddr \(vip.address.host) \(servers)meta mark set \(mark)"
         }
         return [
             (

@@ -429,7 +429,7 @@ extension Runtime {
     func endDataPlane() {
         defer { log.finish() }
         kernel.forwarder?.stop(keepsFlows: isRestarting)
-        flows.outbound.finish(now: Self.now())
+        flows.outbound?.finish(configuration.fenceAddresses(on: me), now: Self.now())
         for _ in 0..<100 {
             if dataPlane.isResponsive() { return dataPlane.stop() }
             usleep(10_000)

@@ -2,11 +2,10 @@
 
 import CLinux
 import Glibc
-import Gossip
-import NodeFence
+package import Gossip
 
-struct ConntrackEntry {
-    enum Stage {
+package struct ConntrackEntry {
+    package enum Stage {
         /// The event doesn't tell.
         case unknown
         /// Before the server's SYN-ACK, and before the client's ACK.
@@ -16,25 +15,33 @@ struct ConntrackEntry {
         case destroyed
     }
 
-    /// IPS_DST_NAT.
-    static let translatedBit: UInt32 = 1 << 5
+    /// IPCTNL_MSG_CT_NEW, _GET and _DELETE.
+    package enum Kind {
+        package static let new: UInt16 = 0x100
+        package static let get: UInt16 = 0x101
+        package static let delete: UInt16 = 0x102
+    }
+
+    /// IPS_DST_NAT and IPS_SRC_NAT.
+    package static let translatedBit: UInt32 = 1 << 5
+    static let sourceTranslatedBit: UInt32 = 1 << 4
 
     /// Its start is unknown, and 0.
-    var flow: KernelFlow
-    let stage: Stage
-    let isTranslated: Bool
-    let hasReply: Bool
+    package var flow: KernelFlow
+    package let stage: Stage
+    package let isTranslated: Bool
+    package let hasReply: Bool
     /// IPS_ASSURED: a UDP flow has more than one exchange.
-    let isAssured: Bool
+    package let isAssured: Bool
     /// Another program's rule has put the entry into a conntrack zone.
-    let hasZone: Bool
+    package let hasZone: Bool
     /// From and to the client, with headers; 0 unless nf_conntrack_acct is set.
-    let bytes: (in: UInt64, out: UInt64)
+    package let bytes: (in: UInt64, out: UInt64)
 
-    init?(_ message: NetlinkMessage) { self.init(kind: message.kind, body: message.body) }
+    package init?(_ message: NetlinkMessage) { self.init(kind: message.kind, body: message.body) }
 
-    init?(kind: UInt16, body: ArraySlice<UInt8>) {
-        guard kind == Conntrack.Kind.new || kind == Conntrack.Kind.delete else { return nil }
+    package init?(kind: UInt16, body: ArraySlice<UInt8>) {
+        guard kind == Kind.new || kind == Kind.delete else { return nil }
         let reader = AttributeReader(bytes: body)
         // After nfgenmsg: CTA_TUPLE_ORIG, CTA_TUPLE_REPLY and CTA_STATUS.
         let all = body.dropFirst(4).indices
@@ -53,7 +60,7 @@ struct ConntrackEntry {
         // CTA_PROTOINFO › CTA_PROTOINFO_TCP › CTA_PROTOINFO_TCP_STATE.
         stage =
             switch reader.number(1, in: reader.value(1, in: reader.value(4, in: all))) {
-            case _ where kind == Conntrack.Kind.delete: .destroyed
+            case _ where kind == Kind.delete: .destroyed
             case _ where isUDP: .open
             case 1: .connecting
             case 2: .opening
