@@ -42,7 +42,7 @@ package enum ConnectionList {
     ) -> [FlowRecord]? {
         guard let own = dump(matching: local.map { condition(7, $0) }, states: states, limit: limit) else { return nil }
         if hasSocket || own.count >= limit { return own }
-        return own + TranslatedConnections.records(at: local, limit: limit &- own.count)
+        return Array([own, TranslatedConnections.records(at: local, limit: limit &- own.count)].joined())
     }
 
     /// Whether a program on this machine has an established connection to one of these addresses.

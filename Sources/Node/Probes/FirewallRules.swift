@@ -266,11 +266,14 @@ extension FirewallRules {
             }
             let (interface, isForwarded) = (named(endpoint.interface), endpoint.exit != nil)
             let transport = { (name: String) -> Bool? in name == endpoint.transport }
-            let port = { (text: String) -> Bool? in
-                let ends = text.split(separator: "-").compactMap { UInt16($0) }
-                guard let low = ends.first, let high = ends.last else { return nil }
-                return low <= endpoint.port && endpoint.port <= high
+            let ports = { (own: UInt16) in
+                { (text: String) -> Bool? in
+                    let ends = text.split(separator: "-").compactMap { UInt16($0) }
+                    guard let low = ends.first, let high = ends.last else { return nil }
+                    return low <= own && own <= high
+                }
             }
+            let port = ports(endpoint.port)
             facts = [
                 Fact(words: ["iifname"], test: interface), Fact(words: ["iif"], test: interface),
                 Fact(words: ["meta", "l4proto"], test: transport), Fact(words: ["ip", "protocol"], test: transport),
@@ -280,9 +283,7 @@ extension FirewallRules {
                 Fact(words: ["meta", "pkttype"], test: { $0 == "host" }),
                 Fact(words: [endpoint.transport, "dport"], test: port), Fact(words: ["th", "dport"], test: port),
                 Fact(words: ["ct", "state"], test: { $0 == "new" || isForwarded && $0 == "dnat" }),
-                Fact(
-                    words: ["ct", "original", "proto-dst"],
-                    test: { UInt16($0).map { $0 == endpoint.originalPort ?? endpoint.port } }),
+                Fact(words: ["ct", "original", "proto-dst"], test: ports(endpoint.originalPort ?? endpoint.port)),
                 Fact(words: ["ct", "status"], test: { isForwarded && $0 == "dnat" }),
                 Fact(words: ["fib", "daddr", "type"], test: { $0 == (isForwarded ? "unicast" : "local") }),
             ]
