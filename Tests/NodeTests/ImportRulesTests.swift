@@ -48,7 +48,7 @@ import Testing
             #"unless: { query: { "action": ["get", "list"] } }, answer: 403"#
         ),
         ("http-request deny if { method -m reg ^DELETE$ }", #"method: "DELETE", answer: 403"#),
-        ("http-request deny if { path_sub wp-login }", #"path: "*wp-login*", answer: 403"#),
+        ("http-request deny if { path_sub wp-login }", #"pathMatches: "(?i)wp-login", answer: 403"#),
         ("http-request deny if { path_reg \\.(png|css)$ }", #"pathEnds: [".png", ".css"], answer: 403"#),
         ("http-request return status 204 if METH_OPTIONS", #"method: "OPTIONS", answer: 204"#),
         ("http-request redirect location /new if { path /old }", #"pathIs: "/old", redirect: "/new?", status: 302"#),
@@ -443,7 +443,7 @@ import Testing
             """)
         #expect(
             try rules(result) == [
-                #"path: "*/../*", answer: 400"#, #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#,
+                #"pathMatches: "/\\.\\./", answer: 400"#, #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#,
                 #"path: "/admin*", backend: "admin""#,
             ])
         #expect(try rules(result, ofBackends: true) == [#"unless: { from: ["10.1.2.0/24"] }, answer: 403"#])

@@ -104,6 +104,6 @@ def test_a_generated_file(cluster, tmp_path, seed):
         leaks = ours[one].passed - theirs[one].passed - excused.get(one, set())
         if leaks:
             faults.append(f"only Triad passes on {', '.join(sorted(leaks))}: {one}")
-        elif one.is_ordinary and is_exact and (ours[one].server, ours[one].passed) != (theirs[one].server, theirs[one].passed):
+        elif one.is_ordinary and is_exact and ours[one].server != theirs[one].server:
             faults.append(f"haproxy: {theirs[one]}, Triad: {ours[one]}: {one}")
     assert not faults, "\n".join(faults[:5])

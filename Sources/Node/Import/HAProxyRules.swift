@@ -285,7 +285,7 @@ struct HAProxyRules {
         for paths in condition.fragilePaths {
             var rule = ImportDraft.Rule(members: [HAProxyAction.refused], source: line)
             rule.match = HAProxyMatch.Alternative(conditions: paths, unless: [paths])
-            rule.label = "paths that match only with their escapes or ;parameters"
+            rule.label = "paths whose escapes or ;parameters change the result of the next rule"
             rules.append(rule)
         }
     }

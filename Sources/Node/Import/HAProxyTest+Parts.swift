@@ -53,6 +53,24 @@ extension HAProxyTest {
         if expressions != nil, isFragile, !context.bounds.isEmpty, !context.isGuard, let paths = test?.above {
             test?.fragilePaths = paths
         }
+        // A list of allowed characters must also cover the parameters in `/a;x/b`, which rules drop.
+        if expressions != nil, context.bounds.contains(.below), let parameters = try? RegularExpression(";.*/"),
+            texts.values.contains(where: { $0.contains("[") && $0.hasSuffix("$") })
+        {
+            test?.fragilePaths += asking { $0.pathPatterns = [parameters] }
+        }
+        // `path_sub admin` also matches `/a;admin/b`, and only a regular expression sees those parameters.
+        if name == "path", !context.bounds.isEmpty, let patterns = texts.patterns,
+            patterns.contains(where: { $0.fit == .within && !$0.text.hasPrefix("/") }),
+            let all = texts.compiled(texts.sources.map { (context.isRefusal && !texts.ignoresCase ? "(?i)" : "") + $0 })
+        {
+            let paths = asking { $0.pathPatterns = all }
+            if !context.isGuard {
+                test?.fragilePaths = paths
+            } else if context.bounds == [.above] {
+                test?.above = paths
+            }
+        }
         return test
     }
 

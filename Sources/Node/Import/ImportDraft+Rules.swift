@@ -160,7 +160,12 @@ extension ImportDraft.Frontend {
             })
         else { return }
         var rule = ImportDraft.Rule(members: ["answer: 400"], label: "/a/../b must not take the route of /b")
-        rule.match.conditions.paths = ["*/../*"]
+        // The wildcards need no PCRE2, but `triad check` warns of them.
+        if let expression = try? RegularExpression(#"/\.\./"#) {
+            rule.match.conditions.pathPatterns = [expression]
+        } else {
+            rule.match.conditions.paths = ["*/../*"]
+        }
         rules.insert(rule, at: 0)
     }
 

@@ -5,6 +5,7 @@ import random
 from haproxy.feature import DEFAULTS
 from haproxy.generated_requests import HOSTS, TRUSTED_HEADERS
 
+KINDS = ["host", "path", "header", "cookie", "query", "other"]
 HOST_PATTERNS = {
     "str": [*HOSTS, "wiki.corp.test:8080"],
     "beg": ["wiki.", "shop", "wiki.corp.test"],
@@ -21,8 +22,6 @@ PATH_PATTERNS = {
     "dir": ["admin", "api/v1", "/open/"],
     "reg": [r"^/(admin|metrics)(/|$)", r"\.(php|css)$", r"^/api/v[0-9]+/", r"^/open/.*\.php$", "^/[a-z0-9/]*$", r"^/\S+\.php"],
 }
-# Characters that Triad decodes or normalizes in a path.
-ODD_PATH_TESTS = ["path_sub %2e", "path_end %20", "path_sub ;", "path_reg /{2,}", "path_reg [;!]", "path_reg [^a-z0-9/.]"]
 VALUE_PATTERNS = {
     "str": ["red", "blue", "7"],
     "beg": ["re", "blue"],
@@ -30,26 +29,41 @@ VALUE_PATTERNS = {
     "sub": ["e", "lu"],
     "dir": ["red"],
     "dom": ["red"],
-    "reg": ["^red$", "^red|^blue", "(^r.d$|7)", "^[a-z]+$", "r.*e", "^(?!.*blue)", "(?i)^red"],
+    "reg": ["^red$", "^red|^blue", "(^r.d$|7)", "^[a-z]+$", "r.*e", "(?i)^red"],
 }
 OTHER_TESTS = [
-    *("src 127.0.0.2", "src 127.0.0.0/31", "src 10.0.0.0/8 127.0.0.1", "method POST", "method GET HEAD", "method -i delete"),
-    *("ssl_fc", "dst_port $web", "dst 127.0.0.1", "always_true", "hdr_cnt(x-key) eq 0", "req.hdr_cnt(x-key) gt 0"),
-    *("base_beg shop.test/api/", "base wiki.corp.test/admin", "url_beg /admin", "url /metrics", "url_end .php"),
-    *("var(txn.path) -m beg /admin", "var(txn.key) -m str red", "path_len gt 9", "hdr(x-key)"),
+    *("src 127.0.0.2", "src 127.0.0.0/31", "src 10.0.0.0/8 127.0.0.1", "method POST", "method GET HEAD", "hdr(x-key)"),
+    *("ssl_fc", "dst_port $web", "dst 127.0.0.1", "always_true", "req.hdr_cnt(x-key) gt 0", "var(txn.path) -m beg /admin"),
+    *("base_beg shop.test/api/", "base wiki.corp.test/admin", "url_beg /admin", "path_reg /{2,}", "path_reg [;!]"),
+    "path_reg [^a-z0-9/.]",
+]
+# These often aren't converted, and a frontend that then denies everything shows little.
+HARD_TESTS = [
+    *("path_sub %2e", "path_end %20", "path_sub ;", "path_len gt 9", "url /metrics", "url_end .php", "method -i delete"),
+    *("hdr_cnt(x-key) eq 0", "hdr_reg(x-key) ^(?!.*blue)", "var(txn.key) -m str red", "urlp_beg(team) re", "urlp(team) -m found"),
+    *("cook_reg(team) ^r.d", "cook_dir(team) red"),
 ]
 
 
 class Writer:
-    """Writes one file. A tame file has only lower-case patterns, so Triad's wider denials spare ordinary requests."""
+    """A tame file has lower-case patterns and no hard tests, so both proxies serve ordinary requests alike."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(f"file {seed}")
         self.is_tame = self.chance.random() < 0.5
         self.acls: list[str] = []
+        # Every third file has one denial of one kind, so that no other rule hides a fault of it.
+        self.only_kind = KINDS[seed // 3 % len(KINDS)] if seed % 3 == 0 else None
 
     def file(self) -> str:
         """The text, with `$web` and `$other` for the frontends' ports, and `$a` to `$d` for the servers."""
+        if self.only_kind:
+            routes = [f"use_backend a if {{ hdr(host) -i {host} }}" for host in HOSTS]
+            condition = f"{{ {self.test()} }}"
+            if self.only_kind == "other":
+                condition = self.chance.choice([" OR ", " Or "]).join(["{ path_beg /admin }", "{ path_beg /metrics }"])
+            lines = ["bind 127.0.0.1:$web", f"http-request deny if {condition}", *routes]
+            return DEFAULTS + self.section("frontend web", lines) + self.section("backend a", ["server a $a"])
         backends = list("abcd")[: self.chance.randint(2, 4)]
         sections = [self.frontend(name, backends) for name in ["web", "other"][: self.chance.randint(1, 2)]]
         sections += [self.section(f"backend {name}", self.rules(2) + [f"server {name} ${name}"]) for name in backends]
@@ -105,23 +119,24 @@ class Writer:
         return negation + name
 
     def test(self) -> str:
-        kind = self.chance.choice(["host", "host", "host", "path", "path", "path", "header", "cookie", "query", "other", "other"])
+        if not self.is_tame and self.chance.random() < 0.1:
+            return self.chance.choice(HARD_TESTS)
+        kind = self.only_kind or self.chance.choice([*KINDS, "host", "host", "path", "path", "other"])
         header = self.spelled("x-key", always=True)
         match kind:
             case "host":
                 fetches = ["hdr(host)"] * 4 + ["req.hdr(Host)", "req.fhdr(host)", "hdr(host),lower", "hdr(host),field(1,:)"]
                 return self.compare(self.chance.choice(fetches), HOST_PATTERNS)
-            case "path" if self.chance.random() < 0.1:
-                return " '".join(self.chance.choice(ODD_PATH_TESTS).split()) + "'"
             case "path":
                 return self.compare(self.chance.choice(["path"] * 5 + ["path,lower", "path,url_dec"]), PATH_PATTERNS)
             case "header":
                 fetches = [f"hdr({header})", f"req.hdr({header})", f"req.fhdr({header})", f"hdr({header}),lower"]
                 return self.compare(self.chance.choice(fetches), VALUE_PATTERNS | {"found": []})
             case "cookie":
-                return self.compare(self.chance.choice(["cook(team)", "req.cook(team)"]), VALUE_PATTERNS | {"found": []})
+                literal = {method: VALUE_PATTERNS[method] for method in ("str", "beg", "end", "sub")}
+                return self.compare(self.chance.choice(["cook(team)", "req.cook(team)"]), literal | {"found": []})
             case "query":
-                return self.compare("urlp(team)", {"str": VALUE_PATTERNS["str"], "beg": ["re"], "found": []})
+                return self.compare("urlp(team)", {"str": VALUE_PATTERNS["str"]})
         return self.chance.choice(OTHER_TESTS)
 
     def compare(self, fetch: str, patterns: dict[str, list[str]]) -> str:

@@ -13,7 +13,7 @@ FORGED = "forged"
 ODD_HOSTS = ["corp.test.evil", "xcorp.test", "wiki.corp.test,shop.test", "127.0.0.1", "[::1]:80"]
 ODD_PATHS = [
     *("/ADMIN", "/Admin/", "/administrators", "/open/a%0Ab.php", "/open/%20.php"),
-    *("/open/a.php/", "/a;x=!b", "/a;admin/b", "/a.css;.php", "/a%2eb", "/a%20", "/api%2Fv1/users", "/a..b", "/x//y"),
+    *("/open/a.php/", "/a;x=!b", "/a;admin/b", "/a.css;.php", "/a%2eb", "/a%20", "/a..b", "/x//y"),
 ]
 ODD_VALUES = [
     *("RED", "Blue", "", "x,red", "x,  red", "x,\tred", "red ,x", "red\t, blue", "x, 7, y", '"x,red,y"', '"red"', 'x",red'),
@@ -98,6 +98,7 @@ def respell(chance: random.Random, plain: Request) -> tuple[str, Request]:
         f"/admin/..{path}",
         f"/open/..{path}",
     ]
+    paths.append(path.replace("api/", "api%2F"))
     spellings = [("host", replace(plain, host=one)) for one in hosts] + [("path", replace(plain, path=one)) for one in paths]
     spellings += [
         ("path", replace(plain, is_absolute=True)),
