@@ -42,8 +42,13 @@ def add_container(cluster, node):
     node.ip(f"link add docker0 type veth peer eth0 netns {container.namespace}", "address add 172.17.0.1/24 dev docker0")
     node.ip("link set docker0 up")
     container.ip("link set eth0 up", "address add 172.17.0.2/24 dev eth0", "route add default via 172.17.0.1")
+    node.ip("address add fd17::1/64 dev docker0 nodad")
+    container.ip("address add fd17::2/64 dev eth0 nodad", "route add default via fd17::1")
+    node.run(
+        "nft", "table ip6 docker { chain out { type nat hook postrouting priority 100; ip6 saddr fd17::2 masquerade; }; }"
+    ).expect()
     container.spawn(container.name, *program("name_echo"), node.name, str(PUBLISHED)).wait_for("listening")
-    node.run("sysctl", "net.ipv4.ip_forward=1").expect()
+    node.run("sysctl", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1").expect()
     published = f"fib daddr type local tcp dport {PUBLISHED} dnat to 172.17.0.2"
     for hook, rule in {"prerouting": published, "output": published, "postrouting": "ip saddr 172.17.0.2 masquerade"}.items():
         priority = 100 if hook == "postrouting" else -100
@@ -139,7 +144,7 @@ class Lan(Forwarding):
             return True
 
         for vip, address in [(VIP, server.address), (VIP6, "fd80::2")]:
-            hosts = [self.cluster.client, *self.cluster.nodes, *(self.containers.values() if vip == VIP else [])]
+            hosts = [self.cluster.client, *self.cluster.nodes, *self.containers.values()]
             targets = [(PROXIED, TCP, "ab"), (PORT, TCP, "ab"), (PORT, UDP, "ab"), (SERVICE, TCP, [owner.name])]
             for host, (port, kind, names) in [(host, target) for host in hosts for target in targets]:
                 table[f"{host} to {vip} port {port} {kind.name}"] = (reaches, host, vip, port, kind, names)
@@ -189,6 +194,7 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
 
     kept = {f"an old session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
     local = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)] + [lan.open(lan.containers[former], VIP, SERVICE)]
+    local.append(lan.open(former, VIP, PUBLISHED))
     cluster.handover(owner)
     wait(
         "the former owner's routes",
@@ -196,7 +202,7 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
     )
     fresh = {f"a new session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}
     assert lan.failures(owner, kept | fresh) == {}, "draining"
-    assert [ask(connection)[0] for connection in local] == [former.name] * 3
+    assert [ask(connection)[0] for connection in local] == [former.name] * 4
 
     outbound = [lan.open(former, vip, SERVICE) for vip in (VIP, VIP6)]
     for connection in set(lan.sockets) - set(outbound):
@@ -205,6 +211,22 @@ def test_every_kind_of_packet_before_during_and_after_a_drain(cluster, lan):
     assert lan.failures(owner, {f"a session at {vip}": lan.session(vip) for vip in (VIP, VIP6)}) == {}, "drained"
     assert [ask(connection)[0] for connection in outbound] == [owner.name] * 2
     assert rules_of(former) == rules and "former_" not in former.run("nft", "list tables").out
+
+
+def test_a_former_owners_programs_follow_each_further_move(cluster, lan):
+    former, others = cluster.owner(), cluster.standbys()
+    lan.session(VIP)
+    for owner in others * 2:
+        cluster.handover(owner)
+        lan.session(VIP)
+        hardware = owner.run("ip", "-brief", "link", "show", "eth0").out.split()[2]
+        # Without an announcement, only Triad can change the entry in time.
+        former.run(
+            "nft", "table arp deaf { chain in { type filter hook input priority 0; arp saddr ip 10.80.0.100 drop; }; }"
+        ).expect()
+        for vip in (VIP, VIP6):
+            wait("the next hop", lambda vip=vip, hardware=hardware: hardware in former.run("ip", "neighbour", "show", vip).out)
+            wait("the owner", lambda vip=vip, owner=owner: ask(lan.open(former, vip, SERVICE))[0] == owner.name)
 
 
 def start_with_agents(cluster):

@@ -4,12 +4,9 @@
 // the rule for local addresses prevent that, except for the packets of the old connections:
 //
 //   from the VIP to the VIP           lookup local    a program connected while this node was the owner
-//   a connection's addresses, ports   lookup local    a container connected while this node was the owner
+//   a connection's addresses, ports   lookup local    a container is one end of such a connection
 //   to the VIP, from its interface    lookup local    the owner forwarded the packet
 //   to the VIP                        lookup main     as on a standby
-//
-// Other programs' NAT rules, such as Docker's for published ports, still take the VIP for local. So on a machine that tracks
-// connections, an earlier NAT chain gives the other packets their own destination.
 //
 // The rules never make an address local, so those that a crash leaves can't cause a second owner. The main process's control thread
 // calls `follow`, and a short-lived thread runs `ip` and `nft`.
@@ -46,17 +43,16 @@ package final class OutboundRouting: Sendable {
     /// Marks the rules as Triad's.
     private static let owned = "proto 173"
     private static let table = 0x5400_0000
-    /// For the IPv6 route and neighbour entry, and for rules that another program has removed.
+    /// For the IPv6 route, the neighbour entries, and for rules that another program has removed.
     private static let renewal = Duration.seconds(5)
 
     /// Every packet to the VIP passes these rules.
     private static let connectionsMax = 1_024
 
     private let work = Mutex(Work())
-    /// Doesn't start with `triad_`: the fence would take such a table for the gate of another node.
-    private let natTable: String
+    private let translation: OutboundTranslation
 
-    package init(gate: String) { natTable = "former_\(gate)" }
+    package init(gate: String) { translation = OutboundTranslation(gate: gate) }
 
     /// Call it repeatedly.
     /// - Returns: the error of the last attempt, once.
@@ -95,46 +91,28 @@ package final class OutboundRouting: Sendable {
                 case .formerOwner(let owner): (goal.vips, owner)
                 case .standby: (before.filter { vip in addresses.contains { $0.address == vip.address } }, nil)
                 }
-            var problem = (before + goal.vips).isEmpty ? nil : translate(routed, hasChanged: routed != before)
+            // The next hop comes first, because new connections go to the previous owner until it is set.
+            var problem = PolicyRule.run(routed.compactMap { Self.nextHop(of: $0, owner, &watch) }, isIPv6: nil)
+            let sources = routed.map { ($0, Self.source(for: $0, addresses)) }
+            if !(before + goal.vips).isEmpty {
+                problem = translation.use(sources, hasChanged: routed != before) ?? problem
+            }
             for (isIPv6, known) in Dictionary(grouping: before + goal.vips, by: \.address.isIPv6) {
-                let wanted = routed.filter { $0.address.isIPv6 == isIPv6 }
-                var commands = Self.commands(
-                    from: PolicyRule.all(isIPv6: isIPv6) ?? [], to: wanted.flatMap { Self.rules(for: $0, addresses) },
-                    hosts: known.map(\.address.host))
-                if isIPv6 { commands = wanted.flatMap { Self.nextHop(of: $0, owner, addresses, &watch) } + commands }
-                problem = PolicyRule.run(commands, isIPv6: isIPv6) ?? problem
+                let routes = sources.compactMap { vip, source in
+                    source.map {
+                        "route replace \(vip.address.host) dev \(vip.interface) src \($0.host) table \(Self.table) expires 30"
+                    }
+                }
+                let wanted = routed.filter { $0.address.isIPv6 == isIPv6 }.flatMap { Self.rules(for: $0, addresses) }
+                let rules = Self.commands(
+                    from: PolicyRule.all(isIPv6: isIPv6) ?? [], to: wanted, hosts: known.map(\.address.host))
+                problem = PolicyRule.run((isIPv6 ? routes : []) + rules, isIPv6: isIPv6) ?? problem
             }
             // Rules that may have stayed cause another attempt.
             let left = problem == nil ? routed : Array(Set(before + goal.vips))
             work.withLock { [problem] in ($0.routed, $0.problem) = (left, problem) }
             done = goal
         }
-    }
-
-    /// Replaces the NAT table. A table that a crash leaves matches nothing on an owner.
-    private func translate(_ vips: [FenceAddress], hasChanged: Bool) -> String? {
-        let isWanted = !vips.isEmpty && TranslatedConnections.mayExist
-        guard isWanted != hasTable || isWanted && hasChanged, let nft = Subprocess.find("nft") else { return nil }
-        let table = "inet \(natTable)"
-        var commands = ["add table \(table)", "delete table \(table)"]
-        for hook in isWanted ? ["prerouting", "output"] : [] {
-            commands += ["add table \(table)", "add chain \(table) \(hook) { type nat hook \(hook) priority -110; }"]
-            commands += vips.map { vip in
-                let (ip, host) = (vip.address.isIPv6 ? "ip6" : "ip", vip.address.host)
-                let leaves = hook == "output" ? "oif != \"lo\"" : "iifname != \"\(vip.interface)\" fib daddr oif exists"
-                return "add rule \(table) \(hook) \(ip) daddr \(host) \(leaves) dnat \(ip) to \(host)"
-            }
-        }
-        return Subprocess.feed(nft, ["nft", "-f", "-"], commands.joined(separator: "\n") + "\n", timeoutMs: 5_000)
-    }
-
-    private var hasTable: Bool {
-        guard let socket = try? Netlink.socket(Netlink.netfilter) else { return false }
-        defer { System.close(socket) }
-        // NFT_MSG_GETTABLE for NFPROTO_INET; NFTA_TABLE_NAME.
-        let tables = try? NetlinkMessage.dump(10 << 8 | 1, body: [1, 0, 0, 0], sequence: 1, on: socket, limit: .max)
-        return tables?.contains { Netlink.attributes($0.body.dropFirst(4)).first { $0.kind == 1 }?.text == natTable }
-            ?? false
     }
 
     private func next(after done: Goal?) -> (Goal, before: [FenceAddress])? {
@@ -160,7 +138,8 @@ package final class OutboundRouting: Sendable {
         }
         let connections =
             ConnectionList.records(local: [vip.address], hasSocket: true, limit: GateTable.flowsMax)?.sorted() ?? []
-        let old = connections.lazy.map(Flow.init).filter { flow in
+        let flows = connections.map(Flow.init) + TranslatedConnections.replies(to: vip.address)
+        let old = flows.lazy.filter { flow in
             inside.contains { $0.contains(flow.remote) } || own.contains { $0.address.hasSameHost(as: flow.remote) }
         }.prefix(connectionsMax).map {
             "from \($0.remote.host) to \(host) sport \($0.remote.port) dport \($0.local.port)"
@@ -174,20 +153,19 @@ package final class OutboundRouting: Sendable {
         return texts.map { PolicyRule(0, "\($0) \(owned)") }
     }
 
-    /// For IPv6, the kernel would choose the VIP as the source, and it ignores advertisements for an address of its own.
-    private static func nextHop(
-        of vip: FenceAddress, _ owner: SocketAddress?, _ addresses: [AddressEntry], _ watch: inout AddressWatch
-    ) -> [String] {
-        guard let owner, let index = Subprocess.interface(vip.interface).map({ UInt32($0.index) }),
-            let hardware = watch.hardware(of: owner, on: index)
-        else { return [] }
+    /// For an IPv6 VIP, the kernel would choose the VIP itself. nil for an IPv4 VIP.
+    private static func source(for vip: FenceAddress, _ addresses: [AddressEntry]) -> SocketAddress? {
+        guard vip.address.isIPv6, let index = Subprocess.interface(vip.interface)?.index else { return nil }
         let own = addresses.filter { $0.interfaceIndex == index && $0.isLasting && $0.address.isIPv6 }.map(\.address)
-        guard let source = own.first(where: { !$0.isLinkLocal }) ?? own.first else { return [] }
-        let place = "\(vip.address.host) dev \(vip.interface)"
-        return [
-            "neighbour replace \(place) lladdr \(hardware.hexadecimal(separator: ":")) nud reachable",
-            "route replace \(place) src \(source.host) table \(table) expires 30",
-        ]
+        return own.first { !$0.isLinkLocal } ?? own.first
+    }
+
+    /// The kernel ignores the owner's announcements of an address that it has itself: in IPv6 always, and in IPv4 for a second.
+    private static func nextHop(of vip: FenceAddress, _ owner: SocketAddress?, _ watch: inout AddressWatch) -> String? {
+        guard let owner, let index = Subprocess.interface(vip.interface).map({ UInt32($0.index) }),
+            let hardware = watch.hardware(of: owner, on: index)?.hexadecimal(separator: ":")
+        else { return nil }
+        return "neighbour replace \(vip.address.host) dev \(vip.interface) lladdr \(hardware) nud reachable"
     }
 
     /// The commands that replace Triad's rules for these hosts. The kernel appends a rule to those of its priority, and the rule

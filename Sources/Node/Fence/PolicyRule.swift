@@ -27,11 +27,14 @@ package struct PolicyRule: Hashable, Sendable {
     }
 
     /// Runs `ip` commands up to the first that fails, and returns its error.
-    package static func run(_ commands: [String], isIPv6: Bool) -> String? {
+    /// - Parameter isIPv6: nil for commands of both families.
+    package static func run(_ commands: [String], isIPv6: Bool?) -> String? {
         if commands.isEmpty { return nil }
         guard let ip = Subprocess.find("ip") else { return "no ip on PATH: install iproute2" }
         let script = commands.joined(separator: "\n") + "\n"
-        return Subprocess.feed(ip, ["ip", isIPv6 ? "-6" : "-4", "-batch", "-"], script, timeoutMs: timeoutMs)
-            .map { String($0.prefix { $0 != "\n" }) }
+        return Subprocess.feed(
+            ip, ["ip"] + (isIPv6.map { [$0 ? "-6" : "-4"] } ?? []) + ["-batch", "-"], script, timeoutMs: timeoutMs
+        )
+        .map { String($0.prefix { $0 != "\n" }) }
     }
 }

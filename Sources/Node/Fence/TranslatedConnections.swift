@@ -21,6 +21,18 @@ enum TranslatedConnections {
         return records
     }
 
+    /// The replies to programs on this machine that connected while it owned the VIP, and so have it as their source.
+    static func replies(to vip: SocketAddress) -> [Flow] {
+        var records: [FlowRecord] = []
+        forEach(at: [vip], mask: ConntrackEntry.translatedBit | ConntrackEntry.sourceTranslatedBit) { flow, _ in
+            guard flow.source == flow.client, SocketAddress(flow.client, isIPv6: vip.isIPv6).hasSameHost(as: vip) else {
+                return
+            }
+            records.append(FlowRecord(client: flow.path.server, vip: flow.client, isIPv6: vip.isIPv6))
+        }
+        return records.sorted().map(Flow.init)
+    }
+
     /// Deletes their entries, and returns how many there were. A connection continues if its packets are translated again.
     static func delete(at vips: [SocketAddress]) -> Int {
         var found: [[UInt8]] = []
