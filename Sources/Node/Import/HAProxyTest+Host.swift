@@ -27,6 +27,9 @@ extension HAProxyTest {
             } else {
                 test.needsHostHeader = names == nil && !(texts.method == "dom" && texts.ignoresCase)
             }
+            // Browsers send names in lower case, so haproxy doesn't take such a route for them.
+            let letters = HAProxyRegex.withoutEscapes(texts.values.joined())
+            if !texts.ignoresCase, letters != letters.lowercased() { test.needsHostHeader = true }
         } else {
             test.below = exact
             if names == nil { test.above += hostPatterns(texts) }
