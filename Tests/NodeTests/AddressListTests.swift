@@ -51,12 +51,14 @@ import Testing
         ("192.0.2.0 with subnet mask 255.255.255.0", "has several"), ("192.0.2.0/24 10.0.0.0/8", "has several"),
         ("192.0.2.0,24", "has a number"), ("192.0.2.0 256", "has a number"), ("192.0.2.1 - 99", "has a number"),
         ("<!DOCTYPE html>", "is HTML"), (#"{"error":"slow down"}"#, "is JSON"), (#"{"cidr":"192.0.2.0/2"#, "is JSON"),
+        (#"{"type":"metadata","records":1500}"#, "announces more"), (#"{"type":"metadata"}"#, "announces more"),
+        (#"{"type":"metadata","records":2}\#n{"cidr":"192.0.2.0/24"}"#, "announces more"),
         ("root:secret:19000", "isn't an address"),
     ]) func badLines(line: String, cause: String) {
         let problem = #expect(throws: AddressFile.Problem.self) { try read("# list\r\n10.0.0.1\r\n\(line)\r\n".utf8) }
         #expect(problem?.text.contains(": line 3 \(cause)") == true, "\(problem?.text ?? "")")
         #expect(problem?.text.contains("secret") == false)
-        if ["has several", "has a number"].contains(cause) { #expect(problem?.text.contains(": expected ") == true) }
+        #expect(problem?.text.contains(": expected ") == false, "`triad restart` would take it for an unknown setting")
     }
 
     @Test(arguments: [
@@ -65,7 +67,7 @@ import Testing
         "192.0.2.0\t192.0.2.255\t24", "192.0.2.0 255.255.255.0", "192.0.2.0 netmask 255.255.255.0",
         "192.0.2.0/255.255.255.0",
         "192.0.2.0 /24", "192.0.2.0 / 24", "192.0.2.0 prefix 24",
-        #"{"cidr":"192.0.2.0\/24","sblid":"SBL1"}\#n{"type": "metadata", "terms": "https://example.com/"}"#,
+        #"{"cidr":"192.0.2.0\/24","sblid":"SBL1"}\#n{"type": "metadata", "records": 1, "terms": "https://example.com/"}"#,
     ]) func otherSpellingsOfANetwork(text: String) throws {
         let networks = try read(text.utf8).networks(isIPv6: false, notIn: .empty)
         #expect(networks.map(\.description) == ["192.0.2.0/24"])
@@ -90,6 +92,25 @@ import Testing
     @Test func otherColumnsAreIgnored() throws {
         let text = "192.0.2.0\t24\n192.0.2.7\t3\n192.0.2.9,2026-01-01,seen by 198.51.100.1\n192.0.2.11 - a scanner"
         #expect(try read(text.utf8).networks(isIPv6: false, notIn: .empty).map(\.prefix) == [32, 32, 32, 32])
+    }
+
+    @Test func onlyAStartAcceptsTheAmbiguousLinesOfEarlierVersions() throws {
+        let file = Example.least.with(frontend: "rules: [{ fromFile: \"list\", answer: 403 }]").placed(in: folder)
+        func start() throws -> AddressFile {
+            var reader = ConfigurationReader(file: file.file) { file.environment[$0] }
+            reader.allowsAmbiguousLists = true
+            return try reader.read(Array(file.text.utf8)).get().source.addressFiles[0]
+        }
+        for line in ["192.0.2.0,24", "192.0.2.0 bis 192.0.2.255"] {
+            folder.write("list", line)
+            #expect(try listed(start().list.set, "192.0.2.0", "192.0.2.1") == [true, false])
+            #expect(try start().problem?.contains("line 1") == true)
+            #expect(throws: (any Error).self) { try file.load() }
+        }
+        for line in ["192.0.2.1;192.0.2.2", "<html>", ""] {
+            folder.write("list", line)
+            #expect(throws: (any Error).self) { try start() }
+        }
     }
 
     @Test func contentIsSharedAndIsNoPartOfTheDigest() throws {

@@ -176,6 +176,22 @@ def test_a_list_follows_its_file_and_survives_damage(site):
     wait("the former list", lambda: is_blocked(BAD) and ask(site, other) == str(GOOD))
 
 
+def test_a_node_starts_with_a_list_that_only_earlier_versions_accept(cluster):
+    cluster.start_api()
+    (node,) = cluster.add_nodes(1)
+    node.write("blocked.txt", "10.0.1.0,24\n10.0.2.0,24\n")
+    cluster.config["frontends"][0]["rules"] = [{"fromFile": "blocked.txt", "answer": 403}]
+    cluster.start()
+    wait("the problem", lambda: node.reports("blocked.txt: line 1", "write one address", "counts as its first column"))
+    for client, result in {"10.0.1.0": "response 403", "10.0.1.1": "backend"}.items():
+        node.triad("explain", f"http://{VIP}/", "--from", client).expect(result)
+    node.triad("check", node.file).expect("blocked.txt: line 1", code=1)
+    node.triad("reload").expect("blocked.txt: line 1", code=1)
+    node.write("blocked.txt", "10.0.1.0/24\n")
+    wait("the corrected list", lambda: not node.reports("address list"))
+    node.triad("explain", f"http://{VIP}/", "--from", "10.0.1.1").expect("response 403")
+
+
 def test_a_million_networks_load_beside_the_traffic_in_little_memory(cluster, chance):
     cluster.start_api()
     (node,) = cluster.add_nodes(1)

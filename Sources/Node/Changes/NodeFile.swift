@@ -109,7 +109,7 @@ extension NodeFile {
 
     /// - Parameter node: the node's id.
     static func start(_ usual: String, node: String) -> Start {
-        var found = Configuration.loadExplaining(usual, asNode: true)
+        var found = Configuration.loadExplaining(usual, asNode: true, isStarting: true)
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
@@ -154,11 +154,13 @@ extension Configuration {
     /// - Parameter fallback: a directory in which to look for files that are missing beside the configuration.
     /// - Parameter asNode: replace a damaged address list with the node's last good copy. That is the default inside the
     ///   systemd service, where `triad check` precedes each reload.
+    /// - Parameter isStarting: without such a copy, accept the ambiguous lines that earlier versions accepted.
     package static func loadExplaining(
-        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn
+        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn, isStarting: Bool = false
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in asNode }
+        reader.allowsAmbiguousLists = isStarting
         reader.place = { path in
             guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
                 Disk.mode(of: "\(fallback)/\(name)") != nil

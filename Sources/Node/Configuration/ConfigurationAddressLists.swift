@@ -18,7 +18,7 @@ package struct AddressFile: Sendable {
     package let path: String
     /// The file's state right before it was read.
     package let state: FileState
-    /// Why the file can't be used, if `list` has its last good copy instead.
+    /// Why the file can't be used, if `list` has its last good copy or a lenient reading instead.
     package var problem: String?
 
     private static let bytesMax = 256 << 20
@@ -43,7 +43,7 @@ package struct AddressFile: Sendable {
         }
     }
 
-    private static func parse(_ path: String) throws(Problem) -> AddressSet {
+    fileprivate static func parse(_ path: String, isLenient: Bool = false) throws(Problem) -> AddressSet {
         // Opening a pipe would block.
         if Disk.mode(of: path) != nil, !Disk.isRegularFile(path) {
             throw Problem(text: "\(path) isn't a regular file; name a file with one address or network on each line")
@@ -52,7 +52,7 @@ package struct AddressFile: Sendable {
             let disk = Disk()
             let file = try disk.open(path, .read)
             defer { disk.close(file) }
-            var parser = try AddressListParser()
+            var parser = try AddressListParser(isLenient: isLenient)
             var (piece, total) = (try disk.readPiece(file), 0)
             if piece.prefix(2).contains(where: { $0 == 0 || $0 >= 0xfe }) {
                 // Windows PowerShell writes UTF-16.
@@ -108,15 +108,19 @@ extension ConfigurationReader {
             let list = AddressList(name: name, try AddressFile.read(resolve(name)))
             addressFiles.append(AddressFile(list: list, path: path, state: state))
         } catch {
-            guard allowsLastGoodList(path),
-                let set = try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path))
+            let copy =
+                allowsLastGoodList(path)
+                ? try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path)) : nil
+            guard
+                let set = copy ?? (allowsAmbiguousLists ? try? AddressFile.parse(resolve(name), isLenient: true) : nil)
             else {
                 report.add(setting, error.text)
                 return nil
             }
-            report.warn(setting, "the last good copy of the list is used: \(error.text)")
+            let problem = error.text + (copy == nil ? "; until then, such a line counts as its first column" : "")
+            report.warn(setting, (copy == nil ? "" : "the last good copy of the list is used: ") + problem)
             addressFiles.append(
-                AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: error.text))
+                AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: problem))
         }
         return addressFiles.last?.list
     }

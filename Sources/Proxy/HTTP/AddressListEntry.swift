@@ -4,8 +4,10 @@
 // Further columns are ignored, unless they may describe a larger network: ignoring those would silently shrink the list.
 
 enum AddressListEntry: Equatable {
-    /// None for a JSON line with metadata.
     case networks([Network])
+    /// A JSON line with a network, and one with metadata, which may give the number of the former.
+    case record(Network)
+    case metadata(records: Int?)
     /// An address followed by a number. Only the whole list shows what such a column means.
     case numbered(Network, number: Number)
     /// The first column isn't an address or a network.
@@ -82,9 +84,12 @@ enum AddressListEntry: Equatable {
         if !compact.hasSuffix("}") || parts.count > 2 {
             self = .invalid
         } else if parts.count == 2 {
-            self = Network(String(parts[1].prefix { $0 != "\"" })).map { .networks([$0]) } ?? .invalid
+            self = Network(String(parts[1].prefix { $0 != "\"" })).map { .record($0) } ?? .invalid
         } else {
-            self = compact.contains("\"type\":\"metadata\"") ? .networks([]) : .invalid
+            let records = compact.firstRange(of: "\"records\":").flatMap {
+                Int(compact.suffix(from: $0.upperBound).prefix(while: \.isNumber))
+            }
+            self = compact.contains("\"type\":\"metadata\"") ? .metadata(records: records) : .invalid
         }
     }
 

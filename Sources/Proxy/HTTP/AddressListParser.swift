@@ -23,10 +23,19 @@ public struct AddressListParser: ~Copyable {
     /// The first line whose second column may be its network's size, and whether the same column of another line can't be.
     private var sizeLine: Int?
     private var hasOtherNumbers = false
+    /// The JSON lines with a network, how many of them the metadata announces, and the last line with metadata.
+    private var records = 0
+    private var announced = 0
+    private var metadataLine = 0
+    private let isLenient: Bool
     /// Some line had an entry or a comment.
     public private(set) var hasContent = false
 
-    public init() throws(SystemError) { builder = try AddressSet.Builder(capacity: Self.networksMax) }
+    /// - Parameter isLenient: read an ambiguous line as its first column, where earlier versions did.
+    public init(isLenient: Bool = false) throws(SystemError) {
+        self.isLenient = isLenient
+        builder = try AddressSet.Builder(capacity: Self.networksMax)
+    }
 
     public mutating func read(_ piece: [UInt8]) throws(Problem) {
         for byte in piece {
@@ -42,8 +51,15 @@ public struct AddressListParser: ~Copyable {
     /// Call it once, after the last piece.
     public mutating func finish() throws(Problem) -> AddressSet {
         try endLine()
-        if let sizeLine, !hasOtherNumbers {
-            throw Problem(line: sizeLine, text: "has a number that may be the size of a network\(Self.unclear)")
+        if records < announced {
+            throw Problem(
+                line: metadataLine,
+                text:
+                    "announces more records than the \(records) in the file, so it is truncated; download the list again"
+            )
+        }
+        if let sizeLine, !hasOtherNumbers, !isLenient {
+            throw Problem(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
         }
         return builder.finish()
     }
@@ -56,14 +72,23 @@ public struct AddressListParser: ~Copyable {
         } else if !first.isEmpty {
             switch Self.entry(line.span, first) {
             case .networks(let networks): for network in networks { try add(network) }
+            case .record(let network):
+                try add(network)
+                records += 1
+            case .metadata(let count):
+                (announced, metadataLine) = (announced +| (count ?? (records == 0 ? 1 : 0)), number)
             case .numbered(let network, let meaning):
                 try add(network)
                 hasOtherNumbers = hasOtherNumbers || meaning == .other
                 if meaning == .maybeSize { sizeLine = sizeLine ?? number }
             case .invalid: throw Problem(line: number, text: Self.problem(line.span, first))
             case .unclear:
+                if isLenient, let network = Self.formerReading(line.span, first) {
+                    try add(network)
+                    break
+                }
                 throw Problem(
-                    line: number, text: "has several addresses, or an invalid range or netmask\(Self.unclear)")
+                    line: number, text: "has several addresses, or an invalid range or netmask; \(Self.remedy)")
             }
         }
         line.removeAll(keepingCapacity: true)
@@ -83,6 +108,15 @@ public struct AddressListParser: ~Copyable {
             column = field(of: line, from: column.upperBound)
         }
         return AddressListEntry(columns: columns)
+    }
+
+    /// The first column, unless the second is an address or a prefix length, which no version has ignored.
+    private static func formerReading(_ line: Span<UInt8>, _ first: Range<Int>) -> Network? {
+        let next = field(of: line, after: first)
+        let sign = line[next.lowerBound]
+        let signBytes = sign == 0xe2 ? 3 : sign == UInt8(ascii: "-") ? 1 : 0
+        let second = next.count == signBytes ? field(of: line, from: next.upperBound) : next.dropFirst(signBytes)
+        return Network(line, second) != nil || sign == UInt8(ascii: "/") && !next.isEmpty ? nil : Network(line, first)
     }
 
     /// Turns dashes into the hyphens that a word processor has replaced.
@@ -130,10 +164,6 @@ public struct AddressListParser: ~Copyable {
 
     private static let remedy =
         "write one address, network or range on each line, such as 192.0.2.7, 2001:db8::/32 or 192.0.2.1-192.0.2.9"
-
-    // WHY `: expected `: earlier versions accept some of these lines. Their `triad restart` looks for that word in this
-    // version's errors, and so doesn't restart a node into a list that would keep it from starting.
-    private static let unclear = ": expected one network; \(remedy)"
 
     private static func problem(_ line: Span<UInt8>, _ field: Range<Int>) -> String {
         let text = Array(text(line, field).utf8)
