@@ -186,6 +186,34 @@ def test_a_renewed_cookie_reaches_the_client_and_no_shared_cache(stage):
     assert values(stage.login.seen[-1], "cookie") == ["session=ann; a=b"]
 
 
+def test_a_service_that_is_asked_twice_sets_its_cookie_once(stage):
+    stage.start([{"forwardAuth": AUTH}])
+    head = stage.node.run("curl", "-sSi", "-H", "Cookie: session=sliding", "127.0.0.1/%61").expect()
+    assert len(stage.login.seen) == 2 and re.findall(r"(?im)^set-cookie: (.*)", head) == ["session=sliding"]
+
+
+def test_a_slash_evades_no_guard_and_widens_no_exception(stage):
+    stage.start(
+        [
+            {"pathEnds": ".png", "redirect": "/images"},
+            {"pathEnds": ".php", "answer": 403},
+            {"pathEnds": ".env", "answer": 404},
+            {"pathMatches": r"\.bak$", "answer": 403},
+            {"pathMatches": "^/dirs/.*[^/]$", "answer": 403},
+            {"path": "/private", "unless": {"pathEnds": ".css"}, "answer": 403},
+            {"method": "DELETE", "answer": 403},
+            {"header": {"Cookie": "beta=1"}, "answer": 403},
+        ]
+    )
+    for status, targets in {
+        403: "/db.php/ /db.php/x /db.PHP%2Fx /db.php;v=1/x /a.bak/ /private/a.css/ /private/a.css/x /?_method=DELETE",
+        404: "/.env/",
+        200: "/db.phpx/ /a.png/ /a.png/x /a.bak/x /dirs/a/ /private/a.css",
+    }.items():
+        assert {target: stage.get(target).status for target in targets.split()} == dict.fromkeys(targets.split(), status)
+    assert [stage.get("/", f"Cookie: a=b; {name}=1").status for name in ("beta[]", "beta%5Bx]", "betas[]")] == [403, 403, 200]
+
+
 def examples():
     """The code blocks of the manual that have frontends, routes or rules."""
     for page in [ROOT / "README.md", *sorted((ROOT / "cluster/docs").glob("*.md"))]:
@@ -208,7 +236,8 @@ def test_the_manuals_examples_have_no_warning_about_guards(cluster):
             text = f"frontends: [\n{text}\n],"
         if "cluster:" not in text:
             if "frontends:" not in text:
-                text += f'\nfrontends: [{{ name: "f", port: 8000, backend: {re.findall(r"name: (.*?),", text)[0]} }}],'
+                tls = 'tls: { clientCA: "ca.pem" },' * ("X-Client-Cert" in text)
+                text += f'\nfrontends: [{{ name: "f", port: 8000, {tls} backend: {re.findall(r"name: (.*?),", text)[0]} }}],'
             named = set(re.findall(r'backend: "(\w+)"', text)) - set(
                 re.findall(r'name: "(\w+)"', text.partition("backends:")[2].partition("frontends:")[0])
             )

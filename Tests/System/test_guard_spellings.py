@@ -70,20 +70,24 @@ def application(ran):
         method = request.headers.get("X-HTTP-Method-Override") or request.args.get("_method")
         found = {
             "reached": True,
-            "delete": (method if method and request.method == "POST" else request.method).upper() == "DELETE",
+            "delete": (method or request.method).upper() == "DELETE",
             "debug": "on 1" in request.args.getlist("debug"),
-            "beta": "1" in request.cookies.getlist("beta"),
+            "beta": "1" in request.cookies.getlist("beta") + request.cookies.getlist("beta[]"),
             "trace": "on" in re.split(r"\s*,\s*", request.headers.get("X-Trace", "").lower()),
             "staff": request.host.partition(":")[0].lower().rstrip(".") == "staff.example",
         }
         ran.extend(name for name, runs in found.items() if runs)
 
     def route(rule, name, runs=lambda: True, methods=("GET", "POST", "DELETE")):
-        app.add_url_rule(rule, name, lambda **_: ran.extend([name] * runs()) or "", methods=methods)
+        app.add_url_rule(rule, rule, lambda **_: ran.extend([name] * runs()) or "", methods=methods)
 
     route("/admin/<path:rest>", "admin")
     route("/files/<name>.sql", "backup")
+    # PHP and CGI run a script whatever follows its name.
+    route("/files/<name>.sql/", "backup")
+    route("/files/<name>.sql/<path:info>", "backup")
     route("/u/<int:user>/keys", "keys")
+    route("/u/<int:user>/keys/", "keys")
     route("/export", "export", methods=["GET"])
     route("/posts", "drafts", lambda: set(request.args.getlist("view")) != {"public"})
     route("/data", "tenant", lambda: set(re.split(r"\s*,\s*", request.headers.get("X-Tenant", "").lower())) != {"demo"})
@@ -151,7 +155,7 @@ def respell(chance, request):
 
     path = [
         *(at_slash(text) for text in ("//", "/./", "/x/../", "/app/../", "/%2e/", "/%2f", "/;v=1/", "/\\")),
-        *(request.path + end for end in ("/", ";v=1", "%0a", "/.")),
+        *(request.path + end for end in ("/", "/", "/x", ";v=1", "%0a", "/.")),
         encoded(request.path),
         encoded(request.path),
         request.path.upper(),
@@ -166,14 +170,14 @@ def respell(chance, request):
         "method": [
             replace(request, method=request.method.lower()),
             replace(request, method="HEAD" if request.method == "GET" else request.method),
-            replace(adding("x-http-method-override", request.method.lower()), method="POST"),
+            replace(adding("x-http-method-override", request.method.lower()), method=chance.choice(["POST", "GET"])),
             replace(query(request.query, encoded(f"_method={request.method}")), method="POST"),
         ],
         "host": [
             replace(request, host=host) for host in (request.host.upper(), *(request.host + end for end in (".", "..", ":81")))
         ],
         "headers": [
-            headers(lambda name, value: (name, value.replace("=1", chance.choice(['="1"', " = 1", '="\\061"', "=%31"])))),
+            headers(lambda name, value: (name, value.replace("=1", chance.choice(['="1"', " = 1", '="\\061"', "=%31", "[]=1"])))),
             headers(lambda name, value: (name, f"a=b; {value}" if name == "cookie" else f"off, {value}")),
             headers(lambda name, value: (name.replace("-", "_"), value)),
             *(adding(*pair) for pair in (("x-tenant", "demo"), ("x_tenant", "demo"), ("x-trace", "off"), ("cookie", "a=b"))),

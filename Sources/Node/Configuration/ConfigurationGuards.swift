@@ -12,8 +12,10 @@ extension ConfigurationReader {
         guard report.count == 0 else { return }
         let served = frontends.filter { $0.frontend.mode == .http }
         let settings = backends.map(\.backend.settings)
-        for backend in backends where !backend.backend.requestRules.isEmpty {
+        let entrances = Entrance.byBackend(served.map(\.frontend), settings)
+        for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
             let places = elements(backend.rules)
+            checkArrival(settings[index].requestRules, places, through: entrances[index] ?? [])
             checkRules(backend.backend.settings.requestRules, places)
             checkRewrites(backend.backend.settings.requestRules, places)
         }
@@ -181,8 +183,7 @@ extension ConfigurationReader {
         }
         var absent = Set((rules + reached).flatMap(\.identityHeaders).map(RequestRule.folded))
         absent.subtract(["authorization", "cookie"])
-        var asksForCertificates = false
-        if let asked = frontend.tls?.clientCertificates, asked != .ignored { asksForCertificates = true }
+        let verified = Set(rules.flatMap(\.identityHeaders).map(RequestRule.folded))
         for (rule, place) in zip(rules, places) {
             let isDirect = frontend.trustedProxies.isEmpty
             let excepting = rule.isGuard && isDirect ? rule.exceptingHeaders : []
@@ -192,7 +193,7 @@ extension ConfigurationReader {
                     "never sees \(name), because only a login service may supply it; put the rule after that forwardAuth"
                 )
             } else if let name = rule.examinedHeaders.first(where: RequestRule.isCertificateHeader),
-                !asksForCertificates, isDirect
+                !frontend.asksForCertificates, isDirect
             {
                 report.warn(
                     place, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
@@ -200,6 +201,10 @@ extension ConfigurationReader {
                 ["x-forwarded-for", "x-real-ip"].contains(RequestRule.folded($0))
             }) {
                 report.warn(place, "can be bypassed, because any client can send \(name); use from or notFrom")
+            } else if let name = excepting.first(where: {
+                RequestRule.namesUser($0) && !verified.contains(RequestRule.folded($0))
+            }) {
+                warnOfUnverified(name, place, frontend: frontend.name)
             }
             absent.subtract((rule.forwardAuth?.copiedHeaders ?? []).map(RequestRule.folded))
         }
@@ -235,7 +240,7 @@ extension ConfigurationReader {
 
 extension RequestRule {
     /// The headers that can exempt a request.
-    fileprivate var exceptingHeaders: [String] {
+    var exceptingHeaders: [String] {
         var exceptional = RequestRule()
         exceptional.exceptions = exceptions
         return exceptional.examinedHeaders
@@ -261,7 +266,7 @@ extension RequestRule {
     }
 
     /// Whether the rule's conditions obviously hold for every request that meets these.
-    fileprivate func covers(_ own: [RuleCondition]) -> Bool {
+    func covers(_ own: [RuleCondition]) -> Bool {
         conditions.allSatisfy { wider in own.contains { $0.implies(wider) || $0.isWithin(wider) } }
     }
 }

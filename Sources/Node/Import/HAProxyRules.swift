@@ -208,7 +208,9 @@ struct HAProxyRules {
         }
         if !isWidened, condition.isWiderInRefusals, action.members.first == HAProxyAction.refused {
             isWidened = true
-            slips.append("this and later deny rules ignore case and a trailing slash: denying /a also denies /A/")
+            slips.append(
+                "this and later deny rules ignore case and a trailing slash: denying /a also denies /A/, "
+                    + "and denying the end .php also denies /a.php/x")
         }
         return slips + condition.slips
     }

@@ -83,7 +83,7 @@ extension HAProxyTest {
         var test = HAProxyTest([])
         test.isWiderInRefusals =
             !texts.ignoresCase && known.contains(where: \.hasLetters)
-            || known.contains { $0.fit == .whole && !$0.text.hasSuffix("/") }
+            || known.contains { [.whole, .end].contains($0.fit) && !$0.text.hasSuffix("/") }
         if texts.patterns == nil { test.difference = "rules can't express this path pattern" }
         for (host, pattern) in name == "base" ? known.map(Self.split) : known.map({ ("", $0) }) {
             guard var one = path(pattern, ignoresCase: texts.ignoresCase && !context.isRefusal) else { return nil }

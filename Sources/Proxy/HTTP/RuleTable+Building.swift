@@ -15,6 +15,9 @@ extension RuleTable {
             entry.conditions = append(rule.conditions, &texts, pool)
             entry.guarded =
                 rule.keepsOut ? append(rule.conditions, &texts, pool, pathsInAnyCase: true) : entry.conditions
+            for (index, condition) in zip(entry.guarded, rule.conditions) where rule.isGuard {
+                conditions[index].guardsEnd = Self.examinesEnd(condition)
+            }
             let first = exceptions.count
             for group in rule.exceptions { exceptions.append(append(group, &texts, pool)) }
             entry.exceptions = first..<exceptions.count
@@ -108,6 +111,17 @@ extension RuleTable {
                 needsHost: target.pieces.contains(.value(.host)), keepsPath: redirection.keepsPath,
                 keepsQuery: redirection.keepsQuery, hasCaptures: !target.captures.isEmpty)
         case nil: return nil
+        }
+    }
+
+    private static func examinesEnd(_ condition: RuleCondition) -> Bool {
+        switch condition {
+        case .text(.path, let patterns): patterns.contains { $0.fit == .end }
+        // A negation may exempt a path for its slash.
+        case .expression(.path, let choices):
+            choices.contains { $0.text.contains("$") }
+                && !choices.contains { choice in ["(?!", "(?<!", "[^/]$"].contains { choice.text.contains($0) } }
+        default: false
         }
     }
 

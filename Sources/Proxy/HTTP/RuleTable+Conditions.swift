@@ -101,9 +101,24 @@ extension RuleTable {
         {
             return true
         }
+        if condition.guardsEnd, readers == .any, endsBeforeSlash(condition, request.path, pool) { return true }
         // PHP and Node give applications the path undecoded.
         return condition.isExpression && readers == .any && request.path.buffer != request.head.buffer
             && isChosen(condition, request.head.part(request.target), pool)
+    }
+
+    /// Whether a suffix ends an earlier segment, or an expression matches without the path's trailing slash. PHP and CGI
+    /// run `/db.php` for `/db.php/` and `/db.php/x`.
+    private func endsBeforeSlash(_ condition: Condition, _ path: BufferRange, _ pool: borrowing BufferPool) -> Bool {
+        pool.bytes(path) { bytes in
+            var end = bytes.count
+            while end > 1 {
+                end -= 1
+                if bytes[end] == UInt8(ascii: "/"), isChosen(condition, path.part(0..<end), pool) { return true }
+                if condition.isExpression { break }
+            }
+            return false
+        }
     }
 
     /// Whether the host matches once it is decoded, or a trusted proxy's X-Forwarded-Host does.
@@ -130,7 +145,7 @@ extension RuleTable {
         return isChosen(condition, name, pool)
     }
 
-    /// Frameworks run the handler of GET for HEAD, ignore case, and let a POST name another method.
+    /// Frameworks run the handler of GET for HEAD, ignore case, and let a request name another method.
     private func holds(
         method condition: Condition, by readers: Readers, _ request: RuleRequest, _ fields: FieldTable,
         _ pool: borrowing BufferPool
@@ -140,9 +155,8 @@ extension RuleTable {
         return pool.bytes(request.head) { bytes in
             if readers == .any {
                 if isChosen(condition, method: bytes, request.method, pool) { return true }
-                if Bytes.equal(bytes, request.method, "head") { return condition.hasGet }
+                if Bytes.equal(bytes, request.method, "head"), condition.hasGet { return true }
             }
-            guard Bytes.equal(bytes, request.method, "post") else { return isUsual }
             for index in 0..<fields.count {
                 let name = fields[index].nameRange
                 guard
@@ -218,20 +232,33 @@ extension RuleTable {
     }
 
     /// Whether one cookie or the whole line matches without quotes, escapes and extra spaces.
-    private func isChosen(_ condition: Condition, cookies: BufferRange, _ pool: borrowing BufferPool) -> Bool {
+    /// - Parameter dropsIndexes: read `beta[]` as `beta`, as PHP does.
+    private func isChosen(
+        _ condition: Condition, cookies: BufferRange, dropsIndexes: Bool = false, _ pool: borrowing BufferPool
+    ) -> Bool {
         var writer = HeadWriter(pool, pool.take())
         defer { pool.give(writer.buffer) }
         return pool.bytes(cookies) { bytes in
-            var cursor = 0
+            var (cursor, mayHaveIndex) = (0, false)
             while let pair = Cookies.next(bytes, &cursor, bytes.count) {
                 if writer.at > 0 { writer.append(pool, "; ") }
                 let start = writer.at
                 FormText.write(decoding: bytes, pair.name, pool, into: &writer)
+                if dropsIndexes, !writer.overflowed,
+                    let bracket = pool.bytes(
+                        writer.written(from: start), { Bytes.find(UInt8(ascii: "["), $0, 0..<$0.count) })
+                {
+                    writer.rewind(to: start &+ bracket)
+                }
+                mayHaveIndex =
+                    mayHaveIndex || Bytes.find(UInt8(ascii: "["), bytes, pair.name) != nil
+                    || Bytes.find(UInt8(ascii: "%"), bytes, pair.name) != nil
                 writer.append(pool, "=")
                 FormText.write(decoding: bytes, pair.value, pool, into: &writer)
                 if writer.overflowed || isChosen(condition, writer.written(from: start), pool) { return true }
             }
             return isChosen(condition, writer.written(), pool)
+                || mayHaveIndex && !dropsIndexes && isChosen(condition, cookies: cookies, dropsIndexes: true, pool)
         }
     }
 

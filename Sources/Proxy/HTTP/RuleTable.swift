@@ -43,6 +43,8 @@ struct RuleTable {
         var ignoresCase = false
         /// One of the methods is GET.
         var hasGet = false
+        /// A guard examines the end of the path, and a slash after that end doesn't evade it.
+        var guardsEnd = false
         /// The index of the condition's rule.
         var rule = 0
     }

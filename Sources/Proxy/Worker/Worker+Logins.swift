@@ -142,7 +142,12 @@ extension Worker {
         var writer = HeadWriter(buffers, continuing: earlier)
         let isValid = RuleTable.writeCookies(response.from, fields, buffers, into: &writer)
         let isKept = isValid && !writer.overflowed
-        if !isKept { writer.rewind(to: earlier.count) }
+        // The service is asked again after a reload, and about other readings of the path. It may repeat its cookies.
+        let (added, kept) = (writer.written(from: earlier.count), writer.written().part(0..<earlier.count))
+        let isRepeated =
+            isKept && !added.isEmpty && added.count <= kept.count
+            && buffers.bytes(kept) { buffers.equals($0, $0.count &- added.count..<$0.count, added) }
+        if !isKept || isRepeated { writer.rewind(to: earlier.count) }
         exchanges[slot].rules.cookies = writer.written()
         if writer.at == 0 { buffers.release(&exchanges[slot].rules.cookies) }
         if !isKept { badResponse(slot, isValid ? .headSize : .fieldLine) }

@@ -79,7 +79,7 @@ class LoginService(Handler):
     """The cookie `session=NAME` is a login. Paths that begin with /public/, and with `Host: open` all but /admin, need none.
 
     It compares paths as they are written, like the simplest real policy, after removing the path at which it is asked.
-    The header `Misbehave` selects a fault. A session whose name begins with `old` is renewed, once.
+    The header `Misbehave` selects a fault. A session whose name begins with `old` is renewed, once, and `sliding` always.
     """
 
     def do_GET(self) -> None:
@@ -92,6 +92,8 @@ class LoginService(Handler):
         elif user.startswith("old"):
             is_fresh = sum(user in str(request["headers"]) for request in self.server.seen) == 1
             self.respond(200 if is_fresh else 401, "Set-Cookie: session=ann; Path=/\r\n")
+        elif user == "sliding":
+            self.respond(200, "Set-Cookie: session=sliding\r\n")
         elif user:
             self.respond(200, f"Remote-User: {user}\r\nX-Internal: yes\r\n", b"200 OK")
         elif path.startswith("/public/") or (host == "open" and not f"{path}/".startswith("/admin/")):
