@@ -265,6 +265,8 @@ import Testing
         let text = plan(try load(login), stricter, try Self.entry("GET /")).text
         #expect(text.contains("may get 403") && text.contains("the value of header group"), "\(text)")
         #expect(text.contains("rule 2 of backend web"), "\(text)")
+        let forged = plan(try load(login), stricter, try Self.entry("GET /", fields: ["Group: …"])).text.lowercased()
+        #expect(forged.contains("header group") && !forged.contains("and the value of header group"), "\(forged)")
     }
 
     @Test func redirectsAreFollowed() throws {

@@ -266,8 +266,10 @@ extension Comparison {
             notes.append("The sample doesn't include the flows that the kernel forwards.")
         }
         if !undecidable.isEmpty {
+            var named: Set<String> = []
+            let values = undecidable.sorted().filter { named.insert($0.lowercased()).inserted }
             notes.append(
-                "The sample doesn't keep \(undecidable.sorted().listed), so headerMatches may match differently.")
+                "The sample doesn't keep \(values.listed), so headerMatches may match differently.")
         }
         if missesFields {
             notes.append(

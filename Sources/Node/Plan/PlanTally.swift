@@ -108,7 +108,10 @@ struct PlanTally {
         }
         text += " (\(details.joined(separator: ", ")))"
         if !difference.dependsOn.isEmpty {
-            text += "; this depends on \(difference.dependsOn.listed), which the sample does not keep"
+            // The client and the rules may spell a header's name differently.
+            var named: Set<String> = []
+            let unknowns = difference.dependsOn.filter { named.insert($0.lowercased()).inserted }
+            text += "; this depends on \(unknowns.listed), which the sample does not keep"
         }
         return Plan.Change(
             kind: difference.kind, text: text.printable, share: sum.weight / total, isDisruptive: sum.isDisruptive,
