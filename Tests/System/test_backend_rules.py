@@ -64,6 +64,40 @@ def test_a_backends_rules_see_the_request_as_it_is_sent(stage):
     assert tcp.code != 0 and "would bypass the rules of backend" in tcp.text, tcp
 
 
+def test_connection_hides_no_header_from_a_backends_rules(stage):
+    front = [
+        {"path": "/login", "forwardAuth": AUTH},
+        {"path": "/ws", "unless": {"header": {"Upgrade": "websocket"}}, "answer": 410},
+        {"setRequestHeaders": {"X-Env": "live"}, "removeRequestHeaders": ["X-Role"]},
+    ]
+    rules = [
+        {"header": {"User-Agent": "*sqlmap*"}, "answer": 403},
+        {"header": {"Cookie": "role=root"}, "answer": 403},
+        {"header": {"Upgrade": True}, "answer": 403},
+        {"header": {"X-Role": True}, "answer": 403},
+        {"header": {"Remote-User": "root"}, "answer": 403},
+        {"path": "/data", "unless": {"header": {"X-Key": "1"}}, "answer": 403},
+        {"header": {"X-Zone": True}, "removeRequestHeaders": ["X-Debug"]},
+        {"unless": {"header": {"X-Key": "1"}}, "setRequestHeaders": {"X-User": "guest"}},
+    ]
+    stage.start(front)
+    stage.node.reload(frontends=stage.frontends(front), backends=ruled(rules)).expect()
+
+    def get(target, named, *headers):
+        return stage.get(target, f"Connection: {named}", *headers, version=VERSIONS[0])
+
+    assert get("/", "user-agent", "User-Agent: sqlmap/1").status == 403
+    assert get("/", "close, COOKIE", 'Cookie: a=b; role="root"').status == 403
+    assert get("/", "close", "Upgrade: websocket").status == 403
+    assert [get("/ws", named, "Upgrade: websocket").status for named in ("close", "upgrade")] == [410, 403]
+    assert [get("/data", named, "X-Key: 1").status for named in ("close", "x-key")] == [200, 403]
+    sent = get("/", "x-zone, x-key", "X-Zone: a", "X-Debug: 1", "X-Key: 1", "X-User: root").request
+    assert [values(sent, name) for name in ("x-zone", "x-debug", "x-user")] == [[], [], ["guest"]]
+    # What the frontend has removed stays removed, and what it has set or verified stays too.
+    sent = get("/login", "remote-user, x-env, x-role, x-user", ANN, "Remote-User: root", "X-Role: a").request
+    assert [values(sent, name) for name in ("remote-user", "x-env", "x-user")] == [["ann"], ["live"], ["guest"]]
+
+
 def test_a_backend_overrides_the_compression(stage):
     compress = {"types": ["*"], "minSize": "1B", "encodings": ["gzip"]}
     stage.start([])

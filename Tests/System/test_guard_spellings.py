@@ -182,6 +182,7 @@ def respell(chance, request):
             headers(lambda name, value: (name.replace("-", "_"), value)),
             *(adding(*pair) for pair in (("x-tenant", "demo"), ("x_tenant", "demo"), ("x-trace", "off"), ("cookie", "a=b"))),
             replace(request, headers=(("x-tenant", "demo"), ("connection", "x-tenant"))),
+            *(adding("connection", names) for names in ("x-trace", "Cookie", "te, X-TRACE,cookie", "x-tenant, remote-user")),
         ],
     }
     # Mostly respell the parts that make the request a guarded one.
@@ -255,6 +256,13 @@ def test_no_spelling_runs_a_guarded_handler(cluster, chance, scale):
                     status = send(connection, request)
                 case = f"{send.__name__}: {request} got {status} at {site}"
                 assert not set(ran) & set(site.guards), f"{ran} ran; {case}"
+                # Flask doesn't get a header that Connection names, but the guard must still see it.
+                if (
+                    wanted in site.guards
+                    and wanted in ("beta", "trace")
+                    and set(GUARDS[wanted][1].headers) <= set(request.headers)
+                ):
+                    assert not ran, case
                 assert (None if ran else status) in explained(node, site.port, request), case
                 counts.update([*ran, status])
         server.shutdown()

@@ -99,7 +99,7 @@ struct HeaderEdits {
     }
 
     /// Whether an entry sets or removes the header with this name.
-    private func replaces(_ bytes: Span<UInt8>, _ name: Range<Int>, _ pool: borrowing BufferPool) -> Bool {
+    func replaces(_ bytes: Span<UInt8>, _ name: Range<Int>, _ pool: borrowing BufferPool) -> Bool {
         var edits = self
         while let edit = edits.next(pool) {
             guard edit.kind != .add, name.count >= edit.name.count else { continue }

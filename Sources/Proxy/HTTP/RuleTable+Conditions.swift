@@ -50,6 +50,9 @@ extension RuleTable {
         for index in readers == .any ? rule.guarded : rule.conditions {
             if !holds(conditions[index], by: readers, request, fields, pool) { return false }
         }
+        if rule.exceptions.isEmpty { return true }
+        var request = request
+        if readers != .every { request.withheld = BufferRange() }
         for index in rule.exceptions {
             var isExcepted = true
             for index in exceptions[index] where isExcepted {
@@ -206,7 +209,18 @@ extension RuleTable {
                 }
             }
         }
-        return hasPlainMatch
+        if readers == .every || values.isVerified { return hasPlainMatch }
+        var withheld = HeaderEdits(request.withheld)
+        while let line = withheld.next(pool) {
+            guard Self.isName(line.name, condition.name, pool) else { continue }
+            if isChosen(condition, line.value, pool) { return true }
+            guard readers == .any else { continue }
+            let isCookie = pool.bytes(line.name) { Bytes.equal($0, 0..<$0.count, "cookie") }
+            if isCookie ? isChosen(condition, cookies: line.value, pool) : isChosen(condition, list: line.value, pool) {
+                return true
+            }
+        }
+        return false
     }
 
     /// Whether every server gets the field under this name. It isn't forwarded if Connection names it.
@@ -215,7 +229,8 @@ extension RuleTable {
     ) -> Bool {
         pool.bytes(request.head) { bytes in
             pool.bytes(name) { Self.isEqual($0, bytes, field.nameRange.lowerBound, true) }
-                && (field.name == .upgrade || field.name == .te || !fields.isNominated(bytes, field.nameRange))
+                && (field.name == .upgrade
+                    ? request.upgrades : field.name == .te || !fields.isNominated(bytes, field.nameRange))
         }
     }
 

@@ -242,11 +242,15 @@ struct RuleRequest {
     var id = RequestID()
     /// The server gets the request's X-Forwarded-Host.
     var believesHost = false
+    /// The server gets the request's Upgrade.
+    var upgrades = false
     /// What login services and the client's certificate say about the client, as `HeaderEdits`.
     var identity = BufferRange()
     var certificate = BufferRange()
     /// The index of the first rule whose login service has allowed the request. Only later rules see `identity`.
     var firstLogin = Int.max
+    /// For a backend's rules: the client's hop-by-hop lines, which `head` lacks, as `HeaderEdits`.
+    var withheld = BufferRange()
 }
 
 extension RuleRequest {
@@ -257,7 +261,7 @@ extension RuleRequest {
         let parsed = request.head
         (head, method) = (request.from, 0..<parsed.methodEnd)
         authority = parsed.authority.isEmpty ? parsed.host : parsed.authority
-        believesHost = request.policy.believed.contains(.xHost)
+        (believesHost, upgrades) = (request.policy.believed.contains(.xHost), parsed.upgrades)
         (host, target, query) = pool.bytes(request.from) { bytes in
             let host = RouteTable.name(bytes, parsed.authority.isEmpty ? parsed.host : parsed.authority)
             var end = parsed.path.lowerBound

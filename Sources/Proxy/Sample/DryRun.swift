@@ -75,6 +75,7 @@ public final class DryRun {
     /// For the head that a backend's rules see, and for what login services and the client's certificate say.
     private let sent: Int32
     private let verified: Int32
+    private let withheld: Int32
     private var tables: [Tables] = []
     private var routes = RouteTable()
     private var connectionRules = ConnectionRuleTable()
@@ -87,9 +88,9 @@ public final class DryRun {
         self.settings = settings
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
-        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 12)
+        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 13)
         (input, scratch, output) = (pool.take(), pool.take(), pool.take())
-        (sent, verified) = (pool.take(), pool.take())
+        (sent, verified, withheld) = (pool.take(), pool.take(), pool.take())
         var texts = TextStore()
         for backend in settings.backends { backendRules.append(rules.append(backend.requestRules, &texts, pool)) }
         for frontend in settings.frontends {
@@ -283,8 +284,12 @@ public final class DryRun {
         writer.reopen()
         writer.append(pool, lines(certificate + [""]))
         _ = rules.changeRequest(&writer, from: 0, by: list, asked, fields, certificate: nil, pool)
-        guard !writer.overflowed else { throw .headSize }
-        return try asked.asSent(writer.written(), &sentFields, pool).get()
+        var hidden = HeadWriter(pool, withheld)
+        rules.writeWithheld(request, behind: list, asked, fields, pool, into: &hidden)
+        guard !writer.overflowed, !hidden.overflowed else { throw .headSize }
+        var seen = try asked.asSent(writer.written(), &sentFields, pool).get()
+        seen.withheld = hidden.written()
+        return seen
     }
 
     /// Evaluates one list of rules. Returns nil if Triad responds itself, which the trace then says.

@@ -3,6 +3,7 @@
 //
 // The frontend's rules see the client's head. Then the head for the server is written and parsed again, and the
 // backend's rules see that one. So whichever way a request has come, they judge what the server would get.
+// Their conditions also see the client's hop-by-hop headers (RuleTable+Withheld).
 
 /// The owner of a list of rules.
 enum RuleStage: UInt8 { case frontend, backend }
@@ -143,19 +144,27 @@ extension Worker {
     ) -> Bool {
         if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
         let original = request.asked ?? ruleRequest(slot, request)
+        var withheld = HeadWriter(buffers, buffers.take())
+        let front = frontends[Int(exchanges[slot].frontend)].ruleList
+        tables.rules.writeWithheld(request, behind: front, original, fields, buffers, into: &withheld)
         swap(&fields, &sentFields)
-        let stop = judgeSent(slot, &head, original: original)
+        let stop =
+            withheld.overflowed
+            ? .refusal(.headSize) : judgeSent(slot, &head, original: original, withheld: withheld.written())
+        buffers.give(withheld.buffer)
         swap(&fields, &sentFields)
         if stop != nil { buffers.give(head.buffer) }
         return proceed(slot, unless: stop, of: .backend, request)
     }
 
-    private mutating func judgeSent(_ slot: ExchangeSlot, _ head: inout HeadWriter, original: RuleRequest) -> RuleStop?
-    {
+    private mutating func judgeSent(
+        _ slot: ExchangeSlot, _ head: inout HeadWriter, original: RuleRequest, withheld: BufferRange
+    ) -> RuleStop? {
         let list = backends[Int(exchanges[slot].backend)].ruleList
         switch original.asSent(head.written(from: Int(exchanges[slot].lineStart)), &fields, buffers) {
         case .failure(let refusal): return .refusal(refusal)
         case .success(var asked):
+            asked.withheld = withheld
             resumeGates(slot, of: list, .backend, &asked)
             var decision = Decision()
             if let stop = noteResponseEdits(slot, of: list, &asked) { return stop }

@@ -33,6 +33,7 @@ ODD_COOKIES = [
         "team=",
     ),
 ]
+CONNECTION_OPTIONS = ["x-key", "Cookie", "X-KEY,cookie", "te, x_key", "x-user", "host", "x-forwarded-proto"]
 ODD_QUERIES = ["a=1%3Bteam={}", "team={}%3Ba=1", "team=x&team={}", "Team={}", "myteam={}", "team", "team=", "a=.php", "a=/admin"]
 
 
@@ -71,6 +72,8 @@ def request(chance: random.Random, ports: list[str]) -> Request:
     headers = [f"X-Key: {pick(VALUES, ODD_VALUES, 0.7)}" for _ in range(chance.choice([0, 1, 1, 1 if is_ordinary else 2]))]
     if chance.random() < 0.7:
         headers.append("Cookie: " + pick(["team={}", "a=b; team={}"], ODD_COOKIES, 0.7).format(value()))
+    if not is_ordinary and chance.random() < 0.25:
+        headers.append(f"Connection: {chance.choice(CONNECTION_OPTIONS)}")
     return Request(
         port=chance.choice(ports),
         source=chance.choice(["127.0.0.1", "127.0.0.2"]),
