@@ -70,6 +70,8 @@ public enum Event: Sendable {
     case fitness(answersClients: Bool, reachesGateway: Bool)
     /// Whether this node can use the cluster's last revision of the configuration.
     case revision(isUsable: Bool)
+    /// The servers whose names have no address. A member that still reaches one uses a stale address, and is no fitter.
+    case withoutAddress([ServerID])
     /// The members that have more or fewer of the kernel's flows than this node.
     case informed(FlowRanking)
     /// The result of this node's leadership checks, after each run.

@@ -107,6 +107,20 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
+    @Test func serversWithoutAnAddressDoNotMakeTheLeaderUnfit() throws {
+        let world = ClusterWorld.settled()
+        let leader = try world.someLeader()
+        for server in world.settings.servers {
+            for node in world.nodes.indices { world.observe(server, .up, at: node) }
+        }
+        world.step(leader, .withoutAddress(world.settings.servers))
+        for server in world.settings.servers { world.observe(server, .down, at: leader) }
+        world.run(.seconds(20))
+        #expect(world.leader == leader)
+        world.step(leader, .withoutAddress([]))
+        #expect(world.run(atMost: .seconds(4)) { $0.leader != leader && $0.isSettled })
+    }
+
     @Test func oneServerMoreOrLessMovesNobody() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()

@@ -4,7 +4,7 @@ import socket
 import struct
 import time
 
-from harness import program, wait
+from harness import VIP, program, wait
 
 A, B, C = (f"10.80.0.{number}" for number in (21, 22, 23))
 CHECK = {"type": "http", "path": "/health", "interval": "1s", "fall": 5}
@@ -184,3 +184,48 @@ def test_only_a_negative_response_removes_the_last_address(cluster, tmp_path):
         assert node.process.output.count("no name resolves to pool/") == 1
     publish("api.test", A)
     wait("the server to return", lambda: all(cluster.serves(node.address) for node in nodes))
+
+
+def test_a_single_backend_sends_no_client_to_a_withdrawn_address(cluster, tmp_path):
+    def reaches(port):
+        try:
+            with cluster.client.entered(), socket.create_connection((VIP, port), 1) as client:
+                client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+                return b" 200 " in client.recv(99)
+        except OSError:
+            return False
+
+    def publish(address):
+        (tmp_path / "new").write_text(socket.inet_aton(address).hex())
+        (tmp_path / "new").rename(tmp_path / "db.test.1")
+
+    publish(A)
+    cluster.start_api()
+    cluster.servers.spawn("dns", *program("name_server"), tmp_path).wait_for("ready")
+    backends = [
+        {"name": "db", "balance": "single", "servers": [{"id": "a", "address": "db.test:8080"}]},
+        {"name": "found", "balance": "single", "discover": {"name": "db.test", "port": 8080}},
+        {"name": "other", "discover": {"name": "db.test", "port": 9}},
+    ]
+    frontends = [
+        {"name": "proxy", "port": 1, "mode": "tcp", "backend": "db"},
+        {"name": "kernel", "port": 2, "mode": "tcp", "backend": "db", "forward": "kernel"},
+        {"name": "found", "port": 3, "mode": "tcp", "backend": "found"},
+    ]
+    ports = [frontend["port"] for frontend in frontends]
+    [node] = cluster.add_nodes(1)
+    node.configure(frontends=frontends, backends=backends, resolvers={"servers": [f"{A}:53"]})
+    node.start()
+    wait("the server", lambda: all(map(reaches, ports)))
+
+    (tmp_path / "db.test.1").unlink()
+    wait("the status to say so", lambda: node.triad("status").text.count("no server gets clients") == 2)
+    assert not any(map(reaches, ports))
+    assert sum("db.test has no address" in problem for problem in node.status()["problems"]) == 1
+
+    publish(A)
+    wait("the server to return", lambda: all(map(reaches, ports)))
+    # Nothing listens at the new address, so no other server can be selected.
+    publish("127.9.6.1")
+    wait("the status to say so", lambda: "found: no server gets clients" in node.triad("status").text)
+    assert not any(map(reaches, ports))

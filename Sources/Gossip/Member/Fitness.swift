@@ -12,6 +12,8 @@ struct Fitness: Sendable {
     private var reach = 0
     /// A view, an agreed health or the server list changed since `reach` was computed.
     private(set) var isReachStale = true
+    /// Sorted. These servers don't count for `reach`.
+    private(set) var withoutAddress: [ServerID] = []
     var lacksRevision = false
     var informed = FlowRanking()
 
@@ -26,6 +28,11 @@ struct Fitness: Sendable {
     mutating func learn(answersClients: Bool, reachesGateway: Bool) {
         self.answersClients = answersClients
         self.reachesGateway = reachesGateway
+    }
+
+    mutating func learn(withoutAddress servers: [ServerID]) {
+        let sorted = servers.sorted()
+        if sorted != withoutAddress { (withoutAddress, isReachStale) = (sorted, true) }
     }
 
     /// - Returns: whether the link state changed.

@@ -70,12 +70,13 @@ extension Member {
         var own = walk(me.index)
         var others = views.indices.filter { $0 != me.index && peers[$0].wasAlive }.map(walk)
         var records = SortedWalk(table.effectiveRecords) { $0.id }
+        var gone = SortedWalk(fitness.withoutAddress) { $0 }
         var reached = 0
         var reachable = 0
         var unknown = 0
         for server in servers {
             let record = records.find(server)
-            if record?.admin == .maint { continue }
+            if record?.admin == .maint || gone.find(server) != nil { continue }
             let seen = own.find(server)?.health ?? Health.unknown
             let isMine = seen.answers
             if isMine { reached += 1 }

@@ -1,7 +1,8 @@
 // ServerList+Selection: limits backends to the server that the cluster has selected (`balance: "single"`). Pure.
 //
 // The agreed selection overrides this node's configuration, including the server's address. So nodes whose
-// configurations differ, as during a rollout or a canary, still use the same server.
+// configurations differ, as during a rollout or a canary, still use the same server. But an address that DNS has
+// withdrawn gets no new clients, even while it stays selected for lack of another server.
 
 package import Gossip
 package import Proxy
@@ -24,6 +25,13 @@ extension ServerList {
         isSingle[backend] || selections[names[backend]] != nil
     }
 
+    /// Whether the selected address came from a host name that no longer has it.
+    package func isWithdrawn(_ selected: SelectedServer, of backend: Int) -> Bool {
+        let id = ServerID(backend: names[backend], server: selected.name)
+        guard let position = position(of: id) else { return withHostName.contains(id) || discovers[backend] }
+        return withHostName.contains(id) && backends[backend][position.number].address.description != selected.address
+    }
+
     /// Applies the selections to a table of this list.
     /// - Parameter isProposed: the list is a canary's. The cluster selects no server for a configuration that it
     ///   doesn't have yet, so such a backend uses its first usable server instead of waiting.
@@ -34,7 +42,10 @@ extension ServerList {
             // Servers that are held from before a reload follow the backend's own, and are dropped.
             var entries = Array(table.backends[index].servers.prefix(backends[index].count))
             if let selected = selections[names[index]] {
+                // A proposed configuration may give the server another name, which withdraws nothing yet.
+                let isWithdrawn = isWithdrawn(selected, of: index) && (!isProposed || backends[index].isEmpty)
                 Self.restrict(&entries, to: selected, of: names[index])
+                if isWithdrawn { for number in entries.indices { entries[number].usable = false } }
             } else if !isProposed {
                 for number in entries.indices { entries[number].usable = false }
             }

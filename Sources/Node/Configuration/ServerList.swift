@@ -69,6 +69,10 @@ package struct ServerList: Sendable, Equatable {
     package private(set) var panics: [Panic?] = []
     /// By backend: it has `balance: "single"`.
     let isSingle: [Bool]
+    /// By backend: it has `discover`.
+    let discovers: [Bool]
+    /// The configured servers that have a host name, with or without an address.
+    private(set) var withHostName: Set<ServerID> = []
     /// The `panicThreshold` of each backend.
     private let thresholds: [Int?]
     private var positions: [ServerID: Position] = [:]
@@ -76,14 +80,17 @@ package struct ServerList: Sendable, Equatable {
     package init(configuration: Configuration, table: BackendTable) {
         names = configuration.backends.map(\.name)
         isSingle = configuration.backends.map { $0.balance == .single }
+        discovers = configuration.backends.map { $0.discovery != nil }
         thresholds = configuration.backends.map(\.panicThreshold)
         let added = Dictionary(grouping: table.added, by: \.id.backend)
+        var withHostName: Set<ServerID> = []
         backends = configuration.backends.map { backend in
             var servers: [ActiveServer] = []
             for server in backend.servers {
                 let id = ServerID(backend: backend.name, server: server.id)
                 let record = table[id]
                 if record?.isRemoved ?? false { continue }
+                if server.hostName != nil { withHostName.insert(id) }
                 let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
                 // The host name isn't resolved yet.
                 if address.unusableKind != nil { continue }
@@ -105,6 +112,7 @@ package struct ServerList: Sendable, Equatable {
             }
             return servers
         }
+        self.withHostName = withHostName
         panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
         for (backend, servers) in backends.enumerated() {
             for (number, server) in servers.enumerated() {

@@ -106,15 +106,13 @@ extension Runtime {
     func takeNames(now: Instant) {
         guard let answers = scout.takeAnswers() else { return }
         let configured = configuration.names
+        var logged: Set<String> = []
         for (name, answer) in answers.sorted(by: { $0.key.description < $1.key.description }) {
             guard configured.contains(name) else { continue }
             let problem = configuration.problem(with: name, answer)
             guard problem != configuration.problem(with: name, names.answers[name] ?? NameAnswer()) else { continue }
-            if let problem {
-                log.add(.names, problem, level: .warning)
-            } else {
-                log.add(.names, "\(name.name) resolves again")
-            }
+            let text = problem ?? "\(name.name) resolves again"
+            if logged.insert(text).inserted { log.add(.names, text, level: problem == nil ? .info : .warning) }
         }
         names.answers = answers
         servers = ServerList(configuration: configuration.located(by: answers), table: core.table)
@@ -126,12 +124,13 @@ extension Runtime {
 
     /// A server without an address isn't checked, so its last result would stand for good.
     private func reportServersWithoutAddress(now: Instant) {
-        guard names.answers.values.contains(where: \.isGone) else { return }
-        let observations = configuration.backends.flatMap { backend in
+        guard names.answers.values.contains(where: \.isGone) else { return feed(.withoutAddress([]), now: now) }
+        let gone = configuration.backends.flatMap { backend in
             backend.servers.filter { $0.hostName.flatMap { names.answers[$0]?.isGone } ?? false }
                 .map { ServerID(backend: backend.name, server: $0.id) }.filter { servers.position(of: $0) == nil }
-                .map { Observation(server: $0, health: .down, reason: "its name has no address") }
         }
+        feed(.withoutAddress(gone), now: now)
+        let observations = gone.map { Observation(server: $0, health: .down, reason: "its name has no address") }
         if !observations.isEmpty { feed(.observed(observations), now: now) }
     }
 
@@ -146,11 +145,12 @@ extension Runtime {
         if !places.isEmpty || !others.isEmpty { feed(.locate(places + others), now: now) }
     }
 
-    /// For the status.
+    /// For the status. A name that is used with several ports has each problem once.
     var nameProblems: [String] {
-        names.answers.sorted { $0.key.description < $1.key.description }.compactMap { name, answer in
+        var seen: Set<String> = []
+        return names.answers.sorted { $0.key.description < $1.key.description }.compactMap { name, answer in
             configuration.problem(with: name, answer)
-        }
+        }.filter { seen.insert($0).inserted }
     }
 }
 

@@ -59,7 +59,8 @@ package struct ReportDraft: Sendable {
                     work.work(with: $0.name, nodes: nodes, now: now), nodes: nodes, silent: silent)
             }
             if let selected = core.table.selections[backend.name] {
-                whole.backends[index].note(StatusReport.Selection(selected, wallMs: wallMs))
+                let isWithdrawn = servers.isWithdrawn(selected, of: index)
+                whole.backends[index].note(StatusReport.Selection(selected, isWithdrawn: isWithdrawn, wallMs: wallMs))
             }
         }
         let voters = Set(configuration.nodes.lazy.filter(\.votesOnly).map(\.id))

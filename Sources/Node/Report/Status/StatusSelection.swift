@@ -11,27 +11,30 @@ extension StatusReport {
         /// Why the previous server was replaced; empty for the first one.
         var reason = ""
         var sinceSeconds = 0.0
+        /// The server's name no longer has the selected address, and new clients wait.
+        var isWithdrawn = false
     }
 }
 
 extension StatusReport.Selection {
-    init(_ selected: SelectedServer, wallMs: Int64) {
+    init(_ selected: SelectedServer, isWithdrawn: Bool, wallMs: Int64) {
         self.init(
             server: selected.name, isSwitching: !selected.isOpen, reason: selected.reason,
-            sinceSeconds: Double(max(0, wallMs - selected.atMs)) / 1000)
+            sinceSeconds: Double(max(0, wallMs - selected.atMs)) / 1000, isWithdrawn: isWithdrawn)
     }
 
     init?(_ json: JSONValue) {
         guard let server = json["server"].text else { return nil }
         self.init(
             server: server, isSwitching: json["switching"].flag, reason: json["reason"].text ?? "",
-            sinceSeconds: json["sinceSeconds"].number)
+            sinceSeconds: json["sinceSeconds"].number, isWithdrawn: json["withdrawn"].flag)
     }
 
     func write(to writer: inout JSONWriter) {
         writer.object("selected") { writer in
             writer.field("server", server)
             writer.field("switching", isSwitching)
+            writer.field("withdrawn", isWithdrawn)
             writer.field("reason", reason)
             writer.field("sinceSeconds", sinceSeconds, decimals: 1)
         }
@@ -51,6 +54,9 @@ extension StatusReport.Backend {
     /// For display: `only b gets clients, selected 5m ago (a is down)`; nil if all servers get clients.
     var selectionText: String? {
         guard let selected else { return balance == "single" ? "no server is selected yet, so clients wait" : nil }
+        if selected.isWithdrawn {
+            return "no server gets clients, because DNS no longer has the address of \(selected.server)"
+        }
         let why = selected.reason.isEmpty ? "" : " (\(selected.reason))"
         return selected.isSwitching
             ? "switching to \(selected.server)\(why); clients wait until all nodes have closed their other connections"
@@ -63,7 +69,7 @@ extension MetricsWriter {
         family(
             "server_selected", .gauge, "With balance single: 1 for the server that gets the clients, 0 for the others.")
         for backend in backends where backend.selectionText != nil {
-            let open = backend.selected.flatMap { $0.isSwitching ? nil : $0.server }
+            let open = backend.selected.flatMap { $0.isSwitching || $0.isWithdrawn ? nil : $0.server }
             for server in backend.servers { sample(server.id == open, ["backend": backend.name, "server": server.id]) }
         }
     }
