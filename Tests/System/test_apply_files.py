@@ -131,7 +131,7 @@ def test_a_file_that_was_changed_in_place_is_rolled_back_and_refused_texts_are_r
     assert n1.triad("diff", windows).expect() == ""
 
 
-def test_a_node_that_cannot_use_the_revision_gives_leadership_away(cluster):
+def test_a_node_that_cannot_use_the_revision_does_not_take_over(cluster):
     cluster.start_api()
     cluster.start()
     owner, (current, outdated) = cluster.owner(), cluster.standbys()
@@ -142,7 +142,7 @@ def test_a_node_that_cannot_use_the_revision_gives_leadership_away(cluster):
     wait("the node to count as unreachable", lambda: owner.reports(outdated.name))
     owner.apply("--at-once", frontends=[frontend]).expect()
     outdated.start()
-    wait("the problem", lambda: outdated.reports("isn't used here"))
-    owner.triad("handover", "--to", outdated.name).expect()
-    wait("the node to give leadership away", lambda: "it can't use the agreed revision" in outdated.process.output)
-    wait("another owner", lambda: cluster.owners() in ([owner], [current]))
+    wait("the problem", lambda: owner.reports("isn't used here"))
+    owner.triad("handover", "--to", outdated.name).expect("can't take over", "isn't used there", code=1)
+    owner.process.kill()
+    wait("the other node to take over", lambda: cluster.owners() == [current])

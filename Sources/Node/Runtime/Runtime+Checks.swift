@@ -114,17 +114,29 @@ extension Runtime {
         return [fact, CheckProbationFact(failures: failures, waitSeconds: wait.wholeSeconds)]
     }
 
-    /// Why an operator's handover would be undone at once; nil if it wouldn't.
+    /// Why an operator's handover would be undone at once or bring back an old configuration; nil if it wouldn't.
     /// - Parameter target: nil for any node.
     func checkObjection(toHandoverFrom leader: MemberID, to target: MemberID?, now: Instant) -> String? {
         guard failedCheck(of: leader, now: now) == nil else { return nil }
         let candidates = possibleOwners(now: now).filter { $0 != leader && (target == nil || $0 == target) }
-        let reasons = candidates.compactMap { member in
-            failedCheck(of: member, now: now).map {
-                "\(name(member)) can't take over: it fails the check \($0.summary)"
-            }
+        let isLeaderCurrent = revisionProblem(of: leader, now: now) == nil
+        let reasons = candidates.compactMap { member -> String? in
+            let check = failedCheck(of: member, now: now).map { "it fails the check \($0.summary)" }
+            let reason = check ?? (isLeaderCurrent ? revisionProblem(of: member, now: now) : nil)
+            return reason.map { "\(name(member)) can't take over: \($0)" }
         }
         return reasons.isEmpty || reasons.count < candidates.count ? nil : reasons.joined(separator: "; ")
+    }
+
+    /// Why the member doesn't use the agreed revision. Earlier versions say so only in their list of problems.
+    private func revisionProblem(of member: MemberID, now: Instant) -> String? {
+        if member == me { return changes.follower.problem }
+        guard let told = overview.heard[member], told.at.duration(to: now) <= ClusterMetrics.freshFor else {
+            return nil
+        }
+        let reported = told.parts.values.joined().map(\.text)
+        return reported.first { $0.hasPrefix("revision ") && $0.contains(" isn't used here: ") }?
+            .replacing(" isn't used here: ", with: " isn't used there: ")
     }
 
     private func possibleOwners(now: Instant) -> [MemberID] {
