@@ -37,7 +37,9 @@ import Testing
         var examination = Examination()
         (examination.objection, examination.awaitsRestart, examination.ownText) = ("no", ["vip"], [1, 2])
         // Earlier versions end here, without the three empty fields.
-        #expect(Examination(Array(examination.bytes.dropLast(3))) == examination)
+        var earlier = examination
+        earlier.leadership = .untried
+        #expect(Examination(Array(examination.bytes.dropLast(3))) == earlier)
         (examination.fileDigest, examination.changedFiles, examination.warnings) = (Self.hash, ["a.pem"], ["kept"])
         var counts = TrafficStats.Counts(
             requests: 9, configured: 1, refused: 2, failed: 3, handshakes: 5, failedHandshakes: 4, coldConnections: 6)

@@ -35,6 +35,8 @@ struct CanaryAnalysis {
     var judgesRefusals = true
     /// Whether the denials of login services count. They don't if more requests need a login on purpose.
     var judgesLogins = true
+    /// Those of the two nodes whose version doesn't count logins.
+    var outdated: [String] = []
 
     /// Why a canary couldn't tell anything about this traffic; nil: it could.
     static func obstacle(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
@@ -73,6 +75,12 @@ struct CanaryAnalysis {
         let requests = canary.sum(\.requests) -| canary.sum(\.configured)
         let isOver = elapsed >= (requests +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
         guard isOver || requests >= Limit.requestsMax else { return nil }
+        if judgesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
+            return .skipped(
+                because:
+                    "logins can't be compared: the earlier version of Triad on \(outdated.listed) doesn't count them. "
+                    + "Test a login now; `triad rollback` undoes the change")
+        }
         if min(requests, usual) < Limit.requestsMin {
             return .skipped(because: "only \(min(requests, usual)) requests could be compared")
         }
@@ -115,6 +123,15 @@ struct CanaryAnalysis {
         }
         for (text, cases, all) in metrics {
             if let found = Self.increase(of: cases, among: all, text, from: usual, to: seen) { return found }
+        }
+        if judgesLogins, !outdated.isEmpty {
+            // An owner that doesn't count denials has at most as many as it has responses of these kinds.
+            var most = usual
+            most.deniedLogins = usual.configured +| usual.redirected +| usual.refused
+            let text = "requests were denied by a login service"
+            if let found = Self.increase(of: \.deniedLogins, among: \.requests, text, from: most, to: seen) {
+                return found
+            }
         }
         // The first requests wait for connections to servers, which the owner already has.
         guard seen.latency.count >= max(Limit.requestsMin, 3 *| seen.coldConnections),

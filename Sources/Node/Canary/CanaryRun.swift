@@ -58,6 +58,7 @@ struct CanaryRun: ChangeProcedure {
     private let chosenNode: String?
     private let judgesRefusals: Bool
     private let judgesLogins: Bool
+    private let outdated: [String]
     private var startedAt: Instant?
     private var owner: Side?
     private var canary: Side?
@@ -71,8 +72,9 @@ struct CanaryRun: ChangeProcedure {
     /// - Parameters:
     ///   - node: the canary node; nil: any.
     ///   - plan: the operator has accepted its effects, so they are no regressions.
-    init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil) {
-        (self.session, chosenNode) = (session, node)
+    ///   - outdated: the nodes whose version doesn't count logins.
+    init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil, outdated: [String] = []) {
+        (self.session, chosenNode, self.outdated) = (session, node, outdated)
         let accepted = plan?.changes.filter(\.isDisruptive).map(\.kind) ?? []
         judgesRefusals = accepted.isEmpty
         judgesLogins = !accepted.contains(.loginRequired)
@@ -139,7 +141,8 @@ struct CanaryRun: ChangeProcedure {
         guard let divertedAt else { return nil }
         let analysis = CanaryAnalysis(
             baseline: owner.stats, canary: canary.latest.begun(after: canary.first ?? canary.latest),
-            judgesRefusals: judgesRefusals, judgesLogins: judgesLogins)
+            judgesRefusals: judgesRefusals, judgesLogins: judgesLogins,
+            outdated: outdated.filter { $0 == owner.node || $0 == canary.node })
         if view.breaks(.noDataPasses), elapsed > Timeout.response { return .passed(node: canary.node, requests: 0) }
         return analysis.result(on: canary.node, after: divertedAt.duration(to: now))
     }
@@ -167,7 +170,8 @@ struct CanaryRun: ChangeProcedure {
 
     private mutating func choose(_ offer: CanaryOffer, _ view: ChangeView, now: Instant) -> CanaryResult? {
         if !offer.obstacle.isEmpty { return .skipped(because: offer.obstacle) }
-        let able = offer.nodes.filter { chosenNode ?? $0 == $0 }
+        var able = offer.nodes.filter { chosenNode ?? $0 == $0 }
+        if !able.allSatisfy(outdated.contains) { able.removeAll(where: outdated.contains) }
         // If the configuration crashes the canary node, the coordinator should survive to say so.
         guard let node = able.first(where: { $0 != view.node }) ?? able.first else {
             return .skipped(because: "the VIP's owner can't divert clients to \(chosenNode ?? "another node")")

@@ -67,6 +67,13 @@ enum ApplyCommands {
             return try order.send(.rollback, arguments)?.print(asJSON: arguments.has("json")) ?? 1
         })
 
+    /// The warning about a plan from a node whose version doesn't compare keys; nil for other responses.
+    static func notice(about response: JSONValue) -> String? {
+        guard !response["plan"].isMissing, response["plan"]["keys"].isMissing else { return nil }
+        return "this node runs an earlier version of Triad, which doesn't list the changed keys or ask for consent "
+            + "to harmful ones. For those checks, ask an upgraded node: run the command there, or use --url"
+    }
+
     /// Shows the plan, and prompts if it needs the operator's consent.
     /// - Returns: false if the command ends here.
     private static func review(_ order: inout Order, _ arguments: Arguments) throws(UsageProblem) -> Bool {
@@ -155,8 +162,12 @@ enum ApplyCommands {
             }
             let url = try StatusURL(arguments["url"] ?? LocalNode.url)
             do {
-                return try AdminResponse(
+                let response = try AdminResponse(
                     to: .configuration(ChangeRequest(verb: verb, body: writer.bytes)), command, arguments, url)
+                if verb == .plan || arguments.has("json"), let notice = ApplyCommands.notice(about: response.json) {
+                    Console.error("triad \(command): \(notice)")
+                }
+                return response
             } catch {
                 let isUnknown = verb != .plan && error.wasSent
                 let advice =

@@ -39,8 +39,10 @@ struct Proposal: Sendable, Equatable {
 struct Examination: Sendable, Equatable {
     /// How the node fares with the proposed leadership checks.
     enum Leadership: Sendable, Equatable {
-        /// It passes them, or hasn't tried them.
+        /// It passes them, or has none to try.
         case eligible
+        /// It runs an earlier version, which doesn't try them.
+        case untried
         /// It is a witness, or fails a check today and would go on failing.
         case ineligible
         /// It passes today's checks, and would fail for this reason.
@@ -74,7 +76,10 @@ struct Examination: Sendable, Equatable {
 
     init() {}
 
-    /// Why no node would pass the proposed leadership checks; nil if one would, or if none does today.
+    /// The node's version neither tries leadership checks nor counts logins for a canary.
+    var isFromEarlierVersion: Bool { leadership == .untried }
+
+    /// Why no node would pass the proposed leadership checks; nil if one that tried them would, or if none does today.
     static func leadershipObjection(_ findings: [String: Examination]) -> String? {
         var failures: [String: [String]] = [:]
         for (node, found) in findings {
@@ -83,7 +88,9 @@ struct Examination: Sendable, Equatable {
         }
         if failures.isEmpty { return nil }
         let reasons = failures.map { "on \($1.sorted().listed), \($0)" }.sorted().joined(separator: "; ")
-        return "no node would pass the leadership checks: \(reasons). \(override)"
+        let untried = findings.filter(\.value.isFromEarlierVersion).keys.sorted()
+        let rest = untried.isEmpty ? "" : "; the earlier version of Triad on \(untried.listed) can't try them"
+        return "no node would pass the leadership checks: \(reasons)\(rest). \(override)"
     }
 
     var bytes: [UInt8] {
@@ -120,6 +127,8 @@ struct Examination: Sendable, Equatable {
             let (isOut, reason) = (reader.flag(), reader.string(limit: 1 << 16))
             if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }
             replacedFiles = reader.string(limit: History.hashLength)
+        } else {
+            leadership = .untried
         }
         if reader.failed { return nil }
     }

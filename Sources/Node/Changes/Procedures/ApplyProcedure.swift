@@ -209,7 +209,9 @@ struct ApplyProcedure: ChangeProcedure {
             canaryResult = .skipped(because: reason)
             return verifyFiles(now: now)
         }
-        let run = CanaryRun(CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan)
+        let run = CanaryRun(
+            CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan,
+            outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
         enter(.canary(run), timeout: nil, now: now)
     }
 

@@ -1,0 +1,67 @@
+// MixedVersionTests: what a change concludes, and tells the operator, while some nodes run an earlier version.
+
+import Gossip
+import NodeBase
+import Testing
+
+@testable import Node
+
+@Suite struct MixedVersionTests {
+    private typealias Counts = TrafficStats.Counts
+
+    private func result(_ owner: Counts, _ canary: Counts, outdated: String...) -> String {
+        let port = TrafficStats.Port(number: 80)
+        return CanaryAnalysis(
+            baseline: TrafficStats(ports: [port: owner]), canary: TrafficStats(ports: [port: canary]),
+            judgesRefusals: false, outdated: outdated
+        ).result(on: "n2", after: .seconds(60))?.text ?? ""
+    }
+
+    @Test func aCanaryDoesNotPassLoginsThatItCannotCompare() {
+        let (old, new) = (Counts(requests: 1_000), Counts(requests: 1_000, logins: 1_000))
+        let unknown = "logins can't be compared"
+        #expect(result(new, Counts(requests: 90, redirected: 90), outdated: "n2").contains(unknown))
+        #expect(result(old, new, outdated: "n1").contains(unknown))
+        #expect(result(old, old, outdated: "n1", "n2").contains(unknown))
+        #expect(result(old, old, outdated: "n1").hasPrefix("canary passed"))
+    }
+
+    @Test func aLockoutFailsAgainstAnOldOwner() {
+        let denied = Counts(requests: 30, configured: 30, logins: 30, deniedLogins: 30)
+        #expect(result(Counts(requests: 1_000), denied, outdated: "n1").hasPrefix("canary failed"))
+        #expect(result(Counts(requests: 1_000, configured: 1_000), denied, outdated: "n1").hasPrefix("canary skipped"))
+    }
+
+    @Test(arguments: [(["n3"], "n2"), ([], "n3"), (["n2", "n3"], "n3")])
+    func anUpgradedCanaryNodeIsPreferred(outdated: [String], expected: String) {
+        let (session, now) = (CanarySession(id: 1), Instant(nanoseconds: 1))
+        var (run, view) = (CanaryRun(session, outdated: outdated), ChangeView())
+        (view.node, view.owner) = ("n2", "n1")
+        run.step(
+            .response(node: "n1", to: .canaryOffer, .success(.offer(CanaryOffer(nodes: ["n2", "n3"])))), view, now: now)
+        run.step(.tick, view, now: now.advanced(by: .seconds(1)))
+        var asked: [String] = []
+        while let effect = run.nextEffect() {
+            if case .request(let node, .canary(.serve)) = effect { asked.append(node) }
+        }
+        #expect(asked == [expected])
+    }
+
+    @Test func aNodeThatTriesNoLeadershipCheckDoesNotPassIt() throws {
+        let old = try #require(Examination(Array(Examination().bytes.dropLast(3))))
+        var failing = Examination()
+        failing.leadership = .fails("the check x fails")
+        #expect(Examination.leadershipObjection(["n1": failing, "n2": old])?.contains("on n2 can't try them") == true)
+        #expect(Examination.leadershipObjection(["n1": failing, "n2": old, "n3": Examination()]) == nil)
+        #expect(Examination.leadershipObjection(["n2": old]) == nil)
+    }
+
+    @Test func aPlanWithoutKeysGetsANotice() {
+        func notice(_ text: String) -> String? {
+            ApplyCommands.notice(about: JSONValue(JSON5.parse(Array(text.utf8)).value))
+        }
+        #expect(notice(#"{"plan": {"needsConsent": false}}"#)?.contains("ask an upgraded node") == true)
+        #expect(notice(#"{"plan": {"keys": []}}"#) == nil)
+        #expect(notice(#"{"result": "unchanged"}"#) == nil)
+    }
+}
