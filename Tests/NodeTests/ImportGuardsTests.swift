@@ -57,6 +57,20 @@ import Testing
         #expect(try rules(try convert(site("\(line)\n  use_backend b if { hdr(host) -i x.y:81 }"))).first == exact)
     }
 
+    @Test("a backend that no route leads to keeps its guards") func unreachedBackend() throws {
+        let result = try convert(site("", a: "http-request deny if { path_beg /a/ }"))
+        #expect(try rules(result, ofBackends: true) == [#"path: "/a/", answer: 403"#])
+        let tcp = try convert(site("", a: "mode tcp\n  tcp-request content reject if { src 10.0.0.1 }"))
+        #expect(tcp.text?.contains("DECIDE: no route leads here; before you add one, convert line 9") == true)
+    }
+
+    @Test("a narrowed route says that its backend's denials can be missed") func narrowedRoute() throws {
+        for (guards, isNoted) in [("http-request deny unless { src 10.0.0.1 }", true), ("", false)] {
+            let result = try convert(site("use_backend a if { urlp(debug) 1 }", a: guards))
+            #expect("\(try outcome(result, "use_backend"))".contains("denials and header removals") == isNoted)
+        }
+    }
+
     @Test("requests that a lost route might take to a guarded backend are denied") func lostRoutes() throws {
         let line = "use_backend a if { path_beg /a/ } { path_len gt 9 }"
         #expect(try rules(try convert(site(line))).isEmpty)

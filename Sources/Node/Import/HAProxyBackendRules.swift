@@ -23,6 +23,44 @@ struct HAProxyBackendUse {
 }
 
 extension HAProxyReader {
+    /// Converts the rules of the backends that no route leads to, as if every HTTP frontend had one. A route that the
+    /// operator adds later then finds the guards in place.
+    mutating func unreachedBackends(
+        beside uses: [HAProxyBackendUse], sections: [String: HAProxyProxy], serverCounts: [String: Int]
+    ) -> [HAProxyBackendUse] {
+        let reached = Set(uses.map(\.backend.section))
+        let web = draft.frontends.indices.filter { draft.frontends[$0].isHTTP }
+        var found: [HAProxyBackendUse] = []
+        for (name, backend) in backendNames.sorted(by: { $0.key < $1.key })
+        where !backend.rules.isEmpty && !reached.contains(backend.section) {
+            guard let section = sections[name], section.kind == "backend" else { continue }
+            if section.isTCP || web.isEmpty {
+                guard let index = draft.backends.firstIndex(where: { $0.name == backend.name }) else { continue }
+                draft.backends[index].questions += backend.rules.filter(\.isGuard).map {
+                    "no route leads here; before you add one, convert line \($0.line.number): \($0.line.text)"
+                }
+                continue
+            }
+            for index in web {
+                let (port, isTLS) = (UInt16(clamping: draft.frontends[index].port), draft.frontends[index].tls != nil)
+                var context = HAProxyScope(port: port, isTLS: isTLS, open: open)
+                (context.serverCounts, context.tables) = (serverCounts, tables)
+                var (rules, unpinned) = (HAProxyRules(context, file: notes.file), backend.at(port))
+                unpinned.pins = []
+                rules.enter(unpinned, within: .all)
+                notes.add(rules.notes)
+                let trust =
+                    "no route leads here; a frontend that gets one must trust only real proxies in trustedProxies"
+                found += rules.uses.map {
+                    HAProxyBackendUse(
+                        backend: backend.at(port), behaviour: $0.behaviour,
+                        questions: $0.questions + (rules.sourceLine == nil ? [] : [trust]), frontend: index)
+                }
+            }
+        }
+        return found
+    }
+
     mutating func completeBackends(_ uses: [HAProxyBackendUse], sections: [String: HAProxyProxy]) {
         var byName: [String: [HAProxyBackendUse]] = [:]
         for use in uses {

@@ -54,6 +54,7 @@ extension HAProxyReader {
             noteSeparateLimits(proxy, Array(draft.frontends[earlier...]))
             if proxy.kind == "frontend" { missing(proxy) }
         }
+        uses += unreachedBackends(beside: uses, sections: backends, serverCounts: counts)
         completeBackends(uses, sections: backends)
         for (proxy, frontend) in zip(sections, draft.frontends) where frontend.isHTTP {
             noteProxies(proxy, [proxy] + proxy.backendsNamed.compactMap { backends[$0] }, frontend)

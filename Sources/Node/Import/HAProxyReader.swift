@@ -70,7 +70,7 @@ struct HAProxyReader {
                 notes.add(
                     line.number, line.text,
                     .notConverted(
-                        "this line has no effect on the result; look for an equivalent in cluster/docs/reference/keys.md"
+                        "the result lacks what this line does; look for an equivalent in cluster/docs/reference/keys.md"
                     ))
             }
         }

@@ -139,6 +139,11 @@ extension HAProxyRules {
             if isHostNoted { slips.remove(at: index) } else { slips[index] += ", also in the later routes" }
             isHostNoted = true
         }
+        if choice.hasGuards, let index = slips.firstIndex(of: HAProxyTest.decodedQuery) {
+            slips[index] +=
+                ". A request that misses this route also misses the backend's denials and header removals; "
+                + "repeat them in any later backend with the same servers"
+        }
         let key =
             choice.entry == nil
             ? "frontends[]: backend: \"\(choice.backend?.name ?? "")\"" : "one rule or route per map entry"

@@ -7,6 +7,8 @@ import Proxy
 import NodeConfiguration
 
 extension HAProxyTest {
+    static let decodedQuery = "the query is decoded, and only denials split it at `;`"
+
     /// - Parameter isList: the fetch is `hdr`, which tests each comma-separated value separately.
     static func field(_ name: String, _ texts: HAProxyTexts, isList: Bool, _ context: HAProxyScope) -> HAProxyTest? {
         func asked(_ values: [String]) -> [Conditions] { asking { $0.headers = [.init(name: name, texts: values)] } }
@@ -103,7 +105,7 @@ extension HAProxyTest {
             test = approximating(asked([]), "query parameters can only be matched exactly")
         }
         if context.bounds.contains(.below) || !context.bounds.isEmpty && !context.isGuard {
-            test.leniency = "the query is decoded, and only denials split it at `;`"
+            test.leniency = decodedQuery
         }
         return test
     }
