@@ -7,6 +7,7 @@ import Testing
 @testable import NodeBase
 @testable import NodeConfiguration
 @testable import NodeFence
+@testable import NodeImport
 @testable import NodeReport
 @testable import Proxy
 
@@ -34,6 +35,7 @@ import Testing
         "text in the rules of a frontend or backend": RequestRule.textsBytesMax,
         "one text in a rule, except header values and regular expressions": RequestRule.textBytesMax,
         "a path in a route or rule": Configuration.Route.pathBytesMax,
+        "a file that `triad import` reads, including maps and lists": HAProxyLines.Limit.bytes,
         "a regular expression": RegularExpression.bytesMax,
         "size of the files sent with `triad apply`": History.bytesMax,
         "one shared certificate, with chain and key": Limits.documentBytesMax,
