@@ -98,6 +98,17 @@ def test_connection_hides_no_header_from_a_backends_rules(stage):
     assert [values(sent, name) for name in ("remote-user", "x-env", "x-user")] == [["ann"], ["live"], ["guest"]]
 
 
+def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage):
+    """Both backends have the same server, and some servers don't resolve dot segments."""
+    api, sso = ruled([{"path": "/admin", "answer": 403}])
+    stage.start([])
+    frontends = stage.frontends([{"path": "/open", "backend": "open"}])
+    stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
+    statuses = {"/open/a": 200, "/open/a/../b": 200, "/%6fpen": 200, "/admin/../open/a": 400, "//open/admin": 400}
+    for version in VERSIONS:
+        assert {target: stage.get(target, version=version).status for target in statuses} == statuses
+
+
 def test_a_backend_overrides_the_compression(stage):
     compress = {"types": ["*"], "minSize": "1B", "encodings": ["gzip"]}
     stage.start([])

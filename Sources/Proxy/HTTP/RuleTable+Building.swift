@@ -48,6 +48,15 @@ extension RuleTable {
         return list
     }
 
+    mutating func append(
+        ofBackend added: [RequestRule], slots: (Int) -> Int = { $0 }, _ texts: inout TextStore,
+        _ pool: borrowing BufferPool
+    ) -> RuleList {
+        let list = append(added, slots: slots, &texts, pool)
+        if list.lastGuard >= 0 { hasGuardedBackend = true }
+        return list
+    }
+
     /// Adds names to `identityNames`, and returns their range.
     mutating func append(identityNames names: [String], _ texts: inout TextStore, _ pool: borrowing BufferPool)
         -> Range<Int>

@@ -38,7 +38,15 @@ extension RuleTable {
         var (other, number) = (request, 1)
         while !verdict.isExhausted, let habits = ambiguities.reading(number) {
             Self.read(&other, habits, buffer, pool)
-            guard verdict.merge(judge(list, other, fields, admitted: admitted, pool)) else { return nil }
+            let theirs = judge(list, other, fields, admitted: admitted, pool)
+            guard verdict.merge(theirs) else { return nil }
+            // Such a server reads another start of the path, which the guards of the backend for that start never see.
+            let movesStart = !habits.contains(.dots) || habits.contains(.hosts)
+            if hasGuardedBackend, movesStart, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0,
+                theirs.backend != verdict.backend
+            {
+                return nil
+            }
             if list.changesRequests, verdict.asking < 0, verdict.answer == nil, !verdict.isExhausted {
                 for index in list.rules.range where rules[index].looksAtPaths && !rules[index].requestChanges.isEmpty {
                     let rule = rules[index]

@@ -92,7 +92,9 @@ public final class DryRun {
         (input, scratch, output) = (pool.take(), pool.take(), pool.take())
         (sent, verified, withheld) = (pool.take(), pool.take(), pool.take())
         var texts = TextStore()
-        for backend in settings.backends { backendRules.append(rules.append(backend.requestRules, &texts, pool)) }
+        for backend in settings.backends {
+            backendRules.append(rules.append(ofBackend: backend.requestRules, &texts, pool))
+        }
         for frontend in settings.frontends {
             let firstRoute = routes.count
             // The table returns a route's index in place of its backend.
