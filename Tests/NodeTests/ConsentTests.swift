@@ -71,6 +71,11 @@ import Testing
         ("perSource: { connections: 50 },", "", "! frontends[http].perSource: removed"),
         ("/*http*/", #"trustedProxies: ["0.0.0.0/0"],"#, "! frontends[http].trustedProxies"),
         ("/*top*/", #"timeouts: { tunnel: "5s" },"#, "! timeouts.tunnel"),
+        (#"27:1""#, #"27:1", check: false"#, "! backends[cache].servers[b].check"),
+        (#"27:1""#, #"27:1", check: { port: 2 }"#, "! backends[cache].servers[b].check.port"),
+        (#"27:1""#, #"27:1" }, { id: "c", address: "10.0.0.28:1", check: false"#, "! backends[cache].servers[c]"),
+        ("connections: 50", "connections: 50, prefixV6: 128", "! frontends[http].perSource.prefixV6"),
+        ("port: 5432,", "port: 5432, maxConnections: 1,", "! TCP frontend db would accept only 1 connection"),
     ])
     func harmful(text: String, replacement: String, expected: String) throws {
         let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
@@ -95,6 +100,11 @@ import Testing
         ("/*top*/", #"timeouts: { tunnel: "60m" }, // The default."#, ""),
         ("/*web*/", #"balance: "roundrobin","#, ""),
         (#"path: "/admin""#, #"path: ["/admin"]"#, ""),
+        (#"rate: "5/m""#, #"rate: "5/m", burst: 5"#, ""),
+        (#"type: "redis""#, #"type: "redis", timeout: "900ms""#, "backends[cache].check.timeout"),
+        ("192.0.2.0/24", "192.0.0.0/16", "frontends[http].rules[2].from"),
+        ("drop.txt", "more.txt", "frontends[http].rules[3].fromFile"),
+        ("office.txt", "more.txt", "frontends[http].rules[4].notFromFile"),
     ])
     func harmless(text: String, replacement: String, keys: String) throws {
         let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
@@ -105,6 +115,8 @@ import Testing
         ("users", "ann:\(hash)\nbob:\(hash)\n", false), ("users", "bob:\(hash)\n", true),
         ("users", "ann:\(hash.replacing("HqJ", with: "abc"))\n", false),
         ("drop.txt", "198.51.100.0/24\n203.0.113.0/24\n", false), ("drop.txt", "# Empty\n", true),
+        ("drop.txt", "198.51.0.0/16\n", false), ("drop.txt", "198.51.100.0/25\n", true),
+        ("office.txt", "198.51.0.0/16\n", true), ("office.txt", "198.51.100.0/25\n", true),
         ("office.txt", "198.51.100.0/24\n203.0.113.0/24\n", true),
         ("more.txt", "198.51.100.0/24\n203.0.113.0/24\n", true), ("blog.pem", "", true),
     ])

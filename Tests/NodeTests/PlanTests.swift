@@ -196,7 +196,7 @@ import Testing
             Changed keys:
                 frontends[http].rules[0]: added (answer, method) (sample)
                 frontends[http].rules[1]: added (backend, path) (sample)
-            Lines with ! affect traffic that is served today.
+            Lines with ! can do harm, and need your consent.
             """
         #expect(plan.text == expected)
         var writer = JSONWriter()

@@ -19,7 +19,7 @@ HTTP = {"name": "http", "port": 80, "backend": "api", "rules": [ADMIN]}
 HTTPS = {"name": "https", "port": 443, "tls": True, "backend": "api"}
 DB = {"name": "db", "port": 5432, "mode": "tcp", "backend": "db"}
 SHOP, BLOG = ({"file": f"../{name}.crt", "keyFile": f"../{name}.key"} for name in ("shop", "blog"))
-MORE = {"frontends": [HTTP, {"name": "more", "port": 8001, "backend": "api"}]}
+MORE = {"frontends": [HTTP, HTTP | {"name": "more", "port": 8001}]}
 
 
 def api(port=GOOD, spare="spare", **keys):
@@ -63,7 +63,7 @@ WRONG = [
     (api(servers=[{"id": "a", "address": f"{SERVERS}:{GOOD}", "weight": 0}]), "no-servers!", "no server that is ready"),
     (frontends(rules=[]), "allowed! setting!", "get through to backend api instead of 403 (GET /admin/flush)"),
     (frontends(routes=[{"host": "blog.example", "backend": "old"}]), "rerouted", "blog.example would go to backend old"),
-    (rule(path="/", replacePath="/v2/"), "rewritten", "-> /v2/"),
+    (rule(path="/", replacePath="/v2/"), "rewritten setting!", "-> /v2/"),
     (api(spare="reserve"), "server-state", "server spare/a leaves maintenance"),
 ]
 INTENDED = [
@@ -73,7 +73,7 @@ INTENDED = [
     (rule(redirect="https://{host}"), "redirected!", "be redirected"),
     (rule(**{"from": ["198.18.0.0/16"]}, method="POST", answer=403), "refused!", "POST /cart"),
     ({"frontends": [HTTP, HTTPS]}, "port-closed!", "port 5432 had"),
-    (rule(path="/old", stripPath="/old"), "rewritten", "/old/post -> /post"),
+    (rule(path="/old", stripPath="/old"), "rewritten setting!", "/old/post -> /post"),
     (frontends(routes=[{"path": "/cart", "backend": "old"}]), "rerouted", "backend old instead of backend api"),
     (frontends(db=DB | {"backend": "old"}), "rerouted", "connections to port 5432 would go to backend old"),
     (rule(path="/wp-login.php", answer=403), *UNSEEN),
@@ -175,7 +175,7 @@ def test_twenty_harmless_changes_need_no_consent_and_raise_no_problem(cluster, s
         lambda: backends[-1].update(rules=[{"path": "/wp-admin", "answer": 403}]),
         lambda: (
             config.update(certificates=[SHOP]),
-            frontends.append({"name": "tls", "port": 443, "tls": True, "backend": "blog"}),
+            frontends.append({"name": "tls", "port": 443, "tls": True, "backend": "blog", "rules": http["rules"]}),
         ),
     ]
     for edit, node in zip(edits, cluster.nodes * 7, strict=False):

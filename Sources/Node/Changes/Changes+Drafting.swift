@@ -52,7 +52,7 @@ extension Changes {
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
         if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
             changed.isEmpty, order.confirmSeconds == 0,
-            findings.values.allSatisfy({ $0.ownText.isEmpty && $0.running == last.text })
+            findings.values.allSatisfy({ $0.ownText.isEmpty && $0.edits.isEmpty && $0.running == last.text })
         {
             return nil
         }
@@ -186,11 +186,7 @@ extension Changes {
         guard let own = findings[snapshot.node] else { return [] }
         let others = findings.filter { $0.key != snapshot.node }
         if others.values.allSatisfy({ Set($0.changedFiles).isSubset(of: own.changedFiles) }) { return [] }
-        let replaced = others.map { node, found -> [CarriedFile] in
-            guard History.isHash(found.replacedFiles), let bytes = try? content(found.replacedFiles, .files, from: node)
-            else { return [] }
-            return CarriedFiles(bytes)?.files ?? []
-        }
+        let replaced = others.map { replacedFiles(on: $0, $1) }
         return (replaced.first ?? []).filter { file in
             !own.changedFiles.contains(file.path)
                 && replaced.allSatisfy { $0.contains { ($0.path, $0.bytes) == (file.path, file.bytes) } }

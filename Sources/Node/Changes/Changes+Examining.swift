@@ -111,6 +111,9 @@ extension Changes {
         let used = snapshot.configuration
         let after = used.after(fresh, connectionsMax: dataPlane.connectionPlaces)
         findings.awaitsRestart = after.whatNeedsRestart(comparedTo: fresh)
+        let written = Set(files.paths.map { Disk.absolute("\(snapshot.file.folder)/\($0)") })
+        let edits = used.source.edits(in: fresh.source).filter { !written.contains(Disk.absolute($0.file.path)) }
+        findings.warnings += edits.map { Examination.warning(ofEdit: $0.file.name, locksOut: $0.locksOut) }
         let objection =
             used.objection(to: fresh, node: snapshot.me) ?? snapshot.ports.problem(in: fresh)
             ?? used.objection(toFilesOf: fresh)?.replacing(fresh.file + ":", with: proposal.name + ":")

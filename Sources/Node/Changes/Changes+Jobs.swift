@@ -52,24 +52,6 @@ extension Changes {
         if let event { post(.event(procedure, event)) }
     }
 
-    /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
-    private func plan(_ proposal: Proposal, _ findings: [String: Examination], _ table: BackendTable) throws -> Plan {
-        var samples: [TrafficSample] = []
-        var missing: [String] = []
-        for node in findings.keys.sorted() {
-            switch request(.sample, of: node) {
-            case .success(.sample(let sample)): samples.append(sample)
-            case .success: break
-            case .failure(let problem): missing.append("the traffic of \(node) is missing from this plan: \(problem)")
-            }
-        }
-        var plan = Plan(
-            from: snapshot.configuration, to: try configuration(of: proposal), samples: samples, table: table,
-            replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted())
-        plan.notes += missing
-        return plan
-    }
-
     private func publish(_ log: RevisionLog, replacing version: UInt64) throws {
         let keys = snapshot.configuration.gossip.keys
         guard let bytes = keys.isEmpty ? log.bytes : Vault(gossipKeys: keys).seal(log.bytes, as: RevisionLog.document)

@@ -173,9 +173,9 @@ extension Configuration {
         /// nil if the configuration gives an IP address.
         package var hostName: HostName?
         /// 0…256; 0 means no new request.
-        var weight: Int
+        package var weight: Int
         /// Gets requests only while no other server of its backend is usable.
-        var isBackup: Bool
+        package var isBackup: Bool
         /// Being down is no problem.
         var isSpare = false
         /// Overrides the backend's limit.
@@ -183,6 +183,7 @@ extension Configuration {
         /// The name in the server's certificate, overriding the backend's `tls.name` and `hostName`.
         var tlsName: String?
         var check = ServerCheck()
+        package var hasOwnCheck: Bool { check != ServerCheck() }
 
         package init(
             id: String = "", address: SocketAddress = .unspecified, hostName: HostName? = nil, weight: Int = 1,

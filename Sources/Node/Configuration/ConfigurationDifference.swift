@@ -97,9 +97,17 @@ package struct ConfigurationDifference {
             let key = keys.first { $0.name == name } ?? DocumentedKey(undescribed: name, check)
             let path = parent.map { "\($0.path).\(name)" } ?? name
             return compare(
-                old[name], new[name],
+                value(of: name, in: old), value(of: name, in: new),
                 Site(path: path, key: key, table: Self.table(of: key, in: table), role: parent?.role ?? .other))
         }
+    }
+
+    /// The default of `burst` is in no table, because it is the number in `rate`.
+    private static func value(of name: String, in object: KeyValue) -> KeyValue {
+        guard name == "burst", object[name] == .absent,
+            let events = object["rate"].text.flatMap({ Double($0.prefix(while: \.isNumber)) })
+        else { return object[name] }
+        return .number(events)
     }
 
     private static func compare(_ old: KeyValue, _ new: KeyValue, _ site: Site) -> [KeyChange] {
@@ -222,7 +230,9 @@ extension Configuration {
         for named in source.namedFiles {
             let file =
                 named.content ?? known[named.name]
-                ?? KeyValue.File(name: named.name, entries: entries(of: named, beside: other, replaced, side))
+                ?? KeyValue.File(
+                    name: named.name, entries: entries(of: named, beside: other, replaced, side),
+                    networks: source.addressFiles.first { $0.list.name == named.name }?.list.set)
             known[named.name] = file
             files[named.position.line, default: []].append((named.position.column, file))
         }

@@ -80,7 +80,8 @@ extension Configuration {
                 onChange: .sample.consent(if: .removed, Impact.weakensGuard))
             Key(
                 "prefixV6", \.prefixV6, .number(16...128, "a prefix"),
-                "IPv6 addresses that share a prefix of this length count as one client.", onChange: .canary)
+                "IPv6 addresses that share a prefix of this length count as one client.",
+                onChange: .canary.consent(if: .changed, Impact.altersGuard))
             Key(
                 "exemptSources", \.exemptSources,
                 .networks("the networks to exempt: exemptSources: [\"10.0.0.0/8\"]"),

@@ -50,19 +50,22 @@ package struct Impact: Sendable {
 }
 
 extension Impact {
-    static let weakensGuard = "let clients past a guard"
-    static let altersGuard = "let clients past a guard, or lock them out"
+    package static let weakensGuard = "let clients past a guard"
+    package static let altersGuard = "let clients past a guard, or lock them out"
     package static let locksOut = "lock clients out"
     package static let addsWriter = "send writes to a second server"
+    package static let movesSessions = "move clients to servers that lack their sessions"
 
     /// A condition that selects a rule's requests. A guard may cover more requests, which the sample judges.
     static let condition = sample.consent(
         if: Trigger { old, new, role in
-            role == .admits || role == .denies && new.isSet && (!old.isSet || !old.elements.isSubset(of: new.elements))
+            role == .admits && !(old.covers(new) && new.covers(old))
+                || role == .denies && new.isSet && (!old.isSet || !new.covers(old))
         }, weakensGuard)
 
     /// A condition that exempts requests from a rule, such as an allow list.
-    static let exception = sample.consent(if: Trigger { _, _, role in role != .other }, altersGuard)
+    static let exception = sample.consent(
+        if: Trigger { old, new, role in role != .other && !(old.covers(new) && new.covers(old)) }, altersGuard)
 }
 
 extension Impact.Trigger {

@@ -2,6 +2,7 @@
 // order of keys, and with the content of the files that it names. Pure.
 
 import NodeBase
+import Proxy
 
 enum KeyValue: Sendable, Hashable {
     /// A file's name and hashes of its entries and of its content, which are valid only in this process.
@@ -9,6 +10,12 @@ enum KeyValue: Sendable, Hashable {
         let name: String
         let entries: Set<Int>
         var content = 0
+        /// The content of an address list.
+        var networks: AddressSet?
+
+        static func == (left: File, right: File) -> Bool {
+            (left.name, left.entries, left.content) == (right.name, right.entries, right.content)
+        }
 
         func hash(into hasher: inout Hasher) { hasher.combine(name) }
     }
@@ -64,6 +71,28 @@ enum KeyValue: Sendable, Hashable {
         }
     }
 
+    /// Whether this has all values of `other`. A network or an address list is also covered by wider ones.
+    func covers(_ other: KeyValue) -> Bool {
+        let (own, lists) = (Set(values), values.compactMap(\.addressList))
+        let networks = values.compactMap(\.network)
+        return other.values.allSatisfy { value in
+            if own.contains(value) { return true }
+            if let list = value.addressList { return lists.contains { $0.covers(list) } }
+            guard let inner = value.network else { return false }
+            return networks.contains { $0.prefix <= inner.prefix && $0.contains(inner.address) }
+        }
+    }
+
+    private var addressList: AddressSet? { if case .file(let file) = self { file.networks } else { nil } }
+
+    private var network: Network? {
+        guard let parts = text?.split(separator: "/", omittingEmptySubsequences: false), parts.count <= 2,
+            let address = SocketAddress(address: String(parts[0]), port: 0),
+            let prefix = parts.count == 2 ? Int(parts[1]) : address.isIPv6 ? 128 : 32
+        else { return nil }
+        return Network(address, prefix: prefix)
+    }
+
     /// In configuration syntax; nil for an object, whose values may be secrets.
     var shown: String? {
         switch self {
@@ -75,6 +104,18 @@ enum KeyValue: Sendable, Hashable {
         case .list(let values):
             let shown = values.compactMap(\.shown)
             return shown.count == values.count ? "[\(shown.joined(separator: ", "))]" : nil
+        }
+    }
+}
+
+extension AddressSet {
+    /// Whether each network of `other` is within one of this set.
+    fileprivate func covers(_ other: AddressSet) -> Bool {
+        [false, true].allSatisfy { isIPv6 in
+            let (gained, lengths) = (Set(networks(isIPv6: isIPv6, notIn: other)), prefixes(isIPv6: isIPv6))
+            return other.networks(isIPv6: isIPv6, notIn: self).allSatisfy { lost in
+                lengths.contains { $0 < lost.prefix && gained.contains(Network(lost.address, prefix: $0)) }
+            }
         }
     }
 }

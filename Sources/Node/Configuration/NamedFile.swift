@@ -48,6 +48,18 @@ package struct NamedFile: Sendable, Equatable {
     }
 }
 
+extension ConfigurationSource {
+    /// The files that both name, and whose content differs in a later reading. Address lists and certificates aren't
+    /// among them, because a node rereads those by itself.
+    package func edits(in later: ConfigurationSource) -> [(file: NamedFile, locksOut: Bool)] {
+        var known = Dictionary(namedFiles.compactMap(\.content).map { ($0.name, $0) }) { first, _ in first }
+        return later.namedFiles.compactMap { file in
+            guard let new = file.content, let old = known.removeValue(forKey: file.name), old != new else { return nil }
+            return (file, file.kind == .confidential && !old.entries.isSubset(of: new.entries))
+        }
+    }
+}
+
 extension ConfigurationReader {
     /// Log targets that are no files.
     private static let streams = ["stderr", "stdout", "/dev/stderr", "/dev/stdout", "/dev/null"]

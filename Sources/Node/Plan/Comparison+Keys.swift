@@ -11,23 +11,32 @@ extension Comparison {
             from: old.configuration, to: new.configuration, replacedFiles: replacedFiles, successors: successors)
         // The sample has no flows of the kernel, so it can't show who is on a longer list.
         let kernel = new.configuration.frontends.filter(\.isForwardedByKernel).map { "frontends[\($0.name)].rules[" }
-        let checks = backendsWithReplicas.flatMap { name in
-            ["check", "panicThreshold"].map { "backends[\(name)].\($0)" }
-        }
+        let replicated = backendsWithReplicas
+        let heirs = successors.filter { replicated.contains($0.old) }.map(\.new)
+        let checked = (replicated + heirs).map { "backends[\($0)]." }
         return difference.changes.map { change in
             var change = change
             if change.path.hasSuffix(".fromFile"), kernel.contains(where: change.path.hasPrefix) {
                 change.harm = change.harm ?? Impact.locksOut
             }
-            if change.check != .harmless, checks.contains(where: change.path.hasPrefix) {
+            if checked.contains(where: change.path.hasPrefix), Self.mayPassReplica(change) {
                 change.harm = change.harm ?? Impact.addsWriter
             }
             return change
         }
     }
 
+    /// Whether a change within a backend can make a server usable that fails its check today.
+    private static func mayPassReplica(_ change: KeyChange) -> Bool {
+        let keys = change.path.split(separator: ".").dropFirst()
+        if change.check == .harmless || keys.last == "timeout" { return false }
+        let isServer = keys.last?.hasPrefix("servers[") == true
+        return keys.contains("check") || keys.contains("panicThreshold")
+            || isServer && change.text.hasPrefix("added") && change.text.contains("check")
+    }
+
     /// The backends that take over the traffic of another, which then has none or has the same servers.
-    private var successors: [(old: String, new: String)] {
+    var successors: [(old: String, new: String)] {
         let (before, after) = (old.configuration, new.configuration)
         let used = Set(after.backendsInUse.map { after.backends[$0].name })
         return after.formerBackends(in: before).sorted { $0.key < $1.key }.flatMap { index, formers in
@@ -47,21 +56,26 @@ extension Comparison {
         let tcp = old.configuration.frontends.filter { $0.mode == .tcp }.flatMap(\.connectionBackends)
         return Set(tcp).compactMap { index in
             let (backend, health) = (old.configuration.backends[index], old.servers.backends[index].map(\.health))
-            let isPlain = [.tcp, .icmp].contains(backend.probe.kind) && backend.probe.port == nil
+            let isPlain =
+                [.tcp, .icmp].contains(backend.probe.kind) && backend.probe.port == nil
+                && !backend.servers.contains(where: \.hasOwnCheck)
             let hasOnePrimary = health.count { $0 == .up } == 1 && health.contains(.down)
             return hasOnePrimary && !isPlain && backend.balance != .single ? backend.name : nil
         }
     }
 
-    var newWarnings: [String] {
-        // A warning stays the same when its key gets another index.
+    var newWarnings: [ConfigurationProblem] {
+        // A warning stays the same when its key gets another index, or a frontend or backend another name.
         func identity(_ warning: ConfigurationProblem) -> String {
-            (warning.path + warning.text).filter { !$0.isNumber }
+            let parts = (warning.path + warning.text).split(separator: "\"", omittingEmptySubsequences: false)
+            let isBypass = warning.text.hasPrefix("can be bypassed")
+            return parts.enumerated().filter { !isBypass || $0.offset.isMultiple(of: 2) }.map(\.element).joined()
+                .filter { !$0.isNumber }
         }
         var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)
         return new.configuration.warnings.filter { warning in
             known[identity(warning), default: 0] -= 1
             return known[identity(warning), default: 0] < 0
-        }.map { "\($0.path): \($0.text)".printable }
+        }
     }
 }

@@ -234,9 +234,11 @@ extension Comparison {
                 let text = "backend \(backend.name) would use one server, and connections to the others would be reset"
                 return Plan.Change(kind: .serverState, text: text, isDisruptive: true)
             }
-            guard let selected = table?.selections[backend.name],
-                !backend.servers.contains(where: { $0.name == selected.name && $0.address == selected.address })
-            else { return nil }
+            guard let selected = table?.selections[backend.name] else { return nil }
+            let kept = backend.servers.first { $0.name == selected.name && $0.address == selected.address }
+            if let kept, kept.weight > 0 || former.servers.contains(where: { $0.id == kept.name && $0.weight == 0 }) {
+                return nil
+            }
             let text =
                 "backend \(backend.name) would stop using its selected server \(selected.name) at \(selected.address), "
                 + "whose connections would be reset"

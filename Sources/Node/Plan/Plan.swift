@@ -53,9 +53,10 @@ struct Plan: Sendable {
     /// - Parameters:
     ///   - samples: one for each node.
     ///   - table: the agreed state of the servers; nil: no server has been changed at run time.
+    ///   - fileChanges: differences in files that only other nodes can see.
     init(
         from old: Configuration, to new: Configuration, samples: [TrafficSample], table: BackendTable?,
-        replacedFiles: [String]
+        replacedFiles: [String], fileChanges: [Change] = []
     ) {
         var new = new
         // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when
@@ -74,14 +75,9 @@ struct Plan: Sendable {
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.selectionChanges(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)
-        changes += keys.compactMap { key in
-            key.harm.map {
-                Change(
-                    kind: .setting, text: "\(key.path): \(key.text); this can \($0)", isDisruptive: true,
-                    isCertain: false)
-            }
-        }
-        warnings = comparison.newWarnings
+        changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
+        changes += comparison.guardChanges(keys) + comparison.sessionChanges + fileChanges
+        warnings = comparison.newWarnings.map { "\($0.path): \($0.text)".printable }
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes
         if samples.contains(where: \.mayLackHosts) {
@@ -110,7 +106,7 @@ struct Plan: Sendable {
         lines += others.map { "    \($0.path): \($0.text) (\($0.check.rawValue))" }
         lines += warnings.map { "Warning: \($0)" }
         lines += notes.map { "Note: \($0)" }
-        if needsConsent { lines.append("Lines with ! affect traffic that is served today.") }
+        if needsConsent { lines.append("Lines with ! can do harm, and need your consent.") }
         return lines.joined(separator: "\n")
     }
 
@@ -167,5 +163,12 @@ struct Plan: Sendable {
             return index >= pathStart && isToken ? SampledRequest.withheld[...] : part
         }
         return String(segments.joined(separator: "/").cut(toBytes: 200)).printable
+    }
+}
+
+extension Plan.Change {
+    /// A change that needs consent whatever the sample shows.
+    init(_ text: String, can harm: String) {
+        self.init(kind: .setting, text: "\(text); this can \(harm)", isDisruptive: true, isCertain: false)
     }
 }
