@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 from contextlib import suppress
+from datetime import datetime
 from itertools import pairwise
 
 import pytest
@@ -15,7 +16,7 @@ from harness.kernel import send
 
 pytestmark = pytest.mark.needs("nft", "redis-server")
 PORT, WRITERS = 6379, 20
-# For a floating VIP, as floating.md says: from the failed check to the last write.
+# For a floating VIP, as floating.md says: from the move or the failed check, whichever is later, to the last write.
 FLOATING_SECONDS = 1
 TIMINGS = {"heartbeat": "100ms", "lease": "750ms", "electionTimeout": ["1s", "1500ms"]}
 # The server says who it is, and when it executed the write. All hosts share one clock.
@@ -65,12 +66,10 @@ def start_redis(host):
     return server
 
 
-def disturb(cluster, chance):
+def disturb(cluster, chance, spared=None):
     """Does something to a node. Returns the function that undoes it."""
-    node, fault = (
-        chance.choice([cluster.owner(), *cluster.nodes]),
-        chance.choice(["none", "handover", "kill", "freeze", "partition"]),
-    )
+    node = chance.choice([node for node in (cluster.owner(), *cluster.nodes) if node is not spared])
+    fault = chance.choice(["none", "handover", "kill", "freeze", "partition"])
     print(f"{time.time():.3f} {fault} {node}")
     if fault == "handover":
         node.triad("handover")
@@ -146,11 +145,12 @@ def test_a_floating_vip(cluster, chance, rounds):
     for number in range(rounds):
         former, new = databases[number % 2], databases[1 - number % 2]
         writers.wait_for(former.name)
+        promoted_at = time.time()
         primary.with_suffix(".new").write_text(new.name)
         primary.with_suffix(".new").rename(primary)
-        promoted_at = time.time()
         time.sleep(chance.random() / 2)
-        undo = disturb(cluster, chance)
+        # Without the primary no node passes, and any may get the VIP.
+        undo = disturb(cluster, chance, spared=new)
         time.sleep(chance.random() * 2)
         undo()
         cluster.wait_until_healthy()
@@ -158,7 +158,9 @@ def test_a_floating_vip(cluster, chance, rounds):
         writers.wait_for(new.name)
         time.sleep(FLOATING_SECONDS + 1)
         first = min(at for at, name in writers.history if name == new.name and at > promoted_at)
-        late = max(at for at, name in writers.history if name == former.name) - first
+        failures = [line.split()[0] for line in former.process.output.splitlines() if " check-failed: " in line]
+        failed_at = min(at for at in (datetime.fromisoformat(text).timestamp() for text in failures) if at > promoted_at)
+        late = max(at for at, name in writers.history if name == former.name) - max(first, failed_at)
         assert late < FLOATING_SECONDS, f"round {number}"
         longest = max(longest, late)
         # Forgets that the nodes have failed, which would delay the next takeover.
@@ -166,4 +168,4 @@ def test_a_floating_vip(cluster, chance, rounds):
         former.start()
         cluster.wait_until_healthy()
     writers.is_running = False
-    print(f"{len(writers.history)} writes; the last one to a former primary came {longest:.3f} s after the move")
+    print(f"{len(writers.history)} writes; the last one to a former primary came {longest:.3f} s after that")

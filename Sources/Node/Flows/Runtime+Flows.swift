@@ -26,6 +26,8 @@ struct FlowSharing {
     var outbound: OutboundRouting?
     var outboundProblem: String?
     let services = ServiceConnections()
+    /// This node fails a leadership check, and doesn't own the VIP.
+    var resetsServices = false
     var nextStep = Instant(nanoseconds: 0)
     /// When `elapseFlows` must run. Without it, the loop's other timers suffice.
     var deadline: Instant?

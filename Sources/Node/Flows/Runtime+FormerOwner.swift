@@ -30,7 +30,10 @@ extension Runtime {
 
     func elapseKeptConnections(now: Instant) {
         routeOutbound(now: now)
-        if checks.result == .failing, core.keepsFlows || isOwnedElsewhere(now) { resetServiceConnections(now: now) }
+        // A deposed leader that is cut off must not wait, because it drains as soon as it hears its successor.
+        let isFailing = checks.result == .failing && !core.holdsAddress
+        let wasFailing = exchange(&flows.resetsServices, with: isFailing)
+        if isFailing { resetServiceConnections(isFirst: !wasFailing, now: now) }
         guard var kept = moves.kept else { return }
         // The core ends the drain by itself when the last VIP is removed.
         guard core.isDraining else { return endKeptConnections() }
@@ -74,13 +77,13 @@ extension Runtime {
     }
 
     /// A failed check may mean that this machine's database is no longer the primary, so its clients must move at once.
-    private func resetServiceConnections(now: Instant) {
+    private func resetServiceConnections(isFirst: Bool, now: Instant) {
         let proxied = configuration.frontends.lazy.filter { !$0.isForwardedByKernel }.flatMap {
             [vipAddresses] frontend in
             frontend.hosts(among: vipAddresses).map { $0.at(frontend.port) }
         }
         // While this node drains, a client with an outdated ARP entry can still connect.
-        let interval: Duration = core.keepsFlows ? .milliseconds(250) : .seconds(5)
+        let interval: Duration = isFirst ? .zero : core.keepsFlows ? .milliseconds(250) : .seconds(5)
         let outcome = flows.services.reset(at: vipAddresses, except: Set(proxied), every: interval, now: now)
         if outcome.closed > 0 {
             log.add(.drain, "this node fails a leadership check: it reset its services' connections: \(outcome.closed)")
