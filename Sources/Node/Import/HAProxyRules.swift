@@ -179,7 +179,9 @@ struct HAProxyRules {
         if isExact {
             settle(words, "rules", condition, slips: slips + self.slips(of: action, condition))
         } else {
-            notes.settle(words, outcome(ofInexact: action, Self.reason(differences)))
+            // The parts of the condition that were converted may still differ.
+            let reasons = [Self.reason(differences)] + condition.slips
+            notes.settle(words, outcome(ofInexact: action, reasons.joined(separator: "; ")))
         }
         return isExact && slips.isEmpty && action.difference == nil
     }
