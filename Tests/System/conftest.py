@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, Cluster, Site
+from harness import ROOT, VIP, Cluster, Ownership, Site
 from harness.network import run
 
 # The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
@@ -22,6 +22,7 @@ for variable in [name for name in os.environ if name.lower().endswith("_proxy") 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--binary", type=Path, default=ROOT / ".build/release/triad", help="the triad to test")
+    parser.addoption("--previous", type=Path, help="an earlier release of triad, for upgrades and downgrades")
     parser.addoption("--seed", type=int, default=1, help="of randomized tests")
     parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and inputs of randomized tests")
 
@@ -36,6 +37,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
+    """Checks the record of ownership as part of the test. After a failure in teardown, the logs would be gone."""
+    yield
+    if isinstance(ownership := item.funcargs.get("ownership"), Ownership):
+        ownership.check()
+
+
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Adds the end of every log to the report of a failed test."""
     report = yield
@@ -43,6 +52,8 @@ def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.T
         for log in sorted(folder.glob("*.log")):
             lines = log.read_text(errors="replace").splitlines()[-25:]
             report.sections.append((str(log), "\n".join(line[:300] for line in lines)))
+    if report.failed and isinstance(ownership := item.funcargs.get("ownership"), Ownership):
+        report.sections.append((f"owners of {ownership.vip}", ownership.timeline()))
     return report
 
 
@@ -60,6 +71,15 @@ def binary(pytestconfig: pytest.Config) -> Path:
 
 
 @pytest.fixture(scope="session")
+def previous(pytestconfig: pytest.Config) -> Path | None:
+    """--previous, if it was given."""
+    path: Path | None = pytestconfig.option.previous
+    if path and not os.access(path, os.X_OK):
+        pytest.exit(f"--previous {path} is not an executable", 2)
+    return path.resolve() if path else None
+
+
+@pytest.fixture(scope="session")
 def static_binary(binary: Path) -> Path | None:
     """--binary, if it can be shipped in a package or an image as it is."""
     return None if "libswift" in run("objdump", "-p", binary).expect() else binary
@@ -72,6 +92,13 @@ def cluster(binary: Path, tmp_path: Path) -> Iterator[Cluster]:
     cluster = Cluster(binary, tmp_path)
     yield cluster
     cluster.close()
+
+
+@pytest.fixture
+def ownership(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Ownership]:
+    """Fails the test if the VIP ever has two owners. Another VIP is given by indirect parametrization."""
+    with Ownership(cluster, getattr(request, "param", VIP)) as record:
+        yield record
 
 
 @pytest.fixture

@@ -2,6 +2,22 @@
 
 from harness.cluster import SERVERS, TOKEN, VIP, Cluster, Config, Node
 from harness.network import ROOT, Host, Process, Result, program, wait
+from harness.ownership import Ownership
 from harness.site import Site
 
-__all__ = ["ROOT", "SERVERS", "TOKEN", "VIP", "Cluster", "Config", "Host", "Node", "Process", "Result", "Site", "program", "wait"]
+__all__ = [
+    "ROOT",
+    "SERVERS",
+    "TOKEN",
+    "VIP",
+    "Cluster",
+    "Config",
+    "Host",
+    "Node",
+    "Ownership",
+    "Process",
+    "Result",
+    "Site",
+    "program",
+    "wait",
+]

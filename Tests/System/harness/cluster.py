@@ -152,6 +152,23 @@ class Cluster:
         """Sets the host's switch port `up` or `down`."""
         self.switch.ip(f"link set {host.name}-{interface} {state}")
 
+    def cut(self, hosts: Iterable[Host], others: Iterable[Host], one_way: bool = False) -> None:
+        """Makes the switch drop packets between two groups, or with `one_way` only those from `hosts`. ARP and NDP still pass."""
+        first, second = (", ".join(f'"{host.name}-eth0"' for host in group) for group in (hosts, others))
+        directions = [(first, second)] if one_way else [(first, second), (second, first)]
+        rules = "".join(f"iifname {{ {source} }} oifname {{ {target} }} drop; " for source, target in directions)
+        passing = "ether type arp accept; icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept;"
+        chain = f"chain cut {{ type filter hook forward priority 0; {passing} {rules}}}"
+        self.switch.run("nft", f"table bridge cuts {{ {chain}; }}").expect()
+
+    def isolate(self, node: Node) -> None:
+        """Cuts a node off from the other nodes. It still reaches clients and servers."""
+        self.cut([node], [other for other in self.nodes if other is not node])
+
+    def heal(self) -> None:
+        """Ends all cuts."""
+        self.switch.run("nft", "table bridge cuts; delete table bridge cuts").expect()
+
     # Nodes and servers.
 
     @cached_property
@@ -193,6 +210,11 @@ class Cluster:
             return False
         statuses = [node.status() for node in nodes]
         return all(status and status["change"] is None and status["revision"] == statuses[0]["revision"] for status in statuses)
+
+    def lengthen_lease(self, seconds: int = 3) -> None:
+        """Call this before `start`, so that a shorter stall causes no failover. An election then takes a third longer or more."""
+        timeouts = [f"{seconds * 1350}ms", f"{seconds * 1600}ms"]
+        self.config["gossip"] |= {"heartbeat": "100ms", "lease": f"{seconds}s", "electionTimeout": timeouts}
 
     def start_api(self, number: int = 1, port: int = 8080, address: str = SERVERS) -> Process:
         """Starts a server whose responses contain `API #number`."""

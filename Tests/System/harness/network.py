@@ -181,6 +181,28 @@ class Host:
                     found.append(int(path.name))
         return found
 
+    def send_signal(self, number: int) -> None:
+        """Signals all processes on the host, the youngest first, so that a fence can't react to its main process."""
+        for pid in sorted(set(self.pids()) - {os.getpid()}, reverse=True):
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def freeze(self) -> None:
+        """Stops all processes on the host, including those that are started meanwhile. Its kernel keeps running."""
+        stopped: list[int] = []
+        while not set(pids := self.pids()) <= set(stopped):
+            self.send_signal(signal.SIGSTOP)
+            stopped = pids
+
+    def thaw(self) -> None:
+        self.send_signal(signal.SIGCONT)
+
+    def kill(self) -> None:
+        """Kills all processes on the host so that none can react to the end of another. Its kernel keeps running."""
+        self.freeze()
+        self.send_signal(signal.SIGKILL)
+        wait(f"the processes on {self} to end", lambda: not any(one.running for one in self.processes) and not self.pids())
+
     def close(self) -> None:
         for process in self.processes:
             process.kill()
