@@ -40,6 +40,40 @@ extension ClusterSettings {
 }
 
 @Suite("Elections") struct ClusterElectionTests {
+    /// A frozen node finds a round and a transfer of a dead leader in its socket. Its campaign brings it to the others' term
+    /// without a vote, while the round still binds it. Random schedules need thousands of runs to get there.
+    @Test(arguments: [nil, Breakage.voteUnstickyInTerm], 1...5 as ClosedRange<UInt64>)
+    func aPromiseBindsInATermThatWasEnteredWithoutAVote(_ breakage: Breakage?, seed: UInt64) throws {
+        var settings = ClusterSettings()
+        (settings.members, settings.breakage) = (5, breakage)
+        let world = ClusterWorld.settled(seed: seed, settings)
+        let leader = try world.someLeader()
+        let (sleeper, term) = ((leader + 1) % 5, world.term(leader))
+        var isOffered = false
+        world.sieve = { message, _, _ in
+            if case .timeoutNow = message { isOffered = true }
+            // Without their votes, the other three keep campaigning.
+            if case .voteReply(let reply) = message { return reply.granted && !reply.isPreVote }
+            return false
+        }
+        world.stall(sleeper)
+        world.run(settings.timing.heartbeat)
+        world.step(leader, .requestHandover(to: MemberID(sleeper)))
+        try #require(world.run(atMost: .seconds(1)) { _ in isOffered })
+        world.crash(leader)
+        try #require(
+            world.run(atMost: .seconds(10)) { world in
+                (0..<5).contains { world.role($0) == .candidate && world.term($0) > term + 1 }
+            })
+        world.thaw(sleeper)
+        world.run(settings.timing.electionTimeoutMin)
+        if breakage == nil {
+            #expect(world.violation == nil && world.term(sleeper) > term + 1)
+        } else {
+            #expect(world.violation?.contains("after it answered n\(leader)") == true, "\(world.violation ?? "none")")
+        }
+    }
+
     @Test func aNodeThatComesBackDisturbsNobody() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
