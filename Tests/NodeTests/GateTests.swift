@@ -248,16 +248,16 @@ struct GateTests {
             "nft flush ruleset", "nft delete table netdev \(name)", "nft flush chain netdev \(name) in",
             "nft delete table arp \(name)",
         ]
+        // Every table has such a rule, so the count shows that all of them are back.
+        func drops() -> Int { bench.inside(node, "nft list ruleset").matches(of: /@(owns|serves) drop/).count }
+        let complete = drops()
+        try #require(complete >= 3)
         for change in changes {
             node.answers = []
             _ = bench.inside(node, change)
             let told = FenceAnswer.warning("another program changed the gate's nftables table; reinstalling it")
             #expect(bench.awaits { _ in node.has(told) }, "\(node.answers)")
-            #expect(
-                bench.awaits { bench in
-                    let rules = bench.inside(node, "nft list ruleset")
-                    return rules.contains("@owns drop") && rules.contains("@serves drop")
-                })
+            #expect(bench.awaits { _ in drops() == complete })
         }
         bench.forget()
         #expect(bench.awaits { $0.lastClaim(of: node) != nil }, "it still holds")
