@@ -67,7 +67,8 @@ import Testing
         #expect(result(busy, Counts(requests: 49), seconds: 60)?.name == "skipped")
         #expect(result(busy, Counts(requests: 50), seconds: 60) == .passed(node: "n2", requests: 50))
         #expect(result(busy, Counts(requests: 500)) == .passed(node: "n2", requests: 500))
-        #expect(result(Counts(), Counts(requests: 500))?.name == "skipped")
+        #expect(result(Counts(requests: 49), Counts(requests: 500), seconds: 59) == nil)
+        #expect(result(Counts(requests: 49), Counts(requests: 500), seconds: 60)?.name == "skipped")
         // A rule's responses say nothing about servers.
         #expect(result(busy, Counts(requests: 500, configured: 500), seconds: 10)?.name == "skipped")
     }

@@ -56,11 +56,16 @@ def diverted_client(site, canary):
 
 def complete(site, command, canary):
     """Gives both nodes enough requests for a result, and returns the exit code."""
-    assert {site.ask() for _ in range(80)} <= {OLD, NEW}
     # The canary node closes the connection once the canary has ended.
     with closing(diverted_client(site, canary)) as client, suppress(OSError, HTTPException):
         for _ in range(500):
             assert client.ask() in (OLD, NEW)
+
+    def has_ended():
+        assert {site.ask() for _ in range(10)} <= {OLD, NEW}
+        return not command.running
+
+    wait("the command to end", has_ended)
     return command.popen.wait()
 
 

@@ -74,7 +74,8 @@ struct CanaryAnalysis {
         }
         let requests = canary.sum(\.requests) -| canary.sum(\.configured)
         let isOver = elapsed >= (requests +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
-        guard isOver || requests >= Limit.requestsMax else { return nil }
+        // One busy client can supply the canary node's requests before the owner has served enough for a comparison.
+        guard isOver || (requests >= Limit.requestsMax && usual >= Limit.requestsMin) else { return nil }
         if judgesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
             return .skipped(
                 because:
