@@ -104,7 +104,7 @@ let package = Package(
         .testTarget(
             name: "NodeTests", dependencies: ["Node", "NodeCommandLine"] + partNames, exclude: ["Fixtures"],
             swiftSettings: strict),
-        .testTarget(name: "EndToEndTests", dependencies: ["Node", "Triad"] + partNames, swiftSettings: strict),
+        .testTarget(name: "LabTests", dependencies: ["NodeLab", "Triad"], swiftSettings: strict),
         .testTarget(
             name: "FuzzTests", dependencies: ["Gossip", "Proxy", "Node"] + partNames, path: "Tests/Fuzz",
             exclude: ["Driver", "corpus", "dictionaries", "run"], swiftSettings: strict),

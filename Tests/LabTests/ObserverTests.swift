@@ -111,7 +111,7 @@ import Testing
     }
 }
 
-extension ClusterTests {
+extension LabTests {
     @Test(.enabled(if: LabSystem.find("nft") != nil, "needs nft"), arguments: [false, true])
     func observerSeesWhoAnswers(_ isIPv6: Bool) throws {
         let lab = try Lab(inMemory: true, isIPv6: isIPv6)

@@ -5,7 +5,8 @@ import Testing
 
 @testable import NodeLab
 
-extension OperationTests {
+@Suite(.serialized, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+struct LabTests {
     @Test func ownershipIsRecordedFromEveryNamespaceInOrder() throws {
         let lab = try Lab()
         defer { lab.tearDown() }

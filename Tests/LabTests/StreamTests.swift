@@ -64,7 +64,7 @@ import Testing
     }
 }
 
-extension OperationTests {
+extension LabTests {
     /// Against the server itself: what comes back is complete, and what is torn is noticed.
     @Test func streamsAreWholeOrNoticed() throws {
         let lab = try Lab(inMemory: true)
