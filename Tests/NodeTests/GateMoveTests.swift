@@ -136,6 +136,8 @@ struct GateMoveTests {
         let first = try hosts.map { try bench.connect($0, from: 40_000) }
         for connection in first { #expect(bench.talk(connection) == 1) }
         _ = try bench.move(from: a, to: b)
+        // A flow that ends between its listing and its record stays recorded, which is another test's subject.
+        #expect(bench.awaits { $0.inside(a, "nft list ruleset").ranges(of: "40000").count == hosts.count }, "recorded")
         for connection in first {
             #expect(bench.talk(connection) == 1, "forwarded")
             System.resetOnClose(connection)
