@@ -22,7 +22,7 @@ import Testing
         Key("isDimmed", \Lamp.isDimmed, .flag, "Half of it.", onChange: .harmless).unless {
             $0.watts < 5 ? "is too dark" : nil
         }
-        Key("password", optional: \Lamp.password, .name("a password"), "Who may switch it.", onChange: .harmless)
+        Key("password", optional: \Lamp.password, .name("a password"), "Its password.", onChange: .harmless)
             .ownToNode
         Key("socket", \Lamp.socket, .port, "Where it is plugged in.", onChange: .harmless).afterRestart
     }

@@ -14,7 +14,7 @@ package final class ServiceConnections: Sendable {
         package var closed = 0
         /// Some connections may continue for as long as their packets arrive: NAT passes them on, or the kernel can't close
         /// sockets (CONFIG_INET_DIAG_DESTROY).
-        package var hasFailed = false
+        package var mayHaveSurvivors = false
     }
 
     private let work = Mutex((isRunning: false, startedAt: Instant(nanoseconds: 0), outcome: Outcome()))
@@ -33,7 +33,7 @@ package final class ServiceConnections: Sendable {
                 let proxied = proxied()
                 let thread = try? BackgroundThread(name: "services") { [self] in run(vips, proxied) }
                 (work.isRunning, work.startedAt) = (thread != nil, now)
-                if thread == nil { work.outcome.hasFailed = true }
+                if thread == nil { work.outcome.mayHaveSurvivors = true }
             }
             return exchange(&work.outcome, with: Outcome())
         }
@@ -41,9 +41,9 @@ package final class ServiceConnections: Sendable {
 
     private func run(_ vips: [SocketAddress], _ proxied: Set<SocketAddress>) {
         let translated = TranslatedConnections.delete(at: vips)
-        var outcome = Outcome(closed: translated, hasFailed: translated > 0)
+        var outcome = Outcome(closed: translated, mayHaveSurvivors: translated > 0)
         defer { work.withLock { [outcome] in ($0.isRunning, $0.outcome) = (false, outcome) } }
-        guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { return outcome.hasFailed = true }
+        guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { return outcome.mayHaveSurvivors = true }
         defer { System.close(socket) }
         for vip in vips {
             for end in LocalClients.find(vip, limit: .max)
@@ -52,7 +52,7 @@ package final class ServiceConnections: Sendable {
                 case 0: outcome.closed += 1
                 // The connection has ended meanwhile.
                 case ENOENT, ESTALE: break
-                default: outcome.hasFailed = true
+                default: outcome.mayHaveSurvivors = true
                 }
             }
         }

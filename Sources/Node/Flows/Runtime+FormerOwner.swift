@@ -67,10 +67,7 @@ extension Runtime {
         let owner = core.knownLeader(now: now).flatMap { configuration.nodes[$0.index].gossipAddress }
         let role: OutboundRouting.Role =
             core.keepsFlows ? .formerOwner(owner: owner) : core.role == .leader || core.isForced ? .owner : .standby
-        if flows.outbound == nil {
-            let gate = GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id)
-            flows.outbound = OutboundRouting(gate: gate)
-        }
+        if flows.outbound == nil { flows.outbound = OutboundRouting(gate: gateTableName) }
         let problem = flows.outbound?.follow(role, vips: configuration.fenceAddresses(on: me), now: now)
         guard let problem, problem != exchange(&flows.outboundProblem, with: problem) else { return }
         log.log(.warning, "programs on this node can't reach the VIP's owner while it drains: \(problem)")
@@ -89,7 +86,7 @@ extension Runtime {
             log.add(.drain, "this node fails a leadership check: it reset its services' connections: \(outcome.closed)")
         }
         // Without the address, the connections get no more packets.
-        guard outcome.hasFailed else { return }
+        guard outcome.mayHaveSurvivors else { return }
         moves.kept?.drain.limit(to: now)
         guard case .draining(var drain) = moves.current?.phase else { return }
         drain.limit(to: now)

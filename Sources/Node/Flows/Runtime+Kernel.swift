@@ -63,7 +63,7 @@ extension Runtime {
         guard let plan = kernel.plan else { return }
         (kernel.hasLeftovers, kernel.ownership, kernel.restartAt) = (false, nil, now.advanced(by: .seconds(5)))
         let settings = KernelForwarder.Settings(
-            me: me, gate: GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id),
+            me: me, gate: gateTableName,
             data: configuration.data, inspectFirewall: LocalFirewall.commandToForward)
         do throws(SystemError) {
             let forwarder = try KernelForwarder(settings, plan: plan, dataPlane: dataPlane)

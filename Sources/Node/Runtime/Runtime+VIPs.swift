@@ -62,12 +62,16 @@ extension Runtime {
         feed(.vips(hasAny: !configuration.vips.isEmpty), now: now)
     }
 
+    var gateTableName: String {
+        GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id)
+    }
+
     private func startFence(_ addresses: [FenceAddress], now: Instant) {
         var settings = FenceSettings(
             vips: addresses, members: configuration.gossipAddresses, me: me,
             clusterTag: configuration.clusterTag(core.configuration.roster),
             boot: boot, keys: configuration.gossip.keys, gate: configuration.gateUse,
-            gateTable: GateTable.name(cluster: configuration.cluster, node: configuration.nodes[me.index].id),
+            gateTable: gateTableName,
             lineGrace: configuration.gossip.electionTimeoutMin / 5)
         settings.naming = configuration.naming(core.configuration.roster)
         settings.lease = configuration.gossip.lease
