@@ -33,6 +33,11 @@ struct LabTests {
             return try lab.run(load, on: "client").code == 0
         }
         try lab.wait("the API answers", answers)
+        // As on a former owner, another rule precedes the rule for local addresses.
+        let local = "pref 0 lookup local proto kernel"
+        try lab.network.ip(
+            ["rule del \(local)", "rule add pref 0 to \(LabNetwork.vip) lookup local proto 173", "rule add \(local)"],
+            in: try lab.network.host("n2"))
         try lab.network.cut(from: "client", to: "n2")
         #expect(try !answers())
         try lab.network.heal()

@@ -162,7 +162,8 @@ final class LabNetwork {
     func cut(addresses: [String], at receiver: LabHost) throws(LabProblem) {
         if !hasRules.contains(receiver.name) {
             // The table of local addresses comes first by default; the drops must come before it.
-            try ip(["rule add pref 10 lookup local", "rule del pref 0"], in: receiver)
+            // A former owner has rules of its own at that priority (`OutboundRouting`), so the deletion is specific.
+            try ip(["rule add pref 10 lookup local", "rule del pref 0 lookup local proto kernel"], in: receiver)
             hasRules.append(receiver.name)
         }
         try ip(addresses.map { "rule add pref 1 iif eth0 from \($0)/\(vipPrefix) blackhole" }, in: receiver)
