@@ -142,9 +142,11 @@ class Cluster:
             self.plug(host, "eth0", f"{address}/24")
         return host
 
-    def plug(self, host: Host, interface: str, network: str = "") -> None:
+    def plug(self, host: Host, interface: str, network: str = "", bridge: str = "br0") -> None:
         port = f"{host.name}-{interface}"
-        self.switch.ip(f"link add {port} type veth peer {interface} netns {host.namespace}", f"link set {port} master br0 up")
+        self.switch.ip(
+            f"link add {port} type veth peer {interface} netns {host.namespace}", f"link set {port} master {bridge} up"
+        )
         if network:
             host.ip(f"address add {network} dev {interface}", f"link set {interface} up")
 

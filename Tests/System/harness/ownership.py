@@ -14,6 +14,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Self
 
 from harness.arp import Probe
@@ -78,7 +79,7 @@ class AddressEvents:
 class Ownership:
     """Records during a `with` block. The fixture `ownership` does so for the default VIP, and calls `check` after the test."""
 
-    def __init__(self, cluster: Cluster, vip: str = VIP) -> None:
+    def __init__(self, cluster: Cluster, vip: str = VIP, bridge: str = "br0") -> None:
         self.cluster, self.vip = cluster, vip
         # Whether two hosts may not even have the address together. A test sets this if `auto` finds no gate.
         self.without_gate = False
@@ -86,7 +87,7 @@ class Ownership:
         self.probes = 0
         self.stations: dict[bytes, Host] = {}
         observer = cluster.host(f"watch{len(cluster.hosts)}")
-        cluster.plug(observer, "eth0")
+        cluster.plug(observer, "eth0", bridge=bridge)
         observer.ip("link set eth0 up")
         self.probe = Probe(observer, vip)
         self.addresses = AddressEvents(cluster.switch, self.probe.target)
@@ -136,6 +137,10 @@ class Ownership:
         self.owners()
         hosts = [host for change in self.changes if len(change.owners) == 1 for host in change.owners]
         return [host for index, host in enumerate(hosts) if index == 0 or host is not hosts[index - 1]]
+
+    def longest_gap(self, since: int) -> float:
+        """The longest time without an owner in seconds, from this index of `changes` on. Accurate to the probes' interval."""
+        return max((after.at - one.at for one, after in pairwise(self.changes[since:]) if not one.owners), default=0)
 
     def timeline(self) -> str:
         return "\n".join(f"{one.at - self.changes[0].at:8.3f} s  {list(one.owners) or 'no owner'}" for one in self.changes)
