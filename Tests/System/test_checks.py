@@ -74,6 +74,39 @@ def test_dns(cluster):
     wait_for_health(node, up="", down="api udp tcp missing")
 
 
+def start_pinging(cluster, *wrapper):
+    """Starts one node with ICMP checks of two addresses to which it has no route."""
+    (node,) = cluster.add_nodes(1)
+    servers = [{"id": "four", "address": "10.9.0.1:8080"}, {"id": "six", "address": "[fd09::1]:8080"}]
+    node.configure(vip=None, backends=[{"name": "api", "check": check("icmp"), "servers": servers}])
+    node.run("sh", "-c", "echo 1 0 >/proc/sys/net/ipv4/ping_group_range").expect()
+    node.start(*wrapper)
+    return node
+
+
+def wait_for_status(node, *texts):
+    """Waits until `triad status` prints all texts, with one space between its columns."""
+    wait(f"{texts}", lambda: (shown := " ".join(node.triad("status").text.split())) and all(text in shown for text in texts))
+
+
+def test_icmp(cluster):
+    node = start_pinging(cluster)
+    wait_for_status(node, "api/four is down: network unreachable", "api/six is down: network unreachable")
+    node.ip("address add 10.9.0.1/32 dev lo", "address add fd09::1/128 dev lo nodad")
+    wait_for_status(node, "api/four is up: echo answered in", "api/six is up: echo answered in")
+    node.ip("address del fd09::1/128 dev lo")
+    wait_for_status(node, "api/four 10.9.0.1:8080 up", "api/six [fd09::1]:8080 down")
+
+
+def test_a_node_that_may_not_ping_names_the_remedy(cluster):
+    node = start_pinging(cluster, "setpriv", "--bounding-set=-net_raw", "--inh-caps=-net_raw")
+    remedy = "give the process CAP_NET_RAW, or include its group in the sysctl net.ipv4.ping_group_range"
+    wait_for_status(node, f"this node checks none of its servers: {remedy}")
+    wait_for_status(node, f"not checked: socket: Operation not permitted: {remedy}")
+    node.process.wait_for('backend api, check.type "icmp": no echo can be sent')
+    node.process.wait_for(remedy)
+
+
 @pytest.mark.slow
 @pytest.mark.needs("slapd")
 def test_ldap(cluster, tmp_path):

@@ -223,3 +223,24 @@ def test_only_its_own_clients_are_reset_after_a_former_owner_dies(cluster, sessi
     lose_power(cluster, b)
     sessions.wait_for_resets(of_b)
     sessions.echo(of_a + of_c)
+
+
+def test_clients_are_reset_after_their_server_vanishes(cluster):
+    """The server's machine sends no FIN or RST. One connection is idle, and the other has data on its way to the server."""
+    cluster.servers.spawn("echo", *program("echo_server"), str(PORT))
+    wait("the echo server", lambda: f":{PORT}" in cluster.servers.run("ss", "-Hltn").out)
+    (node,) = cluster.start(
+        cluster.add_nodes(1),
+        vip=None,
+        frontends=[{"name": "echo", "port": PORT, "mode": "tcp", "backend": "echo"}],
+        backends=[{"name": "echo", "servers": [{"id": "a", "address": f"{SERVERS}:{PORT}"}]}],
+    )
+    with cluster.client.entered():
+        idle, sending = (socket.create_connection((node.address, PORT), TIMEOUT) for _ in range(2))
+    with idle, sending:
+        Sessions(cluster).echo([idle, sending])
+        cluster.cable(cluster.servers, "down")
+        sending.sendall(b"x")
+        for one in (idle, sending):
+            with pytest.raises(ConnectionResetError):
+                one.recv(1)

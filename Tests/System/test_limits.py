@@ -1,6 +1,7 @@
 """A cluster of three nodes works at its limits: many sites and VIPs are applied under load, and survive a failover."""
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -81,3 +82,21 @@ def test_many_sites_are_applied_and_replicated(cluster, size):
     wait("the snapshot", lambda: servers_up(empty) == servers)
     cluster.handover(empty)
     wait("the last site on the new owner", serves_last_site)
+
+
+@pytest.mark.parametrize("lease", ["long", pytest.param("default", marks=pytest.mark.slow)])
+def test_reading_everything_about_4096_servers_does_not_disturb_the_owner(cluster, ownership, lease):
+    def read_five_times(path):
+        output = cluster.client.run("curl", "-sSf", "--fail-early", *[f"http://{owner.address}:8084/{path}"] * 5).expect()
+        # The page shows only the first servers.
+        assert output.count("s4095" if path else "api_1") >= 5, path
+
+    if lease == "long":
+        cluster.lengthen_lease()
+    cluster.start(**sites(cluster, backends=2, servers=4_096, routes=1, rules=0))
+    owner = ownership.owner()
+    wait("all servers to be up", lambda: servers_up(owner) == 4_096)
+    term, owners = wait("the status", owner.status)["term"], ownership.history()
+    with cluster.no_request_fails(), ThreadPoolExecutor(8) as pool:
+        list(pool.map(read_five_times, ["metrics", "status", "stats;csv", ""] * 2))
+    assert wait("the status", owner.status)["term"] == term and ownership.history() == owners
