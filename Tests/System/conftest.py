@@ -25,6 +25,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--previous", type=Path, help="an earlier release of triad, for upgrades and downgrades")
     parser.addoption("--seed", type=int, default=1, help="of randomized tests")
     parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and inputs of randomized tests")
+    parser.addoption("--operations", help="for the random test: a list with commas, or how many of them --seed chooses")
+    parser.addoption("--shrink", type=int, default=180, help="seconds in which the random test starts runs to shorten a failure")
+    parser.addoption("--keep-going", action="store_true", help="the random test continues after a violation")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -1,0 +1,433 @@
+"""What operators do and what goes wrong. Each operation states how it changes the facts and which failures it excuses.
+
+Most operations toggle: `ban far tool` bans that client, or lifts that ban. An operation that doesn't fit the state raises
+`SkipError`, so every subsequence of a sequence is valid too.
+"""
+
+import json
+import random
+import signal
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from chaos import model
+from chaos.clients import ADDRESSES
+from chaos.configuration import MISTAKES, NEW_SETTINGS, PORTS, SERVERS, SETTINGS
+from chaos.history import DELAY, Exchange, Period
+from chaos.invariants import Violation, ViolationError
+from chaos.world import World, replace_file
+from harness import VIP, Node
+
+ROLES = ["owner", "owner", "former", "standby"]
+# The office is never blocked, so that its long connections always have something to lose.
+BLOCKED = ["near", "far", "abroad"]
+
+Action = Callable[..., None]
+
+
+class SkipError(Exception):
+    """The operation doesn't fit the current state."""
+
+
+@dataclass(frozen=True)
+class Operation:
+    action: Action
+    weight: float
+    choices: tuple[Sequence[str], ...]
+
+
+OPERATIONS: dict[str, Operation] = {}
+
+
+def operation(weight: float, *choices: Sequence[str]) -> Callable[[Action], Action]:
+    """Registers an operation with its relative frequency, and the values of each argument."""
+
+    def register(action: Action) -> Action:
+        OPERATIONS[action.__name__.replace("_", "-")] = Operation(action, weight, choices)
+        return action
+
+    return register
+
+
+def generate(seed: int, count: int) -> list[str]:
+    """Each seed omits some kinds of operations, so that the others meet more often (swarm testing)."""
+    chance = random.Random(seed)
+    names = [name for name in OPERATIONS if name in ("heal", "handover") or chance.random() < 0.7]
+    chosen = chance.choices(names, [OPERATIONS[name].weight for name in names], k=count)
+    return [" ".join([name, *map(chance.choice, OPERATIONS[name].choices)]) for name in chosen]
+
+
+def parse(text: str) -> list[str]:
+    steps = [" ".join(step.split()) for step in text.split(",") if step.strip()]
+    for name, *arguments in map(str.split, steps):
+        if name not in OPERATIONS:
+            raise ValueError(f"{name!r} is no operation: use {', '.join(OPERATIONS)}")
+        choices = OPERATIONS[name].choices
+        if len(arguments) != len(choices) or any(word not in choice for word, choice in zip(arguments, choices, strict=True)):
+            raise ValueError(f"{name} needs one value of each of {[sorted(set(choice)) for choice in choices]}, not {arguments}")
+    return steps
+
+
+def unless(obstacle: object) -> None:
+    if obstacle:
+        raise SkipError
+
+
+def is_on_a_node(exchange: Exchange) -> bool:
+    """A program on a node loses its connections when the VIP arrives or leaves."""
+    return exchange.request.client in model.NODES
+
+
+def is_lost_in_failover(start: float) -> Callable[[Exchange], bool]:
+    """Only the kernel's connections survive, once they have been copied."""
+    return lambda exchange: (
+        not (exchange.request.service in model.KERNEL and exchange.request.server and exchange.opened < start - DELAY)
+    )
+
+
+# Changes of the configuration.
+
+
+def agree(world: World, changed: set[str], *command: str) -> None:
+    with world.history.toggling(*changed):
+        world.cluster.config |= world.sections()
+        words = command or ("apply", str(world.cluster.save()), "--yes")
+        result = json.loads(world.command(*words, "--overwrite", "--json"))
+    # The first change also records the file that it replaces.
+    world.revisions.setdefault(1, world.settings() ^ changed)
+    world.revisions[result["revision"]] = world.settings()
+
+
+def is_unknown(world: World, settings: set[str]) -> bool:
+    return bool(settings & NEW_SETTINGS) and not world.is_current
+
+
+@operation(6, SETTINGS)
+def apply(world: World, setting: str) -> None:
+    unless(is_unknown(world, {setting}))
+    agree(world, {setting})
+
+
+@operation(3, SETTINGS)
+def reload(world: World, setting: str) -> None:
+    """Edits the file on every node."""
+    unless(is_unknown(world, {setting}) or world.has("away"))
+    with world.history.toggling(setting):
+        world.cluster.config |= world.sections()
+        for node in world.nodes:
+            node.configure()
+            world.command("reload", node=node)
+
+
+@operation(3)
+def rollback(world: World) -> None:
+    """Returns to the latest revision that differs."""
+    earlier = [number for number, settings in world.revisions.items() if settings != world.settings()]
+    unless(not earlier)
+    agree(world, world.revisions[max(earlier)] ^ world.settings(), "rollback", str(max(earlier)))
+
+
+@operation(2, list(MISTAKES))
+def mistake(world: World, name: str) -> None:
+    """Applies a harmful file without consent. Nothing may change."""
+    file = world.cluster.save()
+    file.write_text(file.read_text().replace(*MISTAKES[name]))
+    result = world.node("standby").triad("apply", file, "--overwrite", "--json")
+    if json.loads(result.out)["result"] != "refused":
+        world.judge.report(Violation("a harmful change needed no consent", name, result.out.strip()))
+        time.sleep(DELAY)
+        agree(world, set())
+
+
+# Lists, bans, names and servers.
+
+
+@operation(4, BLOCKED)
+def blocklist(world: World, client: str) -> None:
+    unless("damaged list" in world.facts)
+    with world.history.toggling(f"listed {client}", delay=DELAY + 2):
+        world.write_list()
+
+
+@operation(1.5)
+def damage_list(world: World) -> None:
+    """A download replaces the list with an error page."""
+    unless("damaged list" in world.facts or world.has("away"))
+    # All nodes must have read the last good list.
+    calm(world)
+    world.facts.add("damaged list")
+    replace_file(world.blocklist, "<html>502 Bad Gateway</html>\n")
+
+    def remedy() -> None:
+        world.facts.remove("damaged list")
+        world.write_list()
+
+    world.remedies.append(remedy)
+    world.expect_status()
+
+
+@operation(4, BLOCKED, model.BAN_OWNERS)
+def ban(world: World, client: str, owner: str) -> None:
+    unless(owner == "tool" and not world.is_current)
+    fact = f"banned {client} by {owner}"
+    verb = "unban" if fact in world.facts else "ban"
+    with world.history.toggling(fact):
+        world.command(verb, ADDRESSES[client], *["--owner", owner] * world.is_current)
+
+
+@operation(3, list(SERVERS))
+def name(world: World, server: str) -> None:
+    """Adds the server to the name that is discovered, or removes it."""
+    # A name that keeps changing looks like a rotating subset, whose addresses stay for 30 s instead of 10 s.
+    is_rotating = sum(fact.startswith("named") for _, fact in world.history.changes) > 3
+    with world.history.toggling(f"named {server}", delay=DELAY + (30 if is_rotating else 10)):
+        world.write_names()
+
+
+@operation(3, list(SERVERS))
+def drain(world: World, server: str) -> None:
+    """Drains the server in all backends that list it, or makes it ready. A switch of `single` resets connections."""
+    unless(not model.usable(world.facts) - {server})
+    verb = "ready" if f"drained {server}" in world.facts else "drain"
+    switched = model.SINGLE if verb == "drain" else set()
+    with world.history.toggling(f"drained {server}"), world.history.excusing(lambda one: one.request.service in switched):
+        for backend in world.cluster.config["backends"]:
+            if "servers" in backend:
+                world.command(verb, f"{backend['name']}/{server}")
+
+
+@operation(3, list(SERVERS), ["drop", "reject"])
+def fail_server(world: World, server: str, verdict: str) -> None:
+    """The server's machine is silent, or refuses everything."""
+    unless(not model.usable(world.facts) - {server} or world.has("down"))
+    host, fact = world.hosts[server], f"down {server}"
+    rules = "meta l4proto tcp reject with tcp reset; reject" if verdict == "reject" else "drop"
+
+    def wait_for(health: str) -> None:
+        def is_agreed() -> bool:
+            servers = [one for node in world.present() for one in node.servers() if one["address"].startswith(host.address)]
+            return bool(servers) and all(one["health"] == health for one in servers)
+
+        world.expect(f"a server that is {health}", is_agreed)
+
+    def remedy() -> None:
+        with world.history.toggling(fact):
+            host.run("nft", "delete table ip failure").expect()
+            wait_for("up")
+
+    with world.history.toggling(fact), world.history.excusing(lambda exchange: exchange.request.service != "floating"):
+        host.run("nft", f"table ip failure {{ chain in {{ type filter hook input priority 0; {rules}; }}; }}").expect()
+        wait_for("down")
+    world.remedies.append(remedy)
+    world.expect_status()
+
+
+@operation(1)
+def block_udp(world: World) -> None:
+    """The servers' firewalls drop the clients' datagrams for a while. Health checks still pass."""
+    rule = f"ip saddr {VIP} udp dport {PORTS['udp']} drop"
+    with world.history.excusing(lambda exchange: exchange.request.service == "udp"):
+        world.facts.add("udp blocked")
+        for server in SERVERS:
+            world.hosts[server].run(
+                "nft", f"table ip wall {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}"
+            ).expect()
+        world.expect_status()
+        for server in SERVERS:
+            world.hosts[server].run("nft", "delete table ip wall").expect()
+        world.facts.remove("udp blocked")
+
+
+# Planned work on nodes.
+
+
+def hand_over(world: World, successor: Node) -> None:
+    owner = world.owner()
+    with world.history.excusing(is_on_a_node):
+        world.command("handover", "--to", successor.name)
+        world.expect("the new owner", lambda: world.owner() is successor)
+    world.former = owner
+
+
+@operation(7, ["former", "standby"])
+def handover(world: World, role: str) -> None:
+    unless(f"failing {world.node(role)}" in world.facts)
+    hand_over(world, world.node(role))
+
+
+def victim(world: World, role: str) -> Node:
+    """Only one node is out of order at a time, so that the others have a quorum and a choice."""
+    if world.has("away") or world.has("failing"):
+        heal(world)
+    return world.node(role)
+
+
+def restart_nodes(world: World, nodes: list[Node], restart: Callable[[], object]) -> None:
+    """A restart closes only the TCP sessions that the node itself serves."""
+    names = {node.name for node in nodes}
+    with world.history.excusing(lambda one: is_on_a_node(one) or bool(one.request.server) and one.via in names):
+        restart()
+        world.wait_until_ready()
+
+
+@operation(3, ROLES, ["command", "signal"])
+def restart(world: World, role: str, means: str) -> None:
+    node = victim(world, role)
+
+    def stop_and_start() -> None:
+        if code := node.process.stop():
+            raise ViolationError(Violation("a command failed", "run", f"{node} exited with {code} after SIGTERM"))
+        world.launch(node)
+
+    restart_nodes(world, [node], stop_and_start if means == "signal" else lambda: world.command("restart", node.name))
+
+
+@operation(1.5, ["one", "all"])
+def downgrade_and_upgrade(world: World, extent: str) -> None:
+    """Installs the previous binary, moves the VIP to it, and installs the current one again."""
+    heal(world)
+    owner, period = world.owner(), Period()
+    nodes = world.nodes if extent == "all" else [world.node("standby")]
+
+    def restart_with(binary: Path) -> None:
+        for node in nodes:
+            world.install(node, binary)
+        restart_nodes(world, nodes, lambda: world.command("restart", *[nodes[0].name] * (extent == "one")))
+
+    if world.previous:
+        prepare_downgrade(world)
+        world.history.downgrades.append(period := Period())
+    else:
+        print("    without --previous, a copy of the binary stands for the previous version")
+    restart_with(world.previous or world.binary)
+    if world.owner() is owner:
+        hand_over(world, nodes[0])
+    time.sleep(2)
+    restart_with(world.binary)
+    period.close()
+
+
+def prepare_downgrade(world: World) -> None:
+    """As upgrade.md says: removes the new settings, and leaves each address at most one ban."""
+    if world.settings() & NEW_SETTINGS:
+        agree(world, world.settings() & NEW_SETTINGS)
+    for client in BLOCKED:
+        if f"banned {client} by tool" in world.facts:
+            ban(world, client, "tool")
+    # The previous version doesn't follow all changes of names and lists.
+    calm(world)
+
+
+# Faults of nodes.
+
+
+def lose(world: World, node: Node, cause: Callable[[], object], cure: Callable[[], object]) -> None:
+    """Takes one node away until `heal`. The others must report that, and serve."""
+    history, absence = world.history, Period()
+    history.absences.append(absence)
+    # The loss of a standby harms only its own connections, and those of earlier owners that pass through it.
+    is_lost = is_lost_in_failover(absence.start) if node is world.owner() else lambda one: bool(one.via) and one.opened < one.sent
+    own = history.excuse(lambda one: node.name in (one.via, one.request.client))
+    with history.excusing(is_lost):
+        world.facts.add(f"away {node}")
+        cause()
+        world.wait_until_ready()
+        world.expect_status()
+
+    def remedy() -> None:
+        cure()
+        world.facts.remove(f"away {node}")
+        world.wait_until_ready()
+        own.close()
+        absence.close()
+
+    world.remedies.append(remedy)
+
+
+@operation(2.5, ROLES, ["main", "all"])
+def kill(world: World, role: str, processes: str) -> None:
+    node = victim(world, role)
+    lose(world, node, node.kill if processes == "all" else lambda: node.process.stop(signal.SIGKILL), lambda: world.launch(node))
+
+
+@operation(2, ROLES)
+def freeze(world: World, role: str) -> None:
+    node = victim(world, role)
+    lose(world, node, node.freeze, node.thaw)
+
+
+@operation(2, ROLES)
+def partition(world: World, role: str) -> None:
+    node = victim(world, role)
+    lose(world, node, lambda: world.cluster.isolate(node), world.cluster.heal)
+
+
+@operation(1)
+def kill_all(world: World) -> None:
+    """All nodes crash, and start again."""
+    unless(world.has("away"))
+    with world.history.excusing(lambda _: True):
+        for node in world.nodes:
+            node.kill()
+        for node in world.nodes:
+            world.launch(node)
+        world.wait_until_ready()
+
+
+@operation(2.5, ROLES)
+def fail_check(world: World, role: str) -> None:
+    """The node fails its leadership check. It hands over, and resets the sessions that it serves itself."""
+    node = victim(world, role)
+    fact = f"failing {node}"
+    # From its third failure on, a node waits ever longer before it takes over.
+    unless(sum(changed == fact for _, changed in world.history.changes) >= 4)
+    own = world.history.excuse(lambda one: bool(one.request.server) and one.via == node.name)
+    with world.history.toggling(fact), world.history.excusing(is_on_a_node):
+        world.servers.stop(world.checked[node])
+        world.expect_status()
+        world.wait_until_ready()
+
+    def remedy() -> None:
+        with world.history.toggling(fact):
+            world.pass_check(node)
+            world.wait_until_ready()
+        own.close()
+
+    world.remedies.append(remedy)
+
+
+@operation(2, ["owner", "standby", "dead"])
+def flush_firewall(world: World, role: str) -> None:
+    """Runs `nft flush ruleset`, as reloading Debian's firewall does. On the owner that may reset connections."""
+    dead = [node for node in world.nodes if not node.process.running]
+    unless(role == "dead" and not dead)
+    node = dead[0] if role == "dead" else world.node(role)
+    with world.history.excusing(lambda one: role == "owner" or node.name in (one.via, one.request.client)):
+        node.run("nft", "flush ruleset").expect()
+        time.sleep(2)
+
+
+# Pauses.
+
+
+def calm(world: World) -> None:
+    time.sleep(max(0, world.history.calm_at() - time.monotonic()))
+
+
+@operation(4)
+def heal(world: World) -> None:
+    """Ends all faults, the latest first."""
+    while world.remedies:
+        world.remedies.pop()()
+
+
+@operation(3)
+def settle(world: World) -> None:
+    """Waits until nothing is changing or excused any more, so that the model allows only the current state."""
+    calm(world)
+    time.sleep(3)
+    world.expect_status()
+    if not world.can_call_from_vip():
+        world.judge.report(Violation("a client failed", "the owner's connection from the VIP"))

@@ -1,0 +1,70 @@
+"""Random operations and faults on a cluster that uses all features together violate no invariant. See chaos/README.md."""
+
+import itertools
+import shutil
+import time
+
+import pytest
+
+from chaos.operations import generate, parse
+from chaos.run import run
+from chaos.shrink import shrink
+
+pytestmark = [pytest.mark.needs("nft", "openssl", "sysctl"), pytest.mark.long, pytest.mark.usefixtures("cluster")]
+CI_SEEDS, CI_OPERATIONS = [225, 267], 14
+PARTS, PART_SECONDS, PART_OPERATIONS = 12, 600, 40
+
+
+def pytest_generate_tests(metafunc):
+    if "operations" in metafunc.fixturenames:
+        options = metafunc.config.option
+        cases = [(seed, str(CI_OPERATIONS)) for seed in CI_SEEDS]
+        cases = cases if options.operations is None else [(options.seed, options.operations)]
+        metafunc.parametrize(("seed", "operations"), cases, ids=[f"seed{seed}" for seed, _ in cases])
+
+
+@pytest.fixture
+def examine(binary, previous, tmp_path, pytestconfig):
+    """Runs a sequence. After a violation it fails the test, whatever the shorter sequences then do."""
+    options, numbers = pytestconfig.option, itertools.count()
+
+    def examine(seed, steps):
+        print(f"seed {seed}: {', '.join(steps)}")
+        folder = tmp_path / f"seed{seed}"
+        report = run(steps, binary, previous, folder, seed, lambda _: not options.keep_going)
+        print(report.summary)
+        if not report.violations:
+            return shutil.rmtree(folder)
+        deadline = time.monotonic() + options.shrink
+        lines = [f"seed {seed}, with logs in {folder}: {', '.join(steps)}"]
+        for violation, count in report.violations.items():
+
+            def fails(candidate):
+                print(f"shrinking: {', '.join(candidate)}")
+                try:
+                    again = run(candidate, binary, previous, tmp_path / f"shrink{next(numbers)}", seed, violation.__eq__)
+                except Exception as error:
+                    print(f"this run broke off, so it shows nothing: {error!r}")
+                    return False
+                return violation in again.violations
+
+            short = shrink(steps[:count], fails, lambda: time.monotonic() < deadline)
+            replay = f"Tests/run system -k random_sequence -n 0 -s --binary {binary}" + f" --previous {previous}" * bool(previous)
+            lines += ["", str(violation), f"    {replay} --seed {seed} --operations '{', '.join(short)}'"]
+        pytest.fail("\n".join(lines), pytrace=False)
+
+    return examine
+
+
+def test_a_random_sequence(examine, seed, operations):
+    examine(seed, generate(seed, int(operations)) if operations.isdigit() else parse(operations))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part", range(PARTS))
+def test_two_hours(examine, pytestconfig, scale, part):
+    end = time.monotonic() + PART_SECONDS * scale
+    for seed in itertools.count(1000 * pytestconfig.option.seed + part, PARTS):
+        examine(seed, generate(seed, PART_OPERATIONS))
+        if time.monotonic() > end:
+            break
