@@ -179,15 +179,11 @@ def test_a_stall_and_handovers_break_no_connection_before_a_crash(cluster, owner
     start(cluster)
     wait_for_gates(cluster)
     owners = [ownership.owner()]
-    clients = Clients(cluster, url, timeout=20)
-    owners[0].freeze()
-    owners.append(ownership.owner(besides=owners[0]))
-    owners[0].thaw()
-    settle(cluster)
-    clients.finish()
-    # Meanwhile no node answered a client that had to look up the VIP.
-    assert [one for one in clients.failures() if one.outcome != "unreachable"] == []
     with no_harm(cluster, url):
+        owners[0].freeze()
+        owners.append(ownership.owner(besides=owners[0]))
+        owners[0].thaw()
+        settle(cluster)
         handovers = len(ownership.changes)
         for _ in range(6):
             besides(cluster, owners[-1])[0].triad("handover").expect()
