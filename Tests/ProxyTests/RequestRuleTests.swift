@@ -95,7 +95,7 @@ import Testing
         for (target, status) in [
             ("/admin/open/x", 200), ("/admin/open;jsessionid=1", 200), ("/admin/open%2Fx", 403),
             ("/admin/open\\x", 403),
-            ("/admin%2Fopen%5Cx", 403), ("/x.php;a", 403), ("/x;.php", 403), ("/x.php", 403), ("/css/a.css;v=1", 200),
+            ("/admin%2Fopen%5Cx", 403), ("/x.php;a", 403), ("/x;.php", 403), ("/x.php", 403), ("/css/a.css;v=1", 404),
             ("/css/a;.css", 404), ("/told%2Fx", 200), ("//x/told", 400), ("/told/../x", 400),
         ] {
             #expect(try plane.get(target).status == status, "\(target)")

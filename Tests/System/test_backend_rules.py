@@ -109,6 +109,49 @@ def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage):
         assert {target: stage.get(target, version=version).status for target in statuses} == statuses
 
 
+def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):
+    api, sso = ruled([{"setRequestHeaders": {"X-User": "guest"}}])
+    stage.start([])
+    for rule in ({"pathEnds": ".css"}, {"pathMatches": r"\.css$"}, {"unless": {"pathEnds": ".php"}}):
+        frontends = stage.frontends([rule | {"backend": "open"}])
+        stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
+        assert values(stage.get("/a.css", "X-User: root").request, "x-user") == ["root"], rule
+        assert [stage.get(target).status for target in ("/a.css;.php", "/a.php;.css", "/a;v=1")] == [400, 400, 200], rule
+
+
+@pytest.mark.parametrize("place", ["frontend", "backend"])
+def test_an_exception_to_a_protection_holds_only_for_every_reading(stage, place):
+    exceptions = [{"pathEnds": ".css"}, {"pathMatches": r"\.js$"}, {"query": {"open": "1"}}, {"header": {"X-Open": "1"}}]
+    exempt = [("/a.css",), ("/a.js",), ("/a;v=1/b.css",), ("/?open=1",), ("/", "X-Open: 1")]
+    doubtful = [("/a.css;.php",), ("/a.js;.php",), ("/a.php;.css",), ("/?open=1&open=0",), ("/", "X-Open: 1", "X-Open: 0")]
+    actions = [
+        ({"answer": 403}, 403),
+        ({"redirect": "https://login.example/"}, 302),
+        ({"setRequestHeaders": {"X-User": "guest"}}, ["guest"]),
+        ({"removeRequestHeaders": ["X-User"]}, []),
+        ({"removeRequestHeaders": ["X-User"], "addRequestHeaders": {"X-Env": "live"}}, []),
+    ]
+
+    def outcomes(requests):
+        responses = [stage.get(*request, "X-User: root") for request in requests]
+        return [values(one.request, "x-user") if one.status == 200 else one.status for one in responses]
+
+    stage.start([])
+    for action, protected in actions:
+        rules = [{"unless": exceptions} | action]
+        front, back = (rules, []) if place == "frontend" else ([], rules)
+        stage.node.reload(frontends=stage.frontends(front), backends=ruled(back)).expect()
+        assert outcomes(exempt) == [["root"]] * len(exempt), action
+        assert outcomes(doubtful) == [protected] * len(doubtful), action
+
+
+def test_a_removal_applies_to_any_reading_beside_other_changes(stage):
+    stage.start([{"query": {"guest": "1"}, "removeRequestHeaders": ["X-User"], "setRequestHeaders": {"X-Env": "demo"}}])
+    for target, expected in {"/": [["root"], []], "/?guest=1": [[], ["demo"]], "/?a=b;guest=1": [[], []]}.items():
+        sent = stage.get(target, "X-User: root").request
+        assert [values(sent, "x-user"), values(sent, "x-env")] == expected, target
+
+
 def test_a_backend_overrides_the_compression(stage):
     compress = {"types": ["*"], "minSize": "1B", "encodings": ["gzip"]}
     stage.start([])

@@ -28,6 +28,8 @@ extension RuleTable {
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
             entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
+            entry.replacesHeaders = rule.requestFields.contains { $0.kind != .add }
+            entry.removesHeaders = rule.requestFields.contains { $0.kind == .remove }
             // Removing a request header protects the server, as a guard does.
             let onlyRemoves =
                 !entry.steers && rule.responseFields.isEmpty && rule.requestFields.allSatisfy { $0.kind == .remove }
@@ -54,6 +56,9 @@ extension RuleTable {
     ) -> RuleList {
         let list = append(added, slots: slots, &texts, pool)
         if list.lastGuard >= 0 { hasGuardedBackend = true }
+        if rules[list.rules.range].contains(where: { $0.isGuard || $0.answer != nil || $0.replacesHeaders }) {
+            hasProtectedBackend = true
+        }
         return list
     }
 
@@ -175,9 +180,11 @@ extension RuleTable {
             case .expression(let part, let choices):
                 entry = Self.condition(on: part, &texts, pool)
                 (entry.choices, entry.isExpression) = (expressions.append(choices), true)
+                entry.seesParameters = part == .path
             case .text(let part, let choices):
                 entry = Self.condition(on: part, &texts, pool)
                 if part == .path { entry.ignoresCase = pathsInAnyCase }
+                entry.seesParameters = part == .path && choices.contains { $0.fit == .end }
                 entry.hasGet = choices.contains(TextPattern("GET"))
                 let first = patterns.count
                 for pattern in choices {

@@ -2,7 +2,7 @@
 //
 // Servers differ in how they read a request with a repeated parameter, a quoted cookie or an overridden method
 // (cluster/docs/paths.md). So a guard applies if any server could read the request as matching, and an exception to a
-// guard counts only if every server would. RuleTable+Readings does the same for paths.
+// rule that protects servers counts only if every server would. RuleTable+Readings does the same for paths.
 
 /// The servers by whose reading of a request a condition must hold.
 enum Readers {
@@ -44,8 +44,20 @@ struct HeaderValues {
 }
 
 extension RuleTable {
+    /// How much of a rule's changes to request headers applies to a request.
+    enum Reach: UInt8 { case nothing, removals, all }
+
+    func reach(of rule: Rule, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool) -> Reach {
+        if fits(rule, by: rule.readers, protects: rule.replacesHeaders, request, fields, pool) { return .all }
+        let mayRemove = rule.removesHeaders && rule.readers != .any
+        return mayRemove && fits(rule, by: .any, request, fields, pool) ? .removals : .nothing
+    }
+
+    /// - Parameter protects: an exception counts only if it holds for every server. That is always so for a rule that
+    ///   responds, because a redirect may lead to a login page.
     func fits(
-        _ rule: Rule, by readers: Readers, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool
+        _ rule: Rule, by readers: Readers, protects: Bool = false, _ request: RuleRequest, _ fields: FieldTable,
+        _ pool: borrowing BufferPool
     ) -> Bool {
         for index in readers == .any ? rule.guarded : rule.conditions {
             if !holds(conditions[index], by: readers, request, fields, pool) { return false }
@@ -53,10 +65,11 @@ extension RuleTable {
         if rule.exceptions.isEmpty { return true }
         var request = request
         if readers != .every { request.withheld = BufferRange() }
+        let excepting = protects || rule.answer != nil ? .every : readers.opposite
         for index in rule.exceptions {
             var isExcepted = true
             for index in exceptions[index] where isExcepted {
-                isExcepted = holds(conditions[index], by: readers.opposite, request, fields, pool)
+                isExcepted = holds(conditions[index], by: excepting, request, fields, pool)
             }
             if isExcepted { return false }
         }
@@ -97,9 +110,11 @@ extension RuleTable {
     )
         -> Bool
     {
+        if condition.seesParameters, readers == .every { return holds(pathWithParameters: condition, request, pool) }
         if isChosen(condition, request.path, pool) { return true }
-        if condition.isExpression, readers == .every { return false }
-        if request.pathNameEnd < request.path.count,
+        // A route for `.css` must not take `/a.css;.php` past the rules of another backend.
+        let isStrict = hasProtectedBackend && condition.seesParameters && rules[condition.rule].backend >= 0
+        if request.pathNameEnd < request.path.count, !isStrict,
             isChosen(condition, request.path.part(0..<request.pathNameEnd), pool)
         {
             return true
@@ -108,6 +123,17 @@ extension RuleTable {
         // PHP and Node give applications the path undecoded.
         return condition.isExpression && readers == .any && request.path.buffer != request.head.buffer
             && isChosen(condition, request.head.part(request.target), pool)
+    }
+
+    /// Whether the path matches both in its current reading and with its parameters. `/a.css;.php` ends with `.css` only
+    /// for servers that drop them.
+    private func holds(pathWithParameters condition: Condition, _ request: RuleRequest, _ pool: borrowing BufferPool)
+        -> Bool
+    {
+        guard isChosen(condition, request.path, pool) else { return false }
+        let target = request.head.part(request.target)
+        let hasParameters = pool.bytes(target) { Bytes.find(UInt8(ascii: ";"), $0, 0..<$0.count) != nil }
+        return !hasParameters || isChosen(condition, target, pool)
     }
 
     /// Whether a suffix ends an earlier segment, or an expression matches without the path's trailing slash. PHP and CGI

@@ -11,13 +11,18 @@ extension RuleTable {
         for index in list.rules.range {
             let part = ofResponse ? rules[index].responseChanges : rules[index].requestChanges
             if part.isEmpty { continue }
+            var reached = Reach.all
             if !rules[index].conditions.isEmpty || !rules[index].exceptions.isEmpty {
                 guard request.head.hasBuffer else { continue }
-                let isFit = fits(rules[index], by: rules[index].readers, request, fields, pool)
+                if !ofResponse {
+                    reached = reach(of: rules[index], request, fields, pool)
+                } else if !fits(rules[index], by: rules[index].readers, request, fields, pool) {
+                    reached = .nothing
+                }
                 if expressions.isExhausted { return index }
-                guard isFit else { continue }
+                if reached == .nothing { continue }
             }
-            for index in part {
+            for index in part where reached == .all || changes[index].kind == .remove {
                 let change = changes[index]
                 if writesCertificates, isMissing(certificate, in: change.value) {
                     if change.kind == .set { HeaderEdits.append(.remove, change.name, pool, to: &writer) }

@@ -40,19 +40,19 @@ extension RuleTable {
             Self.read(&other, habits, buffer, pool)
             let theirs = judge(list, other, fields, admitted: admitted, pool)
             guard verdict.merge(theirs) else { return nil }
-            // Such a server reads another start of the path, which the guards of the backend for that start never see.
+            // Such a server reads another start or end of the path, which the rules of the backend for that path never see.
             let movesStart = !habits.contains(.dots) || habits.contains(.hosts)
-            if hasGuardedBackend, movesStart, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0,
-                theirs.backend != verdict.backend
+            let mayBypass = hasGuardedBackend && movesStart || hasProtectedBackend && habits.contains(.parameters)
+            if mayBypass, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0, theirs.backend != verdict.backend
             {
                 return nil
             }
             if list.changesRequests, verdict.asking < 0, verdict.answer == nil, !verdict.isExhausted {
                 for index in list.rules.range where rules[index].looksAtPaths && !rules[index].requestChanges.isEmpty {
                     let rule = rules[index]
+                    let needed = reach(of: rule, other, fields, pool)
                     let isMissed =
-                        fits(rule, by: rule.readers, other, fields, pool)
-                        && !fits(rule, by: rule.readers, request, fields, pool)
+                        needed != .nothing && needed.rawValue > reach(of: rule, request, fields, pool).rawValue
                     if isMissed || expressions.isExhausted { return nil }
                 }
             }
@@ -65,7 +65,7 @@ extension RuleTable {
     func matching(_ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool) -> [Int]
     {
         expressions.renewBudget()
-        return list.rules.range.enumerated().filter { fits(rules[$1], by: rules[$1].readers, request, fields, pool) }
+        return list.rules.range.enumerated().filter { reach(of: rules[$1], request, fields, pool) != .nothing }
             .map(\.offset)
     }
 

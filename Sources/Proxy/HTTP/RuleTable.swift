@@ -43,6 +43,8 @@ struct RuleTable {
         var ignoresCase = false
         /// One of the methods is GET.
         var hasGet = false
+        /// The condition is a suffix or a regular expression for the path, so `;parameters` can change its result.
+        var seesParameters = false
         /// A guard examines the end of the path, and a slash after that end doesn't evade it.
         var guardsEnd = false
         /// The index of the condition's rule.
@@ -75,6 +77,9 @@ struct RuleTable {
         /// Ranges in `changes`.
         var requestChanges = 0..<0
         var responseChanges = 0..<0
+        /// The rule sets or removes request headers, so that servers can trust them.
+        var replacesHeaders = false
+        var removesHeaders = false
         /// The rule's conditions or changes depend on the path.
         var looksAtPaths = false
 
@@ -141,6 +146,8 @@ struct RuleTable {
     var writesCertificates = false
     /// A backend has a guard, which a route to another backend with the same servers could bypass.
     var hasGuardedBackend = false
+    /// A backend has a guard, a redirect or a rule that replaces request headers.
+    var hasProtectedBackend = false
     var bodies: ContiguousArray<AnswerText> = []
     var limits: ContiguousArray<Limit> = []
     var userLists: ContiguousArray<UserList> = []
