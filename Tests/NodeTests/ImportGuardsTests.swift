@@ -64,11 +64,14 @@ import Testing
         #expect(tcp.text?.contains("DECIDE: no route leads here; before you add one, convert line 9") == true)
     }
 
-    @Test("a narrowed route says that its backend's denials can be missed") func narrowedRoute() throws {
-        for (guards, isNoted) in [("http-request deny unless { src 10.0.0.1 }", true), ("", false)] {
-            let result = try convert(site("use_backend a if { urlp(debug) 1 }", a: guards))
-            #expect("\(try outcome(result, "use_backend"))".contains("denials and header removals") == isNoted)
-        }
+    @Test("a query that would miss the route to a guarded backend is denied") func narrowedRoute() throws {
+        let line = "use_backend a if { path_beg /a/ } { urlp(debug) 1 }"
+        let (asked, debug) = (#"path: "/a/", query: { "debug": "1" }"#, #"{ query: { "debug": "1" } }"#)
+        #expect(try rules(try convert(site(line))) == [#"\#(asked), backend: "a""#])
+        let result = try convert(site(line, a: "http-request deny unless { src 10.0.0.1 }"))
+        #expect(
+            try rules(result).suffix(2) == ["\(asked), unless: \(debug), answer: 403", #"\#(asked), backend: "a""#])
+        #expect(try "\(outcome(result, "use_backend"))".contains("a=1;debug=…, gets 403"))
     }
 
     @Test("requests that a lost route might take to a guarded backend are denied") func lostRoutes() throws {

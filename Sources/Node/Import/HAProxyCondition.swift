@@ -110,7 +110,7 @@ struct HAProxyCondition {
     /// A test's result is assumed even in its bounds, so they can't be relied on to grant access.
     var isAssumed: Bool { tests.contains { $0.difference != nil && $0.outside == nil && $0.above == $0.below } }
     var slips: [String] { (tests.compactMap(\.slip) + tests.compactMap(\.leniency)).unique }
-    var fragilePaths: [Configuration.Conditions] { tests.flatMap(\.fragilePaths) }
+    var fragile: [Configuration.Conditions] { tests.flatMap(\.fragile) }
     /// The superset has no more than unusual requests that haproxy doesn't match.
     var isBoundedClosely: Bool {
         let above = match(.above)

@@ -114,7 +114,9 @@ extension HAProxyRules {
         refuseAmbiguous(condition, line)
         if let backend = choice.backend, let match { select(backend, match, line, condition.label) }
         let isLost = choice.backend == nil || match == nil || match?.isApproximate == true
-        let why = choice.backend == nil ? Self.obstacle(line.words[1]) : Self.reason(differences)
+        // The parts of the condition that were converted may still differ.
+        let reasons = [Self.reason(differences)] + (match == nil ? [] : condition.slips)
+        let why = choice.backend == nil ? Self.obstacle(line.words[1]) : reasons.joined(separator: "; ")
         if rest == nil,
             choice.hasGuards && (above != match || choice.backend == nil) || isLost && condition.sparesClients
         {
@@ -138,11 +140,6 @@ extension HAProxyRules {
         if let index = slips.firstIndex(of: HAProxyTest.byName) {
             if isHostNoted { slips.remove(at: index) } else { slips[index] += ", also in the later routes" }
             isHostNoted = true
-        }
-        if choice.hasGuards, let index = slips.firstIndex(of: HAProxyTest.decodedQuery) {
-            slips[index] +=
-                ". A request that misses this route also misses the backend's denials and header removals; "
-                + "repeat them in any later backend with the same servers"
         }
         let key =
             choice.entry == nil

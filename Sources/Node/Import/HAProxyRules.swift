@@ -283,14 +283,18 @@ struct HAProxyRules {
         rules += rule.copies(for: match)
     }
 
-    /// Denies the paths for which a regular expression holds as haproxy reads them, but not as the rule does. A denial
-    /// matches if any reading does, and its exception only if all do.
+    /// Denies the requests for which a test holds as haproxy reads them, but not as the rule does. A denial matches if any
+    /// reading does, and its exception only if all do.
     mutating func refuseAmbiguous(_ condition: HAProxyCondition, _ line: ImportLine) {
-        for paths in condition.fragilePaths {
-            var rule = ImportDraft.Rule(members: [HAProxyAction.refused], source: line)
-            rule.match = HAProxyMatch.Alternative(conditions: paths, unless: [paths])
-            rule.label = "paths whose escapes or ;parameters change the result of the next rule"
-            rules.append(rule)
+        for fragile in condition.fragile {
+            var match = HAProxyMatch([fragile]).and(HAProxyMatch(unless: [fragile]), .above)
+            var label = "paths whose escapes or ;parameters change the result of the next rule"
+            if !fragile.parameters.isEmpty, let above = condition.match(.above) {
+                // Other hosts and paths may repeat the parameter.
+                match = match?.and(HAProxyMatch(above.alternatives.map(\.conditions)), .above)
+                label = "queries whose `;` or repeated parameters change the result of the next rule"
+            }
+            add(ImportDraft.Rule(members: [HAProxyAction.refused], source: line, label: label), for: match ?? .all)
         }
     }
 

@@ -7,8 +7,6 @@ import Proxy
 import NodeConfiguration
 
 extension HAProxyTest {
-    static let decodedQuery = "the query is decoded, and only denials split it at `;`"
-
     /// - Parameter isList: the fetch is `hdr`, which tests each comma-separated value separately.
     static func field(_ name: String, _ texts: HAProxyTexts, isList: Bool, _ context: HAProxyScope) -> HAProxyTest? {
         func asked(_ values: [String]) -> [Conditions] { asking { $0.headers = [.init(name: name, texts: values)] } }
@@ -105,7 +103,13 @@ extension HAProxyTest {
             test = approximating(asked([]), "query parameters can only be matched exactly")
         }
         if context.bounds.contains(.below) || !context.bounds.isEmpty && !context.isGuard {
-            test.leniency = decodedQuery
+            test.leniency = "the query is decoded, so %61 counts as a"
+        }
+        // haproxy also splits the query at `;`. Among rules, only guards and exceptions allow for that.
+        let isRelied = context.selectsBackend ? !context.bounds.isEmpty : context.bounds == [.above] && !context.isGuard
+        if isRelied, test.difference == nil {
+            test.fragile = test.above
+            test.slip = "a query that servers read in several ways, such as a=1;\(name)=…, gets 403"
         }
         return test
     }

@@ -51,13 +51,13 @@ extension HAProxyTest {
             texts.values.contains { $0.contains(part) }
         }
         if expressions != nil, isFragile, !context.bounds.isEmpty, !context.isGuard, let paths = test?.above {
-            test?.fragilePaths = paths
+            test?.fragile = paths
         }
         // A list of allowed characters must also cover the parameters in `/a;x/b`, which rules drop.
         if expressions != nil, context.bounds.contains(.below), let parameters = try? RegularExpression(";.*/"),
             texts.values.contains(where: { $0.contains("[") && $0.hasSuffix("$") })
         {
-            test?.fragilePaths += asking { $0.pathPatterns = [parameters] }
+            test?.fragile += asking { $0.pathPatterns = [parameters] }
         }
         // `path_sub admin` also matches `/a;admin/b`, and only a regular expression sees those parameters.
         if name == "path", !context.bounds.isEmpty, let patterns = texts.patterns,
@@ -66,7 +66,7 @@ extension HAProxyTest {
         {
             let paths = asking { $0.pathPatterns = all }
             if !context.isGuard {
-                test?.fragilePaths = paths
+                test?.fragile = paths
             } else if context.bounds == [.above] {
                 test?.above = paths
             }

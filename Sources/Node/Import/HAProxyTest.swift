@@ -22,8 +22,8 @@ struct HAProxyTest {
     var slip: String?
     /// Other spellings of a request that rules can't tell from it. They get what haproxy gives the normal spelling.
     var leniency: String?
-    /// Regular expressions that may match a path only before it is decoded, which the rule can't see.
-    var fragilePaths: [Conditions] = []
+    /// Conditions that haproxy may read differently than the rule does. Requests with such a spelling are denied.
+    var fragile: [Conditions] = []
     /// A route with this test can't read the host as a name; see `HAProxyScope.routesByHeader`.
     var needsHostHeader = false
     /// The test may identify or authenticate the client.

@@ -34,7 +34,7 @@ ODD_COOKIES = [
     ),
 ]
 CONNECTION_OPTIONS = ["x-key", "Cookie", "X-KEY,cookie", "te, x_key", "x-user", "host", "x-forwarded-proto"]
-ODD_QUERIES = ["a=1%3Bteam={}", "team={}%3Ba=1", "team=x&team={}", "Team={}", "myteam={}", "team", "team=", "a=.php", "a=/admin"]
+ODD_QUERIES = ["a=1;team={}", "team={};a=1", "team=x&team={}", "Team={}", "myteam={}", "team", "team=", "a=.php", "a=/admin"]
 
 
 @dataclass(frozen=True)
@@ -107,6 +107,5 @@ def respell(chance: random.Random, plain: Request) -> tuple[str, Request]:
         ("path", replace(plain, is_absolute=True)),
         ("header", replace(plain, headers=tuple(line.replace("X-Key", "x_key") for line in plain.headers))),
         ("query", replace(plain, query=plain.query.replace("e", "%65"))),
-        ("query", replace(plain, query=plain.query.replace("%3B", ";"))),
     ]
     return chance.choice([(part, other) for part, other in spellings if other != plain])
