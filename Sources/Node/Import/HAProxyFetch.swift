@@ -6,7 +6,7 @@ struct HAProxyFetch {
     private(set) var name: String
     private(set) var arguments: [String]
     /// The converters applied to the sample, in lower case: `field(1,:)`.
-    fileprivate(set) var converters: [String]
+    var converters: [String]
     /// The match method from the name's suffix, such as `beg`.
     private(set) var method: String?
 
@@ -46,10 +46,12 @@ struct HAProxyFetch {
         }
     }
 
+    /// Whether a pattern that ends with a space can match. No value ends with one, and only some contain one.
+    func findsSpaces(_ method: String) -> Bool {
+        let hasSpaces = ["hdr", "fhdr", "cook"].contains(name) && argument != "host" || converters.contains("url_dec")
+        return method == "reg" || hasSpaces && !["", "str", "end"].contains(method)
+    }
+
     /// The first argument in lower case, for case-insensitive comparison.
     var argument: String { arguments.first?.lowercased() ?? "" }
-}
-
-extension HAProxyFetch {
-    mutating func drop(_ names: String...) { converters.removeAll { names.contains($0) } }
 }

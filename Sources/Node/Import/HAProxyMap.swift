@@ -39,10 +39,9 @@ struct HAProxyMap {
         text.split(whereSeparator: \.isNewline).map { String($0.trimmed) }.filter { !$0.isEmpty && !$0.hasPrefix("#") }
     }
 
-    /// The patterns of a pattern file (`-f`). Lines with trailing spaces are dropped: haproxy keeps the spaces, so they
-    /// never match.
+    /// The patterns of a pattern file (`-f`), with their trailing spaces, which haproxy keeps.
     static func texts(_ list: String) -> [String] {
         let lines = list.split(whereSeparator: \.isNewline).map { $0.drop(while: \.isWhitespace) }
-        return lines.filter { $0.last?.isWhitespace == false && !$0.hasPrefix("#") }.map(String.init)
+        return lines.filter { !$0.isEmpty && !$0.hasPrefix("#") }.map(String.init)
     }
 }

@@ -92,7 +92,10 @@ struct HAProxyTest {
                     self.init(unknown: "\(file) can't be read, or is larger than \(HAProxyLines.Limit.size)")
                     return
                 }
-                values += fetch.name == "src" ? HAProxyMap.lines(text) : HAProxyMap.texts(text)
+                let texts = HAProxyMap.texts(text).filter {
+                    $0.last?.isWhitespace == false || fetch.findsSpaces(method)
+                }
+                values += fetch.name == "src" ? HAProxyMap.lines(text) : texts
                 continue
             case "--": break
             default:
@@ -135,7 +138,7 @@ struct HAProxyTest {
         guard let last = fetch.converters.last(where: { !$0.hasPrefix("field(") && $0 != "host_only" }),
             last == "lower" || last == "upper"
         else { return nil }
-        fetch.drop("lower", "upper")
+        fetch.converters.removeAll { $0 == "lower" || $0 == "upper" }
         let fitting = texts.values.filter { value in
             let letters = texts.method == "reg" ? HAProxyRegex.withoutEscapes(value) : value
             return texts.hasFlag || letters == (last == "lower" ? letters.lowercased() : letters.uppercased())

@@ -24,6 +24,10 @@ async def forged_address(stage: Stage) -> list[str]:
     return [str(await stage.ask()), str(await stage.ask(fields="X-Forwarded-For: 192.0.2.7\r\n"))]
 
 
+async def user_agents(stage: Stage) -> list[str]:
+    return [str(await stage.ask(fields=f"User-Agent: {agent}\r\n")) for agent in ("sqlmap 1.7", "sqlmap/1.7", "nikto")]
+
+
 FEATURES = [
     Feature(
         "the first rule that fits decides",
@@ -218,6 +222,18 @@ frontend web
         + BACKENDS,
         asking("/one/", "shop.example/two/", "SHOP.example/", "other.example/"),
         files={"paths.lst": "/one/\n/two/\n", "hosts.map": "# sites\nshop.example second\n"},
+    ),
+    Feature(
+        "lists whose patterns end with a space",
+        """
+frontend web
+    bind 127.0.0.1:$web
+    http-request deny if { hdr_sub(user-agent) -i -f agents.lst } || { path_beg -f paths.lst }
+    default_backend first
+"""
+        + BACKENDS,
+        user_agents,
+        files={"agents.lst": "sqlmap \nnikto\n", "paths.lst": "/ \n/admin\n"},
     ),
     Feature(
         "a backend that is made from the request",
