@@ -70,7 +70,7 @@ import Testing
         #expect(try rules(try convert(site(line))) == [#"\#(asked), backend: "a""#])
         let result = try convert(site(line, a: "http-request deny unless { src 10.0.0.1 }"))
         #expect(
-            try rules(result).suffix(2) == ["\(asked), unless: \(debug), answer: 403", #"\#(asked), backend: "a""#])
+            try rules(result) == ["\(asked), unless: \(debug), answer: 403", #"\#(asked), backend: "a""#])
         #expect(try "\(outcome(result, "use_backend"))".contains("a=1;debug=…, gets 403"))
     }
 

@@ -443,8 +443,7 @@ import Testing
             """)
         #expect(
             try rules(result) == [
-                #"pathMatches: "/\\.\\./", answer: 400"#, #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#,
-                #"path: "/admin*", backend: "admin""#,
+                #"unless: { from: ["10.1.0.0/16"] }, answer: 403"#, #"path: "/admin*", backend: "admin""#,
             ])
         #expect(try rules(result, ofBackends: true) == [#"unless: { from: ["10.1.2.0/24"] }, answer: 403"#])
     }

@@ -142,6 +142,6 @@ struct ImportSyntaxTests {
     }
 
     @Test func placeholdersAreStrings() {
-        #expect(ImportText.quoted("a\"b\\c\nd\u{1}") == "\"a\\\"b\\\\c\\nd\\u0001\"")
+        #expect("a\"b\\c\nd\u{1}".json5 == "\"a\\\"b\\\\c\\nd\\u0001\"")
     }
 }

@@ -209,8 +209,8 @@ struct HAProxyAction {
             switch option {
             case "content-type": type = value
             case _ where option == "string" || option == "lf-string" && isText(value):
-                body = "body: \(ImportText.quoted(value))"
-            case "file": (file, body) = (value, "bodyFile: \(ImportText.quoted(value))")
+                body = "body: \(value.json5)"
+            case "file": (file, body) = (value, "bodyFile: \(value.json5)")
             case "hdr":
                 guard let text = words.rest.dropFirst(2).first, isText(text), !text.contains("{") else { return }
                 fields.append(.init(key: "setResponseHeaders", name: value, value: text))
@@ -219,7 +219,7 @@ struct HAProxyAction {
             }
             _ = (words.take(), words.take())
         }
-        if let body { members += [body] + (type.map { ["contentType: \(ImportText.quoted($0))"] } ?? []) }
+        if let body { members += [body] + (type.map { ["contentType: \($0.json5)"] } ?? []) }
     }
 
     /// `return status 200 content-type text/plain string ok`
@@ -358,7 +358,7 @@ struct HAProxyAction {
         if format.remark != nil || kind == "scheme" && ![80, 443].contains(context.port) {
             difference = "the redirect drops the port of the Host header; add it after {host} if clients need it"
         }
-        members = ["redirect: \(ImportText.quoted(target))", "status: \(status)"]
+        members = ["redirect: \(target.json5)", "status: \(status)"]
     }
 
     private static func target(_ kind: String, _ place: String, dropsQuery: Bool) -> String? {

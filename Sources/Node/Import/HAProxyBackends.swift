@@ -9,9 +9,7 @@ extension HAProxyReader {
     mutating func nameBackends(_ proxies: [HAProxyProxy]) {
         for proxy in proxies where proxy.isBackend {
             if backendNames[proxy.name] != nil {
-                notes.add(
-                    proxy.line.number, proxy.line.text,
-                    .notConverted("an earlier section has the same name and is used instead"))
+                notes.add(proxy.line, .notConverted("an earlier section has the same name and is used instead"))
                 continue
             }
             let name = takenNames.add(proxy.name)
@@ -19,7 +17,7 @@ extension HAProxyReader {
             backendNames[proxy.name] = HAProxyBackendName(
                 name: name, section: proxy.name, rules: proxy.rules, refuses: proxy.kind == "backend" && proxy.refuses)
             if name != proxy.name {
-                notes.add(proxy.line.number, proxy.line.text, .converted("backends[], renamed to \(name)"))
+                notes.add(proxy.line, .converted("backends[], renamed to \(name)"))
             }
         }
         nobody = takenNames.add("nobody")
@@ -105,7 +103,7 @@ extension HAProxyReader {
         if proxy.isTCP, proxy.timeouts[.tunnel] == nil, Set(clients.map { $0[.client] }).count > 1 {
             let remedy =
                 "timeouts.tunnel is set per backend, but this backend's frontends have different client timeouts; the longest is used"
-            notes.add(proxy.line.number, "\(proxy.line.text) … timeout client", .differs(remedy))
+            notes.add(proxy.line, part: "… timeout client", .differs(remedy))
         }
         backend.stickCookie = cookie(proxy) ?? backend.stickCookie
         backend.discovery = proxy.discovery
@@ -138,7 +136,7 @@ extension HAProxyReader {
         if missing.isEmpty { return }
         let what = "set to the maximum of 1d, because haproxy waits indefinitely; consider a shorter value such as 50s"
         notes.add(
-            proxy.line.number, "\(proxy.line.text) without timeout \(missing.joined(separator: ", "))", .converted(what)
+            proxy.line, part: "without timeout \(missing.joined(separator: ", "))", .converted(what)
         )
     }
 
@@ -282,43 +280,38 @@ extension HAProxyReader {
         func differ(_ what: String, _ how: String) {
             notes.add(number, "server \(server.name) … \(what)", .differs(how))
         }
-        var lost: [(what: String, remedy: String)] = []
+        func lose(_ what: String, _ remedy: String) {
+            notes.add(number, "server \(server.name) … \(what)", .notConverted(remedy))
+        }
+        let shared = "all servers of a backend share one check"
         if options.isChecked, (options.interval, options.rise, options.fall) != (first.interval, first.rise, first.fall)
         {
-            differ(
-                "inter, rise, fall",
-                "all servers of a backend share one check; the first checked server's settings are used")
-        }
-        if options.isTracking, backend.check.http != nil {
-            lost.append(
-                (
-                    "without check",
-                    "all servers of a backend share one check; this server is marked down unless it passes"
-                ))
-        }
-        if options.proxyHeader != first.proxyHeader {
-            lost.append(("send-proxy", "sendProxy applies to all servers of a backend"))
-        }
-        var tls = options.tls
-        tls.name = first.tls.name
-        if !tls.isVerified { tls.caFile = first.tls.caFile }
-        if tls != first.tls {
-            lost.append(
-                ("ssl", "tls applies to all servers of a backend; the first checked server's settings are used"))
+            differ("inter, rise, fall", "\(shared); the first checked server's settings are used")
         }
         if options.resetsWhenDown != backend.resetsWhenDown {
             differ(
                 "without on-marked-down",
                 "onDown applies to all servers of a backend, so this server's sessions are also reset")
         }
+        if options.isTracking, backend.check.http != nil {
+            lose("without check", "\(shared); this server is marked down unless it passes")
+        }
+        if options.proxyHeader != first.proxyHeader {
+            lose("send-proxy", "sendProxy applies to all servers of a backend")
+        }
+        var tls = options.tls
+        tls.name = first.tls.name
+        if !tls.isVerified { tls.caFile = first.tls.caFile }
+        if tls != first.tls {
+            lose("ssl", "tls applies to all servers of a backend; the first checked server's settings are used")
+        }
         if backend.speaksHTTP2, !options.getsHTTP2 {
-            lost.append(("without proto h2", "http2 applies to all servers of a backend"))
+            lose("without proto h2", "http2 applies to all servers of a backend")
         }
         let isCheckedElsewhere = options.checkPort != nil || options.checkAddress != nil
         if options.greetsInChecks, options.proxyHeader == nil || isCheckedElsewhere {
             let remedy = "checks send a PROXY header only if sendProxy is set and they go to the server's own port"
-            lost.append(("check-send-proxy", remedy))
+            lose("check-send-proxy", remedy)
         }
-        for (what, remedy) in lost { notes.add(number, "server \(server.name) … \(what)", .notConverted(remedy)) }
     }
 }

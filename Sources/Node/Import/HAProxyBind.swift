@@ -20,34 +20,24 @@ struct HAProxyBind: Sendable {
     /// Why the frontend must deny all clients: it would otherwise admit clients that haproxy denies.
     var denialReason: String?
     var line: ImportLine
-    /// The line as it appears in notes.
-    var text: String { line.text }
 
-    /// Options that are not needed: whether each has a value, and the reason.
-    private static let notNeeded: [String: (hasValue: Bool, why: String)] = {
-        let name = "this has no effect on traffic"
-        let kernel = "Triad uses the kernel's defaults"
-        let socket = "this applies only to Unix sockets"
-        let thread = "Triad leaves thread scheduling to the kernel"
-        return [
-            "name": (true, name), "id": (true, name), "backlog": (true, kernel), "tfo": (false, kernel),
-            "defer-accept": (false, kernel), "tcp-ut": (true, kernel), "nice": (true, thread),
-            "process": (true, thread),
-            "thread": (true, thread), "shards": (true, thread), "user": (true, socket), "group": (true, socket),
-            "mode": (true, socket), "uid": (true, socket), "gid": (true, socket),
-            "v4v6": (false, "a frontend without an address listens on IPv4 and IPv6"),
-        ]
-    }()
-    /// Unsupported options that affect which clients are served, or how.
-    private static let lost: [String: (hasValue: Bool, remedy: String)] = [
-        "accept-netscaler-cip": (true, "only the PROXY protocol is supported; see acceptProxy"),
-        "transparent": (false, "transparent proxying isn't supported; a frontend listens only on local addresses"),
-        "level": (true, "admin access is controlled by the token in status.tokenFile"),
-        "severity-output": (true, "command output has no severity levels"),
-        "expose-fd": (true, "Triad doesn't pass listening sockets to other processes"),
-        "mss": (true, "the kernel chooses the segment size; set it with `ip route … advmss`"),
-        "quic-force-retry": (false, "HTTP/3 isn't supported"),
-    ]
+    private static let others = ImportTable(
+        notNeeded: [
+            ("this has no effect on traffic", ["name *", "id *"]),
+            ("Triad uses the kernel's defaults", ["backlog *", "tfo", "defer-accept", "tcp-ut *"]),
+            ("this applies only to Unix sockets", ["user *", "group *", "mode *", "uid *", "gid *"]),
+            ("Triad leaves thread scheduling to the kernel", ["nice *", "process *", "thread *", "shards *"]),
+            ("a frontend without an address listens on IPv4 and IPv6", ["v4v6"]),
+        ],
+        notConverted: [
+            ("only the PROXY protocol is supported; see acceptProxy", ["accept-netscaler-cip *"]),
+            ("transparent proxying isn't supported; a frontend listens only on local addresses", ["transparent"]),
+            ("admin access is controlled by the token in status.tokenFile", ["level *"]),
+            ("command output has no severity levels", ["severity-output *"]),
+            ("Triad doesn't pass listening sockets to other processes", ["expose-fd *"]),
+            ("the kernel chooses the segment size; set it with `ip route … advmss`", ["mss *"]),
+            ("HTTP/3 isn't supported", ["quic-force-retry"]),
+        ])
     private static let places =
         "a frontend can't be restricted to an interface or namespace; all clients are denied until you resolve the DECIDE comment"
 
@@ -74,14 +64,8 @@ struct HAProxyBind: Sendable {
                 notes.add(number, "bind … \(option)", .notConverted(places))
             default:
                 if tls.read(option, &words, &notes) { continue }
-                if let (hasValue, why) = notNeeded[option] {
-                    if hasValue { _ = words.take() }
-                    notes.add(number, "bind … \(option)", .notNeeded(why))
-                } else {
-                    let (hasValue, remedy) = lost[option] ?? (false, "frontends have no equivalent option")
-                    if hasValue { _ = words.take() }
-                    notes.add(number, "bind … \(option)", .notConverted(remedy))
-                }
+                let known = others.outcome(ofOption: option, &words)?.1
+                notes.add(number, "bind … \(option)", known ?? .notConverted("frontends have no equivalent option"))
             }
         }
         if isTLS { model.tls = tls }

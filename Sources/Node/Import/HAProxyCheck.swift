@@ -283,8 +283,7 @@ struct HAProxyCheck: Sendable {
                 words.shown += " \(option) …"
             }
         }
-        let unique = keys.enumerated().filter { !keys.prefix($0.offset).contains($0.element) }.map(\.element)
-        lines.append((words, .converted("backends[].check: " + unique.joined(separator: ", "))))
+        lines.append((words, .converted("backends[].check: " + keys.unique.joined(separator: ", "))))
     }
 
     private mutating func setMethod(_ method: String) {

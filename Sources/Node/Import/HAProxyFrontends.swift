@@ -70,7 +70,7 @@ extension HAProxyReader {
         ]
         for limit in limits where frontends.count(where: limit.isIn) > 1 {
             let how = "each address and port becomes a frontend with its own \(limit.key)"
-            notes.add(proxy.line.number, "\(proxy.line.text) … \(limit.directive)", .differs(how))
+            notes.add(proxy.line, part: "… \(limit.directive)", .differs(how))
         }
     }
 
@@ -82,7 +82,7 @@ extension HAProxyReader {
     ) -> [HAProxyBackendUse] {
         let security = security(bind, of: proxy)
         if let tls = security.tls, tls.certificates.isEmpty {
-            notes.add(bind.line.number, bind.text, .notConverted(HAProxyKnown.tls))
+            notes.add(bind.line, .notConverted(HAProxyKnown.tls))
             return []
         }
         var context = HAProxyScope(port: bind.port, isTLS: bind.tls != nil, isTCP: proxy.isTCP, open: open)
@@ -123,9 +123,8 @@ extension HAProxyReader {
             clients(proxy, reached, source: rules.sourceLine, &frontend, &uses)
         }
         if let loss = frontend.arrange() { notes.add(proxy.line, loss) }
-        if uses.contains(where: { $0.backend.rules.contains(where: \.isGuard) }) { frontend.refuseDotSegments() }
         if uses.contains(where: { $0.backend.name == nobody }) { addNobody() }
-        notes.add(bind.line.number, bind.text, .converted("frontends[]: \(frontend.name)"))
+        notes.add(bind.line, .converted("frontends[]: \(frontend.name)"))
         if let line = proxy.defaultBackend {
             let reached: ImportNote.Outcome =
                 fallback == nobody
@@ -134,7 +133,7 @@ extension HAProxyReader {
             notes.add(line, frontend.backend == fallback ? reached : rules.unreached ?? reached)
         }
         for line in proxy.aclLines where rules.acls.contains(line.words[1]) {
-            notes.add(line.number, line.text, .converted("rules or routes, wherever the acl is used"))
+            notes.add(line, .converted("rules or routes, wherever the acl is used"))
         }
         draft.frontends.append(frontend)
         ports.claim(bind.port, address, frontend.name)
@@ -220,12 +219,12 @@ extension HAProxyReader {
         if isTCP { return notes.add(line, .notNeeded("haproxy ignores this in mode tcp")) }
         let path = line.words.last ?? ""
         guard Configuration.Route.isPath(path), RequestPath.normalized(path) == path else {
-            return notes.add(line.number, line.text, .notConverted("use /health or /ready on the status port"))
+            return notes.add(line, .notConverted("use /health or /ready on the status port"))
         }
         var rule = ImportDraft.Rule(members: ["answer: 200"])
         rule.match.conditions.wholePaths = [path]
         rules.add(rule)
-        notes.add(line.number, line.text, .converted("frontends[].rules: answer: 200"))
+        notes.add(line, .converted("frontends[].rules: answer: 200"))
     }
 
     /// The exceptions of a TCP rule can only be networks. A rule with others rejects all that it might match.
@@ -294,7 +293,7 @@ extension HAProxyReader {
             "trustedProxies: X-Forwarded-* headers are accepted only from private networks (haproxy accepts them from anyone); "
             + "list your upstream proxies there, or set clientScheme: \"https\" if one terminates TLS without adding a header"
         if frontend.asksForProxies {
-            notes.add(proxy.line.number, "\(proxy.line.text) … X-Forwarded-*", .differs(told))
+            notes.add(proxy.line, part: "… X-Forwarded-*", .differs(told))
         }
         for rule in all.flatMap(\.rules) where HAProxyAction.trustsForwardedFor(rule.line.words) {
             if !frontend.asksForProxies || frontend.sendsForwarded {
@@ -317,7 +316,7 @@ extension HAProxyReader {
         let naming = all.compactMap(\.forwardFor)
         if naming.count < all.count, proxy.forwardFor == nil, naming.count < all.dropFirst().count, !naming.isEmpty {
             notes.add(
-                proxy.line.number, "\(proxy.line.text) … option forwardfor",
+                proxy.line, part: "… option forwardfor",
                 .differs(
                     "frontends[].forwarded applies to all backends of the frontend, including those without this option"
                 ))
@@ -380,12 +379,11 @@ extension HAProxyReader {
         let name = line.words.last ?? ""
         guard isMade, token(name[...]) != nil else {
             let why = "haproxy doesn't add the header without unique-id-format"
-            return notes.add(
-                line.number, line.text, isMade ? .notConverted("invalid header name") : .notNeeded(why))
+            return notes.add(line, isMade ? .notConverted("invalid header name") : .notNeeded(why))
         }
         let field = ImportDraft.Rule.Field(key: "setRequestHeaders", name: name, value: "{requestId}")
         frontend.rules.append(ImportDraft.Rule(fields: [field], source: line))
-        notes.add(line.number, line.text, .converted("frontends[].rules: the header is set to {requestId}"))
+        notes.add(line, .converted("frontends[].rules: the header is set to {requestId}"))
     }
 
     /// An `errorfile` is a complete response, but Triad keeps only its content type and body. Notes what is dropped.
@@ -400,7 +398,7 @@ extension HAProxyReader {
         if lost.isEmpty { return }
         let why =
             "an error page keeps only its content type and body; dropped: \(lost.joined(separator: ", "))"
-        notes.add(page.line.number, page.line.text, .notConverted(why))
+        notes.add(page.line, .notConverted(why))
     }
 
     /// A rule for the `forwardfor` options that `forwarded` lacks: `header`, `except` and `if-none`.
@@ -426,9 +424,7 @@ extension HAProxyReader {
         if bind.address == nil || isOwn {
             if bind.address == nil, isOwn, there == nil { return true }
             if isOwn, others.allSatisfy({ $0.acceptsProxy == bind.acceptsProxy && $0.tls == bind.tls }) {
-                notes.add(
-                    bind.line.number, bind.text,
-                    .notNeeded("this section already listens on all addresses of this port"))
+                notes.add(bind.line, .notNeeded("this section already listens on all addresses of this port"))
                 return false
             }
         } else if ports.open[bind.port] == nil, there == nil {
@@ -437,7 +433,7 @@ extension HAProxyReader {
         let owner = there ?? ports.open[bind.port] ?? ""
         let remedy =
             "frontend \(owner) already uses port \(bind.port) and will receive these clients; choose another port"
-        notes.add(bind.line.number, bind.text, .notConverted(remedy))
+        notes.add(bind.line, .notConverted(remedy))
         return false
     }
 }

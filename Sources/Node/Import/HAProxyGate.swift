@@ -53,8 +53,7 @@ extension HAProxyAction {
             guard let realm, !isTCP else { return false }
             let file = "\(ImportDraft.name(([list] + groups).joined(separator: "-"))).htpasswd"
             let users = "userlist \(list)" + (groups.isEmpty ? "" : " in group \(groups.joined(separator: " or "))")
-            members =
-                ["users: \(ImportText.quoted(file))"] + (realm.isEmpty ? [] : ["realm: \(ImportText.quoted(realm))"])
+            members = ImportObject(["users": file, "realm": realm.isEmpty ? nil : realm]).members
             (self.file, advice) = (file, "create \(file) with `htpasswd -B`, for the users of \(users)")
             difference = "passwords aren't copied, and the node doesn't start until you \(advice ?? "")"
         case .limit(let limit) where limit.counter == .requestRate:

@@ -82,7 +82,7 @@ struct HAProxyLines {
         var line = line
         let keyword = line.keyword
         if keyword.hasPrefix(".") {
-            return notes.add(line.number, line.text, branches.read(line, isSet: isSet))
+            return notes.add(line, branches.read(line, isSet: isSet))
         }
         guard branches.isRead else { return }
         let beginsSection = Self.sectionKeywords.contains(keyword)

@@ -99,7 +99,7 @@ extension HAProxyReader {
         let named = Set(logging.map(\.name))
         for proxy in clients where draft.logsAccess && !named.contains(proxy.name) {
             let said = "log.access covers all frontends, including this one"
-            notes.add(proxy.line.number, "\(proxy.line.text) without log", .differs(said))
+            notes.add(proxy.line, part: "without log", .differs(said))
         }
     }
 

@@ -68,7 +68,7 @@ struct HAProxyReader {
                     continue
                 }
                 notes.add(
-                    line.number, line.text,
+                    line,
                     .notConverted(
                         "the result lacks what this line does; look for an equivalent in cluster/docs/reference/keys.md"
                     ))
@@ -166,7 +166,7 @@ struct HAProxyReader {
         }
         proxy.finish(&notes)
         if section.kind != "defaults" { return proxies.append(proxy) }
-        for line in proxy.aclLines { notes.add(line.number, line.text, .notNeeded(Self.alone)) }
+        for line in proxy.aclLines { notes.add(line, .notNeeded(Self.alone)) }
         if !section.name.isEmpty { namedDefaults[section.name] = proxy }
         latestDefaults = proxy
     }
@@ -184,7 +184,7 @@ struct HAProxyReader {
     private mutating func other(_ section: HAProxySection) {
         let outcome = HAProxyKnown.sections[section.kind] ?? .notConverted("unknown section type")
         if section.kind == "resolvers" { return resolverSections.append(section) }
-        notes.add(section.head.number, "\(section.head.text) (whole section)", outcome)
+        notes.add(section.head, part: "(whole section)", outcome)
         guard section.kind == "peers", draft.nodes.isEmpty else { return }
         var names = ImportNames()
         for line in section.lines where ["peer", "server"].contains(line.keyword) && line.words.count > 2 {
@@ -291,7 +291,7 @@ struct HAProxyReader {
 
     /// Adds notes for lines without effect: those of skipped sections, and frontend directives in backends.
     private mutating func noteUnread(_ proxy: HAProxyProxy, isServing: Bool) {
-        for line in proxy.aclLines { notes.add(line.number, line.text, .notNeeded(Self.alone)) }
+        for line in proxy.aclLines { notes.add(line, .notNeeded(Self.alone)) }
         if isServing, proxy.kind != "backend" { return }
         let why = "no client traffic uses this line"
         for rule in [proxy.choices, isServing ? [] : proxy.rules, isServing ? [] : proxy.serverChoices].joined() {
@@ -302,17 +302,17 @@ struct HAProxyReader {
             }
             let guardsStatus = isStatus && !rule.kind.isOfResponses
             notes.add(
-                rule.line.number, rule.line.text,
+                rule.line,
                 guardsStatus
                     ? .differs("access to the statistics is controlled by status.user and its password")
                     : .notNeeded(isServing ? "only a frontend can select a backend" : why))
         }
         for line in [proxy.defaultBackend, proxy.monitor, proxy.idHeader].compactMap({ $0 }) {
-            notes.add(line.number, line.text, .notNeeded(why))
+            notes.add(line, .notNeeded(why))
         }
         if !isServing {
-            for server in proxy.servers { notes.add(server.line.number, server.line.text, .notNeeded(why)) }
-            for bind in proxy.binds { notes.add(bind.line.number, bind.text, .notNeeded(why)) }
+            for server in proxy.servers { notes.add(server.line, .notNeeded(why)) }
+            for bind in proxy.binds { notes.add(bind.line, .notNeeded(why)) }
         }
     }
 
@@ -359,7 +359,7 @@ struct HAProxyReader {
                 draft.status.address = bind.address == "127.0.0.1" || bind.address == "::1" ? bind.address : nil
             }
             notes.add(
-                other.line.number, other.text,
+                other.line,
                 isFirst
                     ? .converted("status.port; each node listens on its own address and on 127.0.0.1")
                     : .differs("Triad has only one status port"))

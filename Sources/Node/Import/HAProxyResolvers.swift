@@ -19,7 +19,7 @@ extension HAProxyReader {
                 continue
             }
             notes.add(
-                section.head.number, "\(section.head.text) (whole section)",
+                section.head, part: "(whole section)",
                 asked.contains(section.name)
                     ? .notConverted("all names are resolved by one list of DNS servers, resolvers.servers")
                     : .notNeeded("no server name is resolved through this section"))

@@ -92,14 +92,14 @@ struct HAProxyRewrite {
         if let (old, new) = prefixes {
             let (others, slips) = remainder(of: plain, outside: old)
             if new.isEmpty {
-                rule.members = ["stripPath: \(ImportText.quoted(old))"]
+                rule.members = ["stripPath: \(old.json5)"]
                 return ([rule] + others, slips)
             }
             let isImplied =
                 conditions.paths.isEmpty || conditions.paths.contains { ["\(old)*", "\(old)/", old].contains($0) }
             if isImplied, conditions.wholePaths.isEmpty, conditions.pathPatterns.isEmpty {
                 rule.match.conditions.paths = [old.isEmpty ? "/" : old]
-                rule.members = ["replacePath: \(ImportText.quoted(new))"]
+                rule.members = ["replacePath: \(new.json5)"]
                 return ([rule] + others, slips)
             }
         }
@@ -112,7 +112,7 @@ struct HAProxyRewrite {
         guard plain.match.conditions.pathPatterns.isEmpty else { return nil }
         var rule = plain
         rule.match.conditions.pathPatterns = [pattern]
-        rule.members = ["replacePath: \(ImportText.quoted(template))"]
+        rule.members = ["replacePath: \(template.json5)"]
         return rule
     }
 

@@ -51,7 +51,7 @@ struct HAProxyRules {
             let first = own.firstIndex(where: \.accepts) ?? own.count
             for (index, rule) in own.enumerated() {
                 if index > last {
-                    notes.add(rule.line.number, rule.line.text, .notNeeded("no later rule needs this exception"))
+                    notes.add(rule.line, .notNeeded("no later rule needs this exception"))
                 } else {
                     convert(rule, within: share, sparing: &spared, hasExceptions: index > first)
                 }
@@ -306,7 +306,7 @@ struct HAProxyRules {
         guard match.alternatives.count == 1, let all = match.alternatives.first, all.conditions.isEmpty,
             all.unless.allSatisfy({ $0.isSource && $0.fromFiles.isEmpty }), perSource[limit.perSource.key] == nil
         else { return false }
-        let exempt = all.unless.isEmpty ? nil : ImportText.list(all.unless.flatMap(\.from).map(\.description))
+        let exempt = all.unless.isEmpty ? nil : all.unless.flatMap(\.from).map(\.description).json5
         guard perSource.isEmpty || perSource["exemptSources"] == exempt else { return false }
         (perSource[limit.perSource.key], perSource["exemptSources"]) = (limit.perSource.value, exempt)
         return true

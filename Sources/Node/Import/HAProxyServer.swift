@@ -51,83 +51,71 @@ struct HAProxyServerOptions: Sendable, Equatable {
 
     private static let tlsExtensions: Set<Substring> = ["ssl", "cert-cn", "ssl-cipher", "authority"]
 
-    /// Options that are not needed: whether each has a value, and the reason.
-    private static let notNeeded: [String: (hasValue: Bool, why: String)] = {
-        let agent = "this applies only to agent-check"
-        let pools = "connection pools need no tuning"
-        let tables = "Triad has no stick tables"
-        let names = "names are resolved periodically"
-        return [
-            "id": (true, "servers are identified by name"), "guid": (true, "servers are identified by name"),
-            "init-addr": (true, names),
-            "pool-purge-delay": (true, pools), "pool-max-conn": (true, pools), "pool-low-conn": (true, pools),
-            "tfo": (false, "Triad uses the kernel's defaults"),
-            "cookie": (true, "stickCookie derives opaque values from the server IDs"),
-            "tcp-ut": (true, "timeouts.server and timeouts.tunnel close stalled connections"), "stick": (false, tables),
-            "non-stick": (false, tables),
-            "agent-inter": (true, agent), "agent-port": (true, agent), "agent-addr": (true, agent),
-            "agent-send": (true, agent),
-            "strict-maxconn": (false, "maxConnections is always strict"), "no-agent-check": (false, agent),
-            "no-tfo": (false, pools),
-            "check-reuse-pool": (false, pools), "no-check-reuse-pool": (false, pools),
-        ]
-    }()
-    /// Options that work in another way. Each has a value.
-    private static let differences = [
-        "fastinter": "while a server's health is changing, checks run at a quarter of inter",
-        "downinter": "down servers are checked at the normal interval",
-        "max-reuse": "the number of requests per connection isn't limited",
-        "minconn": "limits don't vary with load; only maxconn is used",
-        "maxqueue": "the queue limit is set per backend (queue), and requests wait until they time out",
-        "resolve-prefer": "Triad uses addresses of both families, and its checks tell which ones work",
-        "resolve-opts": "a name's addresses are used once each",
-        "observe": "backends[].outlier ejects a server whose requests fail for up to 4s at a time, and checks it",
-        "on-error": "an ejected server is checked at once, and only its check marks it down",
-    ]
-    private static let notConverted: [String: (hasValue: Bool, remedy: String)] = {
-        let header = "Triad's PROXY header has only the extensions ssl, cert-cn, ssl-cipher and authority"
-        return [
-            "init-addr": (true, "there is no fallback address; the server is unused until its name resolves"),
-            "agent-check": (
-                false,
-                "agent checks aren't supported; a server can request a drain in its check response (X-Triad-State: drain)"
+    private static let others = ImportTable(
+        notNeeded: [
+            ("servers are identified by name", ["id *", "guid *"]),
+            ("names are resolved periodically", ["init-addr *"]),
+            ("Triad uses the kernel's defaults", ["tfo", "no-tfo"]),
+            ("connection pools need no tuning", ["pool-purge-delay *", "pool-max-conn *", "pool-low-conn *"]),
+            ("connection pools need no tuning", ["check-reuse-pool", "no-check-reuse-pool"]),
+            ("stickCookie derives opaque values from the server IDs", ["cookie *"]),
+            ("timeouts.server and timeouts.tunnel close stalled connections", ["tcp-ut *"]),
+            ("Triad has no stick tables", ["stick", "non-stick"]),
+            ("maxConnections is always strict", ["strict-maxconn"]),
+            (
+                "this applies only to agent-check",
+                ["agent-inter *", "agent-port *", "agent-addr *", "agent-send *", "no-agent-check"]
             ),
-            "track": (true, "each backend runs its own check and can't track another"),
-            "source": (true, "the kernel chooses the source address"),
-            "usesrc": (true, "the kernel chooses the source address"),
-            "interface": (true, "the kernel chooses the outgoing interface"),
-            "proto": (true, "servers must use HTTP/1.1 or HTTP/2"),
-            "redir": (true, "a server can't be replaced by a redirect"),
-            "check-proto": (true, "checks use HTTP/1.1"), "ws": (true, "WebSockets always use HTTP/1.1 to servers"),
-            "socks4": (true, "SOCKS isn't supported; Triad connects to servers directly"),
-            "check-via-socks4": (false, "SOCKS isn't supported; Triad connects to servers directly"),
-            "namespace": (true, "Triad connects to servers from its own network namespace"),
-            "resolve-net": (true, "Triad uses all addresses of a name"),
-            "proxy-v2-options": (true, header),
-            "log-proto": (true, "log servers aren't supported"),
-            "log-bufsize": (true, "log servers aren't supported"),
-            "shard": (true, "shards divide stick tables among peers, and stick tables aren't supported"),
-        ]
-    }()
+        ],
+        differs: [
+            ("while a server's health is changing, checks run at a quarter of inter", ["fastinter *"]),
+            ("down servers are checked at the normal interval", ["downinter *"]),
+            ("the number of requests per connection isn't limited", ["max-reuse *"]),
+            ("limits don't vary with load; only maxconn is used", ["minconn *"]),
+            ("the queue limit is set per backend (queue), and requests wait until they time out", ["maxqueue *"]),
+            ("Triad uses addresses of both families, and its checks tell which ones work", ["resolve-prefer *"]),
+            ("a name's addresses are used once each", ["resolve-opts *"]),
+            (
+                "backends[].outlier ejects a server whose requests fail for up to 4s at a time, and checks it",
+                ["observe *"]
+            ),
+            ("an ejected server is checked at once, and only its check marks it down", ["on-error *"]),
+        ],
+        notConverted: [
+            (
+                "agent checks aren't supported; a server can request a drain in its check response (X-Triad-State: drain)",
+                ["agent-check"]
+            ),
+            ("each backend runs its own check and can't track another", ["track *"]),
+            ("the kernel chooses the source address", ["source *", "usesrc *"]),
+            ("the kernel chooses the outgoing interface", ["interface *"]),
+            ("servers must use HTTP/1.1 or HTTP/2", ["proto *"]),
+            ("a server can't be replaced by a redirect", ["redir *"]),
+            ("checks use HTTP/1.1", ["check-proto *"]),
+            ("WebSockets always use HTTP/1.1 to servers", ["ws *"]),
+            ("SOCKS isn't supported; Triad connects to servers directly", ["socks4 *", "check-via-socks4"]),
+            ("Triad connects to servers from its own network namespace", ["namespace *"]),
+            ("Triad uses all addresses of a name", ["resolve-net *"]),
+            (
+                "Triad's PROXY header has only the extensions ssl, cert-cn, ssl-cipher and authority",
+                ["proxy-v2-options *"]
+            ),
+            ("log servers aren't supported", ["log-proto *", "log-bufsize *"]),
+            ("shards divide stick tables among peers, and stick tables aren't supported", ["shard *"]),
+        ])
 
     /// Parses all options, and adds a note for each that maps to no configuration key.
     mutating func read(_ words: inout ImportWords, shown: String, _ notes: inout ImportNotes) {
         while let option = words.take() {
             if tls.read(option, &words, shown, &notes) || turnOff(option) || take(option, &words) { continue }
-            let number = words.line.number
+            var (value, outcome) =
+                Self.others.outcome(ofOption: option, &words)
+                ?? (nil, .notConverted("servers have no equivalent option; see cluster/docs/reference/keys.md"))
             // `init-addr` with an IP address: a fallback while the name doesn't resolve.
-            let isFallback = option == "init-addr" && words.next?.contains { ".:".contains($0) } == true
-            if !isFallback, let (hasValue, why) = Self.notNeeded[option] {
-                notes.add(number, Self.directive(shown, option, hasValue ? words.take() : nil), .notNeeded(why))
-            } else if let how = Self.differences[option] {
-                notes.add(number, Self.directive(shown, option, words.take()), .differs(how))
-            } else {
-                let (hasValue, remedy) =
-                    Self.notConverted[option] ?? (
-                        false, "servers have no equivalent option; see cluster/docs/reference/keys.md"
-                    )
-                notes.add(number, Self.directive(shown, option, hasValue ? words.take() : nil), .notConverted(remedy))
+            if option == "init-addr", value?.contains(where: ".:".contains) == true {
+                outcome = .notConverted("there is no fallback address; the server is unused until its name resolves")
             }
+            notes.add(words.line.number, Self.directive(shown, option, value), outcome)
         }
     }
 

@@ -99,8 +99,7 @@ struct HAProxyLimit: Equatable {
 
     /// The member of a rule that limits requests.
     var rateLimit: String {
-        let by = header.map { ", by: \(ImportText.quoted("header:\($0)"))" } ?? ""
-        return "rateLimit: { rate: \"\(rate)\", burst: \(count)\(by) }"
+        "rateLimit: " + ImportObject(["rate": rate, "burst": count, "by": header.map { "header:\($0)" }]).json5
     }
 
     /// The member of `perSource` that limits connections.

@@ -67,15 +67,15 @@ struct HAProxyTimeouts: Sendable, Equatable {
             let (key, line) = entry
             let isIgnored = kind == "frontend" && !key.isOfFrontends || kind == "backend" && key.isOfFrontends
             if !isServing {
-                notes.add(line.number, line.text, .notNeeded("no converted frontend or backend uses this timeout"))
+                notes.add(line, .notNeeded("no converted frontend or backend uses this timeout"))
             } else if isIgnored {
-                notes.add(line.number, line.text, .notNeeded("haproxy ignores this in a \(kind)"))
+                notes.add(line, .notNeeded("haproxy ignores this in a \(kind)"))
             } else if own.dropFirst(index +| 1).contains(where: { $0.key == key }) {
-                notes.add(line.number, line.text, .notNeeded("a later line in this section overrides this one"))
+                notes.add(line, .notNeeded("a later line in this section overrides this one"))
             } else {
                 let isLonger = (spans[key] ?? .max) > ImportDraft.Timeout.millisecondsMax
                 let limit = isLonger ? "; capped at the maximum of 1d" : ""
-                notes.add(line.number, line.text, .converted("\(key.ours)\(limit)"))
+                notes.add(line, .converted("\(key.ours)\(limit)"))
             }
         }
     }

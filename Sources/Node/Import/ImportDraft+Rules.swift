@@ -149,26 +149,6 @@ extension ImportDraft.Frontend {
         return loss
     }
 
-    /// A rule for `/open` also selects its backend for `/admin/../open`, which haproxy sent to the guards of another.
-    mutating func refuseDotSegments() {
-        let hasPaths = { (one: Configuration.Conditions) in
-            !(one.paths + one.wholePaths + one.pathEnds).isEmpty || !one.pathPatterns.isEmpty
-        }
-        guard
-            rules.contains(where: {
-                $0.backend != nil && ([$0.match.conditions] + $0.match.unless).contains(where: hasPaths)
-            })
-        else { return }
-        var rule = ImportDraft.Rule(members: ["answer: 400"], label: "/a/../b must not take the route of /b")
-        // The wildcards need no PCRE2, but `triad check` warns of them.
-        if let expression = try? RegularExpression(#"/\.\./"#) {
-            rule.match.conditions.pathPatterns = [expression]
-        } else {
-            rule.match.conditions.paths = ["*/../*"]
-        }
-        rules.insert(rule, at: 0)
-    }
-
     /// Converts trailing backend selections to routes. Earlier ones must stay rules, because routes are evaluated last.
     private mutating func makeRoutes(_ rules: inout [ImportDraft.Rule]) {
         var start = rules.count

@@ -76,6 +76,11 @@ struct ImportNotes: Sendable, Equatable {
 
     mutating func add(_ line: ImportLine, _ outcome: ImportNote.Outcome) { add(line.number, line.text, outcome) }
 
+    /// Adds a note on a part of a line, or on what a section lacks.
+    mutating func add(_ line: ImportLine, part: String, _ outcome: ImportNote.Outcome) {
+        add(line.number, "\(line.text) \(part)", outcome)
+    }
+
     mutating func add(_ others: ImportNotes) {
         for note in others.all where said.insert(note).inserted {
             all.append(note)

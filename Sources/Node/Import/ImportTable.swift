@@ -38,6 +38,11 @@ struct ImportTable {
         return nil
     }
 
+    /// The outcome for an option of a line, such as `backlog` of `bind`. Consumes its value, if its entry has a `*`.
+    func outcome(ofOption option: String, _ words: inout ImportWords) -> (value: String?, ImportNote.Outcome)? {
+        entries[option]?.first.map { ($0.words.count > 1 ? words.take() : nil, $0.outcome) }
+    }
+
     /// Whether the line starts with the entry's pattern.
     private static func fits(_ entry: [String], _ line: [String]) -> Bool {
         let fixed = entry.last == "…" ? entry.dropLast() : entry[...]

@@ -39,58 +39,40 @@ extension ImportText {
     }
 
     static func text(_ rule: ImportDraft.Rule, isTCP: Bool = false) -> String {
-        var members = conditions(rule.match.conditions, isTCP: isTCP)
-        let unless = rule.match.unless.map { "{ \(conditions($0).joined(separator: ", ")) }" }
-        if unless.count == 1 { members.append("unless: \(unless[0])") }
-        if unless.count > 1 { members.append("unless: [\(unless.joined(separator: ", "))]") }
-        members += isTCP && !rule.members.isEmpty ? ["reject: true"] : rule.members
-        if let backend = rule.backend { members.append("backend: \(quoted(backend))") }
-        var keys: [String] = []
-        for field in rule.fields where !keys.contains(field.key) { keys.append(field.key) }
-        for key in keys {
+        var object = conditions(rule.match.conditions, isTCP: isTCP)
+        object.add(["unless": rule.match.unless.map { conditions($0) }.oneOrMore])
+        object.members += isTCP && !rule.members.isEmpty ? ["reject: true"] : rule.members
+        object.add(["backend": rule.backend])
+        for key in rule.fields.map(\.key).unique {
             let fields = rule.fields.filter { $0.key == key }
-            let values = fields.compactMap { field in field.value.map { "\(quoted(field.name)): \(quoted($0))" } }
-            members.append(
-                values.isEmpty ? "\(key): \(list(fields.map(\.name)))" : "\(key): { \(values.joined(separator: ", ")) }"
-            )
+            let values = ImportObject(quoting: fields.compactMap { field in field.value.map { (field.name, $0) } })
+            object.add([key: values.members.isEmpty ? fields.map(\.name) : values])
         }
-        return "\(rule.isWaiting ? "// " : "")\(object(members)),"
+        return "\(rule.isWaiting ? "// " : "")\(object.json5),"
             + comment(rule.question.map { "DECIDE: \($0)" } ?? rule.label)
     }
 
     private static func text(_ route: ImportDraft.Route, isTCP: Bool) -> String {
-        let asked = [
-            route.host.map { "\(isTCP ? "sni" : "host"): \(quoted($0))" }, route.path.map { "path: \(quoted($0))" },
-        ].compactMap { $0 }
-        return "\(object(asked + ["backend: \(quoted(route.backend))"]))," + comment(route.label)
+        let object = ImportObject([isTCP ? "sni" : "host": route.host, "path": route.path, "backend": route.backend])
+        return "\(object.json5)," + comment(route.label)
     }
 
-    private static func object(_ members: [String]) -> String { "{ \(members.joined(separator: ", ")) }" }
-
-    private static func conditions(_ conditions: Configuration.Conditions, isTCP: Bool = false) -> [String] {
-        func choices(_ all: [Configuration.Conditions.Choices]) -> String? {
-            let texts = all.map { "\(quoted($0.name)): \($0.texts.isEmpty ? "true" : oneOrMore($0.texts))" }
-            return all.isEmpty ? nil : "{ \(texts.joined(separator: ", ")) }"
+    private static func conditions(_ all: Configuration.Conditions, isTCP: Bool = false) -> ImportObject {
+        func choices(_ all: [(name: String, texts: [String])]) -> ImportObject? {
+            ImportObject(quoting: all.map { ($0.name, $0.texts.oneOrMore ?? true) }).unlessEmpty
         }
-        func texts(_ all: [String]) -> String? { all.isEmpty ? nil : oneOrMore(all) }
-        let patterns = conditions.headerPatterns.map { "\(quoted($0.name)): \(oneOrMore($0.expressions.map(\.text)))" }
-        let members: [(String, String?)] = [
-            (isTCP ? "sni" : "host", texts(conditions.hosts)), ("path", texts(conditions.paths)),
-            ("pathIs", texts(conditions.wholePaths)),
-            ("pathEnds", texts(conditions.pathEnds)), ("method", texts(conditions.methods)),
-            isTCP ? ("alpn", texts(conditions.headers.flatMap(\.texts))) : ("header", choices(conditions.headers)),
-            ("query", choices(conditions.parameters)),
-            ("pathMatches", texts(conditions.pathPatterns.map(\.text))),
-            ("hostMatches", texts(conditions.hostPatterns.map(\.text))),
-            ("scheme", conditions.scheme.map { quoted($0.rawValue) }),
-            ("headerMatches", patterns.isEmpty ? nil : object(patterns)),
-            ("fromFile", texts(conditions.fromFiles.map(\.name))),
-            ("notFromFile", texts(conditions.notFromFiles.map(\.name))),
-            ("from", conditions.from.isEmpty ? nil : list(conditions.from.map(\.description))),
-            ("notFrom", conditions.notFrom.isEmpty ? nil : list(conditions.notFrom.map(\.description))),
-        ]
-        return members.compactMap { name, text in text.map { "\(name): \($0)" } }
+        return ImportObject([
+            isTCP ? "sni" : "host": all.hosts.oneOrMore, "path": all.paths.oneOrMore,
+            "pathIs": all.wholePaths.oneOrMore, "pathEnds": all.pathEnds.oneOrMore, "method": all.methods.oneOrMore,
+            "alpn": isTCP ? all.headers.flatMap(\.texts).oneOrMore : nil,
+            "header": isTCP ? nil : choices(all.headers.map { ($0.name, $0.texts) }),
+            "query": choices(all.parameters.map { ($0.name, $0.texts) }),
+            "pathMatches": all.pathPatterns.map(\.text).oneOrMore,
+            "hostMatches": all.hostPatterns.map(\.text).oneOrMore,
+            "scheme": all.scheme?.rawValue,
+            "headerMatches": choices(all.headerPatterns.map { ($0.name, $0.expressions.map(\.text)) }),
+            "fromFile": all.fromFiles.map(\.name).oneOrMore, "notFromFile": all.notFromFiles.map(\.name).oneOrMore,
+            "from": all.from.map(\.description).unlessEmpty, "notFrom": all.notFrom.map(\.description).unlessEmpty,
+        ])
     }
-
-    private static func oneOrMore(_ texts: [String]) -> String { texts.count == 1 ? quoted(texts[0]) : list(texts) }
 }

@@ -55,7 +55,6 @@ extension RuleTable {
         _ pool: borrowing BufferPool
     ) -> RuleList {
         let list = append(added, slots: slots, &texts, pool)
-        if list.lastGuard >= 0 { hasGuardedBackend = true }
         if rules[list.rules.range].contains(where: { $0.isGuard || $0.answer != nil || $0.replacesHeaders }) {
             hasProtectedBackend = true
         }

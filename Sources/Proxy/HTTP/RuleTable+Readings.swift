@@ -41,9 +41,9 @@ extension RuleTable {
             let theirs = judge(list, other, fields, admitted: admitted, pool)
             guard verdict.merge(theirs) else { return nil }
             // Such a server reads another start or end of the path, which the rules of the backend for that path never see.
-            let movesStart = !habits.contains(.dots) || habits.contains(.hosts)
-            let mayBypass = hasGuardedBackend && movesStart || hasProtectedBackend && habits.contains(.parameters)
-            if mayBypass, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0, theirs.backend != verdict.backend
+            let mayBypass = !habits.contains(.dots) || habits.contains(.hosts) || habits.contains(.parameters)
+            if hasProtectedBackend, mayBypass, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0,
+                theirs.backend != verdict.backend
             {
                 return nil
             }

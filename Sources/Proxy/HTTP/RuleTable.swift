@@ -144,9 +144,8 @@ struct RuleTable {
     var pieces: ContiguousArray<Piece> = []
     /// A rule writes the client's certificate into a header.
     var writesCertificates = false
-    /// A backend has a guard, which a route to another backend with the same servers could bypass.
-    var hasGuardedBackend = false
-    /// A backend has a guard, a redirect or a rule that replaces request headers.
+    /// A backend has a guard, a redirect or a rule that replaces request headers, which a route to another backend with
+    /// the same servers could bypass.
     var hasProtectedBackend = false
     var bodies: ContiguousArray<AnswerText> = []
     var limits: ContiguousArray<Limit> = []
