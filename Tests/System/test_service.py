@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import socket
+import time
 from contextlib import ExitStack, closing, suppress
 
 import pytest
@@ -139,3 +140,18 @@ def test_a_node_notifies_systemd_and_needs_only_the_capabilities_of_its_unit(clu
         hear("STOPPING=1")
         assert process.popen.wait(TIMEOUT) == 0
     wait("the last event", lambda: re.findall(r'"event":"(vip-\w+)"', events.read_text())[-1] == "vip-released")
+
+
+@pytest.mark.needs("nft")
+def test_a_stopping_node_waits_for_a_stalled_fence_to_release_the_vip(cluster):
+    """Without the event, the notify command would leave the VIP's services running on this machine."""
+    cluster.start_api()
+    (node,) = cluster.start(cluster.add_nodes(1), timeouts={"drain": "200ms"})
+    fence = int(node.run("pgrep", "--parent", str(node.process.popen.pid), "--exact", "triad-fence").expect())
+    os.kill(fence, signal.SIGSTOP)
+    node.process.popen.terminate()
+    node.process.wait_for("leader-lost")
+    time.sleep(1.5)
+    os.kill(fence, signal.SIGCONT)
+    assert node.process.popen.wait(TIMEOUT) == 0
+    assert re.findall(r" (vip-acquired|vip-released): ", node.process.output)[-1] == "vip-released"

@@ -269,6 +269,10 @@ extension Runtime {
         core.role == .leader && core.movesKeepFlows(to: target, now: now)
     }
 
+    /// How long a stopping node waits for its fence to remove the VIP. If it exits earlier, it can't report
+    /// `vip-released`, and the notify command doesn't run.
+    private static let releaseTimeout: Duration = .seconds(5)
+
     private var handoverTimeout: Duration { configuration.gossip.electionTimeoutMax * 2 }
 
     /// The core gave the VIP away. This node keeps serving its open connections until they end.
@@ -347,7 +351,7 @@ extension Runtime {
             guard now >= deadline else { return }
             guard current.thenExit else { return endMove(now: now) }
             if current.keepsFlows { return drainAsOwner(current, now: now) }
-            moves.current?.phase = .resigning(until: now.advanced(by: .seconds(1)))
+            moves.current?.phase = .resigning(until: now.advanced(by: Self.releaseTimeout))
             feed(.resign, now: now)
         case .resigning(let deadline):
             if core.isIdle || now >= deadline { endMove(now: now) }
