@@ -22,6 +22,18 @@ SHOP, BLOG = ({"file": f"../{name}.crt", "keyFile": f"../{name}.key"} for name i
 MORE = {"frontends": [HTTP, HTTP | {"name": "more", "port": 8001}]}
 
 
+@pytest.fixture(autouse=True)
+def steady(cluster):
+    """A node that stalls must stay reachable, and keep the VIP."""
+    cluster.lengthen_lease(2)
+
+
+def parsed(result, *texts):
+    """The JSON of a successful command. A slow one also prints a notice, to standard error."""
+    result.expect(*texts)
+    return json.loads(result.out)
+
+
 def api(port=GOOD, spare="spare", **keys):
     return {"backends": [backend("api", port, **keys), backend("db"), backend("old", OTHER), backend(spare)]}
 
@@ -128,7 +140,7 @@ def test_twenty_wrong_and_twenty_intended_changes(cluster, site, kind, scale):
         seconds = []
         for sections, kinds, text in WRONG + INTENDED:
             started = time.monotonic()
-            result = json.loads(node.triad("plan", cluster.save(**sections), "--json").expect(text))
+            result = parsed(node.triad("plan", cluster.save(**sections), "--json"), text)
             seconds.append(time.monotonic() - started)
             found = {change["kind"] + "!" * change["disruptive"] for change in result["plan"]["changes"]}
             assert (found, result["plan"]["needsConsent"]) == (set(kinds.split()), "!" in kinds), result["text"]
@@ -202,13 +214,13 @@ def test_a_change_its_history_and_the_rollback(cluster, site, nodes):
     n2.triad("history").expect("open", "initial configuration", "in use")
     assert n2.triad("show", "1").out == cluster.text()
     n2.triad("diff", cluster.save(**opened, **timeout(1))).expect('+  "connect": "1001ms"')
-    assert json.loads(n2.apply("--json", **opened).expect())["result"] == "unchanged"
+    assert parsed(n2.apply("--json", **opened))["result"] == "unchanged"
     n2.apply("--if-revision", "1").expect("based on revision 1", code=1)
     result = n2.apply("--json")
     assert (result.code, json.loads(result.out)["result"], json.loads(result.out)["plan"]["needsConsent"]) == (1, "refused", True)
 
     # A rollback needs no consent, although it closes a path that is in use.
-    result = json.loads(n3.triad("rollback", "--json").expect())
+    result = parsed(n3.triad("rollback", "--json"))
     assert (result["result"], result["revision"], result["inUse"]) == ("applied", 3, ["n1", "n2", "n3"])
     assert cluster.uses() and site.ask(path="/admin") == "403"
     n1.triad("rollback").expect("no earlier revision", code=1)
@@ -283,7 +295,7 @@ def test_an_absent_node_catches_up(cluster, nodes):
     owner, (other, away) = cluster.owner(), cluster.standbys()
     owner.apply(**timeout(1)).expect()
     away.process.kill()
-    assert json.loads(owner.apply("--json", **MORE).expect())["notYetInUse"] == [away.name]
+    assert parsed(owner.apply("--json", **MORE))["notYetInUse"] == [away.name]
     assert cluster.uses([owner, other], **MORE)
     with away.entered(), socket.create_server(("", 8001)):
         away.start()

@@ -11,6 +11,12 @@ from harness.cluster import TOKEN
 pytestmark = pytest.mark.needs("curl", "openssl")
 
 
+@pytest.fixture(autouse=True)
+def steady(cluster):
+    """A node that stalls must stay reachable, and keep the VIP."""
+    cluster.lengthen_lease(2)
+
+
 def contents(cluster, name):
     return [path.read_text() if (path := node.folder / name).exists() else None for node in cluster.nodes]
 

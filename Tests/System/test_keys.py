@@ -15,7 +15,7 @@ import pytest
 
 from harness import TOKEN, wait
 from harness.cluster import Node
-from harness.network import run
+from harness.network import TIMEOUT, run
 from keys.examples import BASE, FILES, OTHER, SECURE, WEB, change
 
 pytestmark = pytest.mark.needs("openssl", "nft")
@@ -123,7 +123,8 @@ def ask_status_port(node, method, path):
     settings = node.config["status"]
     port = node.config["nodes"][0].get("statusPort", settings.get("port", 8084))
     tls = client_context() if settings.get("tls") else None
-    response = request(node, "127.0.0.1", port, method, path, {"Authorization": f"Bearer {TOKEN}", "Host": "127.0.0.1"}, tls)
+    headers = {"Authorization": f"Bearer {TOKEN}", "Host": "127.0.0.1"}
+    response = request(node, "127.0.0.1", port, method, path, headers, tls, timeout=TIMEOUT)
     return response[0], response[-1]
 
 
@@ -139,12 +140,12 @@ def client_context(version=ssl.TLSVersion.TLSv1_3):
     return context
 
 
-def request(node, source, port, method, path, headers, tls=None, name=None):
+def request(node, source, port, method, path, headers, tls=None, name=None, timeout=5):
     """Status, TLS properties, headers and body; or only `failed`."""
     connection, secured = http.client.HTTPConnection("shop.example"), None
     try:
         with node.entered():
-            connection.sock = socket.create_connection(("127.0.0.1", port), 5, (source, 0))
+            connection.sock = socket.create_connection(("127.0.0.1", port), timeout, (source, 0))
         if tls:
             peer = connection.sock = tls.wrap_socket(connection.sock, server_hostname=name)
             secured = peer.cipher(), peer.selected_alpn_protocol(), hash(peer.getpeercert(True))

@@ -55,6 +55,18 @@ def test_the_plan_names_what_clients_would_lose(cluster, site):
         connection.close()
 
 
+def test_a_plan_waits_for_a_leader_to_renew_its_lease(cluster):
+    """The fence ends soon after the last VIP has gone. The leader then has no lease until its next heartbeat."""
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.config["gossip"]["heartbeat"] = "700ms"
+    [node] = cluster.start(cluster.add_nodes(1))
+    processes = len(node.pids())
+    node.reload(vip=None).expect()
+    wait("the fence to end", lambda: len(node.pids()) < processes)
+    plan(cluster, node)
+
+
 def test_explain_asks_a_node_or_reads_a_file(cluster, site):
     [node] = cluster.add_nodes(1)
     node.write("users", "ann:$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/\n")

@@ -15,11 +15,12 @@ enum OperatorRequest: Sendable {
     /// nil: the node that received the request.
     case restart(node: String?, wantsCanary: Bool, from: String)
 
-    func procedure(id: UInt64, _ view: ChangeView, drain: Duration) throws(ChangeProblem) -> any ChangeProcedure {
+    func procedure(id: UInt64, _ view: ChangeView, drain: Duration) -> any ChangeProcedure {
         switch self {
-        case .apply(let order): ApplyProcedure(id: id, order)
-        case .confirm: try LogEditor(confirming: view)
-        case .cancel(let author): try LogEditor(cancelling: view, from: author)
+        case .apply(let order): QuorumGrace { _ in ApplyProcedure(id: id, order) }
+        case .confirm: QuorumGrace { view throws(ChangeProblem) in try LogEditor(confirming: view) }
+        case .cancel(let author):
+            QuorumGrace { view throws(ChangeProblem) in try LogEditor(cancelling: view, from: author) }
         case .restart(let node, let wantsCanary, let author):
             RestartProcedure(
                 id: id, node: node ?? view.node, wantsCanary: wantsCanary, drain: drain, from: author,

@@ -132,12 +132,9 @@ extension Runtime {
             switch message {
             case .respond(let ticket, let response): status.answer(ticket, response, now: now.nanoseconds)
             case .start(let id, let request, let ticket):
-                do throws(ChangeProblem) {
-                    let procedure = try request.procedure(
-                        id: id, changeControl.view, drain: configuration.timeouts.drain)
-                    changeControl.clients[id] = ticket
-                    feedChanges(.start(id, procedure), now: now)
-                } catch { changes.reply(to: id, outcome: ChangeOutcome(error)) }
+                changeControl.clients[id] = ticket
+                let procedure = request.procedure(id: id, changeControl.view, drain: configuration.timeouts.drain)
+                feedChanges(.start(id, procedure), now: now)
             case .event(let id, let event): feedChanges(.procedure(id, event), now: now)
             case .peerRequest(let id, let request): changes.reply(to: id, response: respond(to: request, now: now))
             case .reload:
