@@ -75,7 +75,7 @@ import Testing
         (#"27:1""#, #"27:1", check: { port: 2 }"#, "! backends[cache].servers[b].check.port"),
         (#"27:1""#, #"27:1" }, { id: "c", address: "10.0.0.28:1", check: false"#, "! backends[cache].servers[c]"),
         ("connections: 50", "connections: 50, prefixV6: 128", "! frontends[http].perSource.prefixV6"),
-        ("port: 5432,", "port: 5432, maxConnections: 1,", "! TCP frontend db would accept only 1 connection"),
+        ("port: 5432,", "port: 5432, maxConnections: 1,", "! frontends[db].maxConnections: set to 1"),
     ])
     func harmful(text: String, replacement: String, expected: String) throws {
         let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
@@ -114,6 +114,8 @@ import Testing
     @Test(arguments: [
         ("users", "ann:\(hash)\nbob:\(hash)\n", false), ("users", "bob:\(hash)\n", true),
         ("users", "ann:\(hash.replacing("HqJ", with: "abc"))\n", false),
+        ("users", "ann:!\(hash)\nbob:\(hash)\n", true), ("users", "ann:*\nbob:\(hash)\n", true),
+        ("users", "ann:!\nann:\(hash)\nbob:\(hash)\n", true),
         ("drop.txt", "198.51.100.0/24\n203.0.113.0/24\n", false), ("drop.txt", "# Empty\n", true),
         ("drop.txt", "198.51.0.0/16\n", false), ("drop.txt", "198.51.100.0/25\n", true),
         ("office.txt", "198.51.0.0/16\n", true), ("office.txt", "198.51.100.0/25\n", true),
@@ -125,6 +127,22 @@ import Testing
         if !content.isEmpty { files.scratch.write(name, content) }
         let plan = plan(old, try load(), replacing: [name])
         #expect(plan.needsConsent == needsConsent && plan.text.contains("the content of \"\(name)\""), "\(plan.text)")
+    }
+
+    @Test(arguments: [
+        ("fromFile: \"more.txt\"", "fromFile: \"more.txt\""),
+        ("notFromFile: \"office.txt\"", "unless: { fromFile: \"office.txt\" }"),
+        ("from: [\"10.1.0.0/16\"]", "fromFile: \"office.txt\""),
+        ("/*first*/", "{ fromFile: \"office.txt\", backend: \"web\" },"),
+    ])
+    func aListMayGetAnotherNameButNoOtherContent(text: String, use: String) throws {
+        let old = Example(text: Self.base.replacing(text, with: use))
+        let new = Example(text: old.text.replacing(use.contains("more") ? "more.txt" : "office.txt", with: "new.txt"))
+        for (content, needsConsent) in [("# The same.\n198.51.100.0/24\n", false), ("198.51.0.0/16\n", true)] {
+            files.scratch.write("new.txt", content)
+            let plan = plan(try load(old), try load(new), replacing: ["new.txt"])
+            #expect(plan.needsConsent == needsConsent && !plan.keys.isEmpty, "\(plan.text)")
+        }
     }
 
     @Test func aListOfUsersThatWasEditedInPlaceCounts() throws {

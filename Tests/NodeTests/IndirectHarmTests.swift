@@ -18,16 +18,18 @@ import Testing
             { name: "sni", port: 5434, mode: "tcp", rules: [ /*sni*/ { sni: "db.example", backend: "db" }, { reject: true }] } ],
           backends: [
             { name: "web", servers: [{ id: "a", address: "10.0.0.21:80" }],
-              rules: [{ path: "/wiki", forwardAuth: { backend: "sso", path: "/verify" } }, /*web*/ ] },
+              rules: [{ path: "/wiki", forwardAuth: { backend: "sso", path: "/verify", copyHeaders: ["Remote-User"] } }, /*web*/ ] },
             { name: "sso", servers: [{ id: "a", address: "10.0.1.1:90" }, { id: "b", address: "10.0.1.2:90" }] },
-            { name: "open", servers: [{ id: "a", address: "10.0.0.22:80" }] },
+            { name: "open", rules: [{ removeRequestHeaders: ["X-User"] }], servers: [{ id: "a", address: "10.0.0.22:80" }] },
             { name: "cart", stickCookie: "s", servers: [{ id: "c1", address: "10.0.2.1:80" }, { id: "c2", address: "10.0.2.2:80" }] },
             { name: "pair", servers: [ /*pair*/ { id: "a", address: "10.0.3.1:1" }, { id: "b", address: "10.0.3.2:1", backup: true }] },
             { name: "db", balance: "single", servers: [{ id: "a", address: "10.0.4.1:1" }, { id: "b", address: "10.0.4.2:1" }] } ] }
         """
 
     /// Replaces every occurrence of `text`. The cluster has selected `db/a`.
-    private func plan(_ text: String, _ replacement: String, in base: String = base) throws -> Plan {
+    private func plan(_ text: String, _ replacement: String, in base: String = base, outdated: [String] = []) throws
+        -> Plan
+    {
         let scratch = Scratch()
         scratch.write("key", String(repeating: "Wlpa", count: 10) + "Wlo=")
         let sides = try [base, base.replacing(text, with: replacement)].map {
@@ -36,7 +38,7 @@ import Testing
         var table = BackendTable()
         let selection = Command.select(backend: "db", SelectedServer(name: "a", address: "10.0.4.1:1", isOpen: true))
         _ = table.apply(Entry(index: 1, term: 1, request: nil, command: selection))
-        return Plan(from: sides[0], to: sides[1], samples: [], table: table, replacedFiles: [])
+        return Plan(from: sides[0], to: sides[1], samples: [], table: table, replacedFiles: [], outdated: outdated)
     }
 
     @Test(arguments: [
@@ -50,6 +52,19 @@ import Testing
         (#"4.1:1""#, #"4.1:1", weight: 0"#, "backend db would stop using its selected server a"),
         ("/*db*/", #"rules: [{ from: ["10.1.0.0/16"], backend: "pair" }],"#, "frontend db would send clients of"),
         ("/*pair*/", #"{ id: "c", address: "10.0.3.3:1" },"#, "backend pair would have a second server"),
+        ("/*web*/", #"{ setRequestHeaders: { "remote_user": "admin" } }"#, "a rule would write the identity header"),
+        ("403 }]", #"403 }, { addRequestHeaders: { "Remote-User": "{query}" } }]"#, "a rule would write the identity"),
+        (#"["X-User"]"#, #"["X-Usr"]"#, "frontend public would pass a client's own x-user header to backend open"),
+        ("{ removeRequest", #"{ path: "/a", removeRequest"#, "frontend public would pass a client's own x-user"),
+        (#"stickCookie: "s""#, #"stickCookie: { name: "s", secure: true }"#, "browsers wouldn't send the Secure"),
+        (#"stickCookie: "s""#, #"stickCookie: { name: "s", sameSite: "none" }"#, "browsers wouldn't send the Secure"),
+        ("5432", "5500", "port 5432 would close"),
+        (#"5433, mode: "tcp""#, "5433", "TCP frontend pair would expect HTTP"),
+        ("/*db*/", #"address: "127.0.0.1","#, "TCP frontend db would stop listening on a VIP"),
+        ("/*db*/", #"rules: [{ from: ["0.0.0.0/0"], reject: true }],"#, "the new rules of frontend db may reject"),
+        ("/*db*/", #"rules: [{ from: ["10.0.0.0/8"], reject: true }],"#, "the new rules of frontend db may reject"),
+        ("/*db*/", #"rules: [{ notFrom: ["192.0.2.0/24"], reject: true }],"#, "the new rules of frontend db may"),
+        ("db.example", "bd.example", "the new rules of frontend sni may reject"),
     ])
     func harmful(text: String, replacement: String, expected: String) throws {
         let plan = try plan(text, replacement)
@@ -61,12 +76,53 @@ import Testing
         (#""open""#, #""free""#), (#"{ id: "c2", address: "10.0.2.2:80" }"#, #"{ id: "c3", address: "10.0.2.3:80" }"#),
         (#"4.2:1""#, #"4.2:1", weight: 0"#), ("/*sni*/", #"{ sni: "other.example", backend: "pair" },"#),
         ("/*pair*/", #"{ id: "c", address: "10.0.3.3:1", backup: true },"#),
+        (#""sso""#, #""login""#), ("port: 81,", "port: 8081,"), (#"["X-User"]"#, #"["X-*"]"#),
+        ("/*web*/", #"{ setRequestHeaders: { "X-Site": "wiki" } }"#), ("/*db*/", #"address: "10.0.0.100","#),
+        ("/*db*/", #"rules: [{ from: ["192.0.2.0/24"], reject: true }],"#),
+        (#""db.example""#, #"["db.example", "pg.example"]"#),
+        (#"stickCookie: "s""#, #"stickCookie: { name: "s", sameSite: "strict" }"#),
         ("port: 81,", "port: 81, maxConnections: 100,"),
         ("/*frontend*/", #"{ name: "n", port: 83, backend: "open", rules: [{ path: "/x", answer: 403 }] },"#),
     ])
     func harmless(text: String, replacement: String) throws {
         let plan = try plan(text, replacement)
         #expect(!plan.needsConsent && !plan.keys.isEmpty, "\(plan.text)")
+    }
+
+    @Test(arguments: [
+        #"clientScheme: "https","#, #"trustedProxies: ["10.9.0.0/16"],"#,
+        #"rules: [{ redirect: "https://shop.example" }],"#,
+    ])
+    func aSecureCookieNeedsNoConsentIfClientsUseTLS(key: String) throws {
+        let base = Self.base.replacing("port: 82,", with: "port: 82, \(key)")
+        #expect(try !plan(#"stickCookie: "s""#, #"stickCookie: { name: "s", secure: true }"#, in: base).needsConsent)
+    }
+
+    @Test func aRenamedLoginServiceHidesNoOtherChange() throws {
+        let other = try plan(#"backend: "sso""#, #"backend: "open""#)
+        #expect(other.text.contains("! backends[web].rules[0].forwardAuth.backend"), "\(other.text)")
+        let both = Self.base.replacing(#""sso""#, with: #""login""#).replacing("/verify", with: "/verfy")
+        #expect(try plan(Self.base, both).changes.map(\.text).map { $0.contains(".forwardAuth.path") } == [true])
+    }
+
+    @Test(arguments: [
+        ("10.0.1.2:90", "10.0.1.3:90", true), ("/*web*/", #"{ removeRequestHeaders: ["Cookie"] }"#, true),
+        (#""sso""#, #""login""#, false), ("10.0.0.22:80", "10.0.0.23:80", false),
+    ])
+    func besideAnOldNodeAChangeOfLoginsNeedsConsent(text: String, replacement: String, needsConsent: Bool) throws {
+        let mixed = try plan(text, replacement, outdated: ["n2"])
+        #expect(mixed.needsConsent == needsConsent && mixed.text.contains("on n2") == needsConsent, "\(mixed.text)")
+        #expect(try !plan(text, replacement).needsConsent)
+    }
+
+    @Test(arguments: [
+        ("port: 5433,", "port: 5433, maxConnections: 9,", "unchecked"),
+        ("port: 81,", "port: 81, maxConnections: 9,", "canary"),
+        (#""pair", servers"#, #""pair", balance: "leastconn", servers"#, "unchecked"),
+        (#"stickCookie: "s""#, #"stickCookie: "s", balance: "leastconn""#, "canary"),
+    ])
+    func noCanaryIsPromisedForTCP(text: String, replacement: String, check: String) throws {
+        #expect(try plan(text, replacement).keys.map(\.check.rawValue) == [check])
     }
 
     @Test func aKnownBypassStaysKnownUnderAnotherName() throws {

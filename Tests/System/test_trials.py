@@ -1,16 +1,18 @@
 """Before a change is agreed, the nodes try what can be tried. The status shows what would stop a change, and what clients get."""
 
 import socket
+from contextlib import closing
 
 import pytest
 
 from harness import SERVERS, VIP, wait
-from harness.site import CHECK, GOOD, NOT_FOUND, OTHER, backend
+from harness.site import CHECK, GOOD, NOT_FOUND, OTHER, Client, backend
 
 pytestmark = pytest.mark.needs("nft")
 
 
 def test_new_servers_and_leadership_checks_are_tried(cluster, site):
+    cluster.lengthen_lease(2)
     n1, n2, n3 = site.start(backends=[backend("api")])
     for check in ({"type": "icmp"}, False, CHECK | {"port": GOOD}):
         n1.apply(backends=[backend("api", 9090, check=check)]).expect("api/a", "accepts no connection", code=1)
@@ -72,3 +74,16 @@ def test_a_kernel_frontend_follows_its_list_after_a_reload(cluster, site):
     node.write("drop.txt", "198.18.1.0/24\n198.18.2.0/24\n")
     wait("the new network to be rejected", lambda: not reaches("198.18.2.5"))
     assert reaches("198.18.3.5")
+
+
+def test_a_kernel_frontend_keeps_its_connections_under_another_name(cluster, site):
+    cluster.add_nodes(1)
+    cluster.lengthen_lease(2)
+    frontend = {"name": "db", "port": 5432, "mode": "tcp", "forward": "kernel", "backend": "api"}
+    [node] = site.start(frontends=[frontend])
+    wait("the frontend", lambda: site.ask(port=5432) == str(GOOD))
+    with closing(Client(site, 5432)) as client:
+        assert client.ask() == str(GOOD)
+        node.apply(frontends=[frontend | {"name": "pg"}]).expect("is in use")
+        wait("the new name", lambda: site.ask(port=5432) and 'frontend="pg"' in node.get(f"{node.url}/metrics"))
+        assert client.ask() == str(GOOD)

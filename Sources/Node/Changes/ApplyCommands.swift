@@ -38,12 +38,12 @@ enum ApplyCommands {
     static let apply = Subcommand(
         name: "apply", summary: "check a configuration file and apply it on all nodes", positionals: file,
         options: options + [
-            withFiles, .flag("yes", "accept that traffic which is served today will be refused or redirected"),
+            withFiles, .flag("yes", "consent to the lines of the plan that can do harm"),
             .flag("no-canary", "skip the canary"),
             .flag("at-once", "skip the plan, the checks of new servers and VIPs, and the canary"),
         ],
         details: [
-            "Shows the plan, and prompts if current traffic would be refused, redirected or unreachable; a script needs --yes for that.",
+            "Shows the plan, and prompts if the change can do harm, such as locking clients out or weakening a guard; a script needs --yes for that.",
             "Then every reachable node checks the file, a standby node serves one client in twenty with it (the canary), and all nodes",
             "reload. Unreachable nodes follow when they are back. Ctrl-C cancels. - reads the file from standard input.",
         ],

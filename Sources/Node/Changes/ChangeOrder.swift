@@ -8,9 +8,9 @@ import NodeReport
 import Proxy
 
 struct ChangeOrder: Sendable {
-    /// Why a change that restricts current traffic is refused. The plan follows it.
+    /// Why a change that can do harm is refused. The plan, which has the reasons, comes with it.
     static let consentNeeded =
-        "the change affects traffic that is served today. If that is intended, run the command again with --yes"
+        "the plan's lines with ! need your consent. If they are intended, run the command again with --yes"
     static let revisions = 0...Int(clamping: Int32.max)
     private static let confirmSecondsMax = 86_400
 

@@ -17,33 +17,38 @@ extension Changes {
             case .failure(let problem): missing.append("the traffic of \(node) is missing from this plan: \(problem)")
             }
         }
-        let (old, unknown) = baseline(findings)
+        let snapshot = snapshot
+        let (old, unknown) = Self.baseline(snapshot.configuration, on: snapshot.node, findings, replacedFiles)
         var plan = Plan(
             from: old, to: try configuration(of: proposal), samples: samples, table: table,
             replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted(),
             fileChanges: unknown.map {
                 let text = "file \($0.printable) differs on other nodes, and can't be compared"
                 return Plan.Change(text, can: Impact.altersGuard)
-            } + Self.edits(findings))
+            } + Self.edits(findings), outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
         plan.notes += missing
         return plan
     }
 
     /// The configuration in use, with the other nodes' version of each list of addresses or users that was edited in
     /// place here. This node may use the edit already, and would find no difference.
-    /// - Returns: also the lists whose other version is unavailable or invalid.
-    private func baseline(_ findings: [String: Examination]) -> (Configuration, unknown: [String]) {
-        let snapshot = snapshot
-        let (used, home) = (snapshot.configuration, Disk.absolute(snapshot.file.folder))
+    /// - Parameter replacedFiles: fetches a node's version of the files that the change would replace.
+    /// - Returns: also the lists whose other version is unavailable, as it is from an earlier version of Triad, or invalid.
+    static func baseline(
+        _ used: Configuration, on node: String, _ findings: [String: Examination],
+        _ replacedFiles: (String, Examination) -> [CarriedFile]
+    ) -> (Configuration, unknown: [String]) {
+        let file = NodeFile(used)
+        let home = Disk.absolute(file.folder)
         let lists = used.source.namedFiles.filter { $0.kind == .confidential }
         let edited = Set(lists.compactMap { Disk.relative($0.path, to: home) })
             .intersection(findings.values.flatMap(\.changedFiles))
-            .subtracting(findings[snapshot.node]?.changedFiles ?? [])
+            .subtracting(findings[node]?.changedFiles ?? [])
         if edited.isEmpty { return (used, []) }
-        let versions = findings.sorted { $0.key < $1.key }.flatMap { replacedFiles(on: $0, $1) }
+        let versions = findings.sorted { $0.key < $1.key }.flatMap { replacedFiles($0, $1) }
         let former = FileChanges(
             before: CarriedFiles([]), after: CarriedFiles(versions.filter { edited.contains($0.path) }))
-        guard var old = try? former.preview(used.source.text, of: snapshot.file, { try $0.get() }) else {
+        guard var old = try? former.preview(used.source.text, of: file, { try $0.get() }) else {
             return (used, edited.sorted())
         }
         old.agreedCertificates = used.agreedCertificates

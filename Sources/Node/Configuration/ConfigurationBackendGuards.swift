@@ -125,7 +125,7 @@ extension Configuration.Frontend {
 
 extension RequestRule {
     /// Whether common login services describe the user in this header. Unlike a key's, its value is easy to guess.
-    static func namesUser(_ header: String) -> Bool {
+    package static func namesUser(_ header: String) -> Bool {
         let name = folded(header)
         let families = [
             "remote-", "x-remote-", "x-auth-", "x-authentik-", "x-webauth-", "x-forwarded-", "x-user", "x-group",

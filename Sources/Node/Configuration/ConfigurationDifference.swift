@@ -12,7 +12,7 @@ package struct KeyChange: Sendable, Equatable {
     package let path: String
     /// Such as `"single" -> "roundrobin"`, `added` or `removed`.
     package let text: String
-    package let check: Impact.Check
+    package var check: Impact.Check
     /// Completes "this can …"; nil if the change needs no consent.
     package var harm: String?
 }
@@ -47,15 +47,24 @@ package struct ConfigurationDifference {
 
     /// - Parameters:
     ///   - replacedFiles: the files that the change writes, relative to the configuration's directory.
+    ///   - renamedBackends: the new name of each backend that keeps its servers under another one.
     ///   - successors: the backends that take the traffic of another one, and so should keep its guards.
     package init(
         from old: Configuration, to new: Configuration, replacedFiles: [String] = [],
-        successors: [(old: String, new: String)] = []
+        renamedBackends: [String: String] = [:], successors: [(old: String, new: String)] = []
     ) {
-        let (before, after) = (
-            old.keyValues(beside: new, replacedFiles, 0), new.keyValues(beside: old, replacedFiles, 1)
-        )
-        if let table = Self.tables[""] { changes = Self.members(before, after, of: table, in: nil) }
+        guard let root = Self.tables[""] else { return }
+        let written = old.keyValues(beside: new, replacedFiles, 0)
+        let after = new.keyValues(beside: old, replacedFiles, 1)
+        // A new name does no harm, so the harm is that of the change which remains after the renaming.
+        let before = written.renaming(files: Self.renamedFiles(from: written, to: after), backends: renamedBackends)
+        changes = Self.members(before, after, of: root, in: nil)
+        if before != written {
+            let paths = Set(changes.map(\.path))
+            changes += Self.members(written, after, of: root, in: nil).filter { !paths.contains($0.path) }.map {
+                KeyChange(path: $0.path, text: $0.text, check: $0.check)
+            }
+        }
         guard let table = Self.tables["backends"], !successors.isEmpty else { return }
         let backends = [before, after].map { root in
             Dictionary(root["backends"].values.map { ($0["name"].text, $0) }) { first, _ in first }
@@ -80,6 +89,16 @@ package struct ConfigurationDifference {
     /// Whether a change of this top-level key can make a difference to a request.
     package static func affectsRequests(_ section: String) -> Bool {
         tables[""]?.keys.first { $0.name == section }.map { [.sample, .canary].contains($0.impact.check) } ?? true
+    }
+
+    /// By former name, the files that are no longer named, and whose content a file of the new configuration has.
+    private static func renamedFiles(from old: KeyValue, to new: KeyValue) -> [String: KeyValue.File] {
+        let (before, after) = (Set(old.files), Set(new.files).sorted { $0.name < $1.name })
+        let (former, names) = (Set(before.map(\.name)), Set(after.map(\.name)))
+        return before.filter { !names.contains($0.name) }.reduce(into: [:]) { renamed, file in
+            let same = after.filter(file.hasSameContent)
+            renamed[file.name] = same.first { !former.contains($0.name) } ?? same.first
+        }
     }
 
     private static func table(of key: DocumentedKey, in table: DocumentedSection) -> DocumentedSection? {
@@ -246,9 +265,7 @@ extension Configuration {
         let path = replaced.isEmpty ? "" : Disk.absolute(named.path)
         var differs = replaced.contains { $0 == path || $0.hasPrefix(path + "/") }
         let lists = [self, other].compactMap { $0.source.addressFiles.first { $0.list.name == named.name }?.list.set }
-        if differs, lists.count == 2 {
-            differs = [false, true].contains { !lists[0].networks(isIPv6: $0, notIn: lists[1]).isEmpty }
-        }
+        if differs, lists.count == 2 { differs = !lists[0].hasSameNetworks(as: lists[1]) }
         return differs ? [named.name.hashValue, side] : [named.name.hashValue]
     }
 }

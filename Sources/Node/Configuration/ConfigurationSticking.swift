@@ -10,6 +10,9 @@ extension Configuration {
         var isSecure = false
         var sameSite = SameSite.lax
 
+        /// The cookie gets the Secure attribute.
+        package var needsTLS: Bool { isSecure || sameSite == .none }
+
         var digested: DigestValue {
             .composed {
                 // The key's name comes first, to tell this apart from the backend's other optional values.

@@ -2,7 +2,7 @@
 // order of keys, and with the content of the files that it names. Pure.
 
 import NodeBase
-import Proxy
+package import Proxy
 
 enum KeyValue: Sendable, Hashable {
     /// A file's name and hashes of its entries and of its content, which are valid only in this process.
@@ -18,6 +18,12 @@ enum KeyValue: Sendable, Hashable {
         }
 
         func hash(into hasher: inout Hasher) { hasher.combine(name) }
+
+        /// false if the content of either is unknown.
+        func hasSameContent(as other: File) -> Bool {
+            if let networks, let others = other.networks { return networks.hasSameNetworks(as: others) }
+            return content != 0 && content == other.content
+        }
     }
 
     case absent
@@ -71,6 +77,29 @@ enum KeyValue: Sendable, Hashable {
         }
     }
 
+    /// The files that it names, at any depth.
+    var files: [File] {
+        switch self {
+        case .file(let file): [file]
+        case .list(let values): values.flatMap(\.files)
+        case .object(let members): members.values.flatMap(\.files)
+        default: []
+        }
+    }
+
+    /// The value with other files, and with other names where a key `backend` refers to one. Both are by former name.
+    func renaming(files: [String: File], backends: [String: String]) -> KeyValue {
+        switch self {
+        case .file(let file): return .file(files[file.name] ?? file)
+        case .list(let values): return .list(values.map { $0.renaming(files: files, backends: backends) })
+        case .object(let members):
+            var members = members.mapValues { $0.renaming(files: files, backends: backends) }
+            if let name = self["backend"].text.flatMap({ backends[$0] }) { members["backend"] = .text(name) }
+            return .object(members)
+        default: return self
+        }
+    }
+
     /// Whether this has all values of `other`. A network or an address list is also covered by wider ones.
     func covers(_ other: KeyValue) -> Bool {
         let (own, lists) = (Set(values), values.compactMap(\.addressList))
@@ -109,6 +138,10 @@ enum KeyValue: Sendable, Hashable {
 }
 
 extension AddressSet {
+    package func hasSameNetworks(as other: AddressSet) -> Bool {
+        count == other.count && [false, true].allSatisfy { networks(isIPv6: $0, notIn: other).isEmpty }
+    }
+
     /// Whether each network of `other` is within one of this set.
     fileprivate func covers(_ other: AddressSet) -> Bool {
         [false, true].allSatisfy { isIPv6 in

@@ -84,13 +84,16 @@ extension ConfigurationReader {
 
     private func content(of named: NamedFile) -> KeyValue.File? {
         let path = resolve(named.name)
+        // The entries of a list of users are those who can log in, so a new password isn't the loss of an entry.
+        if let hashes = userFiles[path]?.hashes {
+            return KeyValue.File(
+                name: named.name, entries: Set(hashes.keys.map(\.hashValue)), content: hashes.hashValue)
+        }
         guard !addressFiles.contains(where: { $0.list.name == named.name }), Disk.isRegularFile(path),
             let bytes = try? disk.read(path, limit: JSON5.Limit.bytes)
         else { return nil }
-        // The entries of a list of users are their names, so a new password isn't the loss of an entry.
         let lines = bytes.split { $0 == 0x0a || $0 == 0x0d }.filter { $0.first != UInt8(ascii: "#") }
-        let entries = lines.map { $0.prefix { $0 != UInt8(ascii: ":") }.hashValue }
-        return KeyValue.File(name: named.name, entries: Set(entries), content: bytes.hashValue)
+        return KeyValue.File(name: named.name, entries: Set(lines.map(\.hashValue)), content: bytes.hashValue)
     }
 
     private mutating func record(_ value: JSON5, _ kind: NamedFile.Kind, key: String) {

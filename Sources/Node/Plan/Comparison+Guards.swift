@@ -6,7 +6,7 @@ import Proxy
 
 extension Comparison {
     func guardChanges(_ keys: [KeyChange]) -> [Plan.Change] {
-        (newBypasses(keys) + replacedLoginServices + exposedServers).map { Plan.Change($0, can: Impact.weakensGuard) }
+        (newBypasses(keys) + exposedServers).map { Plan.Change($0, can: Impact.weakensGuard) }
     }
 
     /// The guards that `triad check` newly finds a way past. A guard that the change adds had nothing to lose.
@@ -14,7 +14,7 @@ extension Comparison {
         let added = keys.filter { $0.text.hasPrefix("added") }.map(\.path)
         let configuration = new.configuration
         let names = ["frontends": configuration.frontends.map(\.name), "backends": configuration.backends.map(\.name)]
-        return newWarnings.filter { $0.text.hasPrefix("can be bypassed") }.compactMap { warning in
+        return newWarnings.filter(\.isBypass).compactMap { warning in
             // A warning has an index where a changed key has a name.
             let parts = warning.path.split(maxSplits: 2) { $0 == "[" || $0 == "]" }
             var path = warning.path
@@ -25,23 +25,10 @@ extension Comparison {
         }
     }
 
-    /// A login service that keeps none of its servers may be another program, which allows everyone.
-    private var replacedLoginServices: [String] {
-        let before = old.configuration
-        let rules = before.frontends.flatMap(\.settings.requestRules) + before.backends.flatMap(\.guards)
-        return Set(rules.compactMap(\.forwardAuth?.backend)).sorted().compactMap { index in
-            let was = before.backends[index]
-            guard let will = new.backend(named: was.name), !was.targets.isEmpty, !will.targets.isEmpty,
-                was.targets.isDisjoint(with: will.targets)
-            else { return nil }
-            return "the login service \(was.name) (forwardAuth) would keep none of its servers"
-        }
-    }
-
     /// New ways to servers that clients reach today only through guards.
     private var exposedServers: [String] {
         let (before, after) = (old.entrances, new.entrances)
-        let open = Set(before.filter { $0.isTCP || !$0.isGuarded }.flatMap(\.backend.targets))
+        let open = Set(before.filter { !$0.isGuarded }.flatMap(\.backend.targets))
         let unruled = Set(before.filter { $0.isTCP || $0.backend.guards.isEmpty }.flatMap(\.backend.targets))
         let known = Dictionary(before.map { ($0.backend.name, $0.backend.targets) }) { first, _ in first }
         let heirs = Dictionary(grouping: successors, by: \.new).mapValues { $0.map(\.old) }
@@ -54,7 +41,7 @@ extension Comparison {
             return backend.targets.compactMap { target -> String? in
                 guard let owner = owners[target], !open.contains(target) else { return nil }
                 let servers = "servers of backend \(owner.name) without its guards"
-                if entrance.isTCP { return "TCP frontend \(entrance.frontend) would reach \(servers)" }
+                if entrance.isTCP { return "TCP frontend \(entrance.frontend.name) would reach \(servers)" }
                 // The rules of a successor are compared key by key, and those of frontends by `newBypasses`.
                 if unruled.contains(target) || known[backend.name]?.contains(target) == true { return nil }
                 if heirs[backend.name]?.contains(owner.name) == true { return nil }
@@ -66,43 +53,16 @@ extension Comparison {
     }
 }
 
-extension Routing {
-    /// A backend to which a frontend sends clients.
-    fileprivate struct Entrance {
-        let frontend: String
-        let backend: Configuration.Backend
-        let isTCP: Bool
-        /// An HTTP frontend or its backend has a guard.
-        let isGuarded: Bool
-    }
-
-    fileprivate var entrances: [Entrance] {
-        configuration.frontends.flatMap { frontend in
-            let (rules, isTCP) = (frontend.settings.requestRules, frontend.mode != .http)
-            let direct = (frontend.backendName.isEmpty ? [] : [frontend.settings.backend]) + rules.compactMap(\.backend)
-            let indexes = isTCP ? frontend.connectionBackends : direct + frontend.routes.map(\.backend)
-            let hasGuards = rules.contains(where: \.protects)
-            return Set(indexes).sorted().map { index in
-                let backend = configuration.backends[index]
-                return Entrance(
-                    frontend: frontend.name, backend: backend, isTCP: isTCP,
-                    isGuarded: !isTCP && (hasGuards || !backend.guards.isEmpty))
-            }
-        }
-    }
-
-    func backend(named name: String) -> Configuration.Backend? { configuration.backends.first { $0.name == name } }
+extension Routing.Entrance {
+    fileprivate var isGuarded: Bool { rules.contains(where: \.protects) }
 }
 
 extension Configuration.Backend {
-    /// The addresses and host names of the servers, as configured.
-    fileprivate var targets: Set<String> { Set(servers.map(\.location) + [discovery?.description].compactMap(\.self)) }
     fileprivate var guards: [RequestRule] { self[dynamicMember: \.requestRules].filter(\.protects) }
 }
 
-extension Configuration.Server {
-    /// The address or host name, as configured.
-    var location: String { hostName?.description ?? address.description }
+extension ConfigurationProblem {
+    var isBypass: Bool { text.hasPrefix("can be bypassed") }
 }
 
 extension RequestRule {

@@ -8,21 +8,35 @@ import Proxy
 extension Comparison {
     func keyChanges(replacedFiles: [String]) -> [KeyChange] {
         let difference = ConfigurationDifference(
-            from: old.configuration, to: new.configuration, replacedFiles: replacedFiles, successors: successors)
-        // The sample has no flows of the kernel, so it can't show who is on a longer list.
-        let kernel = new.configuration.frontends.filter(\.isForwardedByKernel).map { "frontends[\($0.name)].rules[" }
+            from: old.configuration, to: new.configuration, replacedFiles: replacedFiles,
+            renamedBackends: renamedBackends, successors: successors)
         let replicated = backendsWithReplicas
         let heirs = successors.filter { replicated.contains($0.old) }.map(\.new)
         let checked = (replicated + heirs).map { "backends[\($0)]." }
+        // The sample doesn't show concurrent connections.
+        let lowered = continuedFrontends.filter { was, will in
+            will.mode != .http && will.settings.connectionsMax ?? .max < was.settings.connectionsMax ?? .max
+        }.map { "frontends[\($0.will.name)].maxConnections" }
+        let unjudged = pathsWithoutCanary
         return difference.changes.map { change in
             var change = change
-            if change.path.hasSuffix(".fromFile"), kernel.contains(where: change.path.hasPrefix) {
-                change.harm = change.harm ?? Impact.locksOut
-            }
+            if lowered.contains(change.path) { change.harm = Impact.locksOut }
             if checked.contains(where: change.path.hasPrefix), Self.mayPassReplica(change) {
                 change.harm = change.harm ?? Impact.addsWriter
             }
+            if change.check == .canary, unjudged.contains(where: change.path.hasPrefix) { change.check = .unchecked }
             return change
+        }
+    }
+
+    /// The beginnings of the keys that affect only TCP or UDP clients, which a canary doesn't divert.
+    private var pathsWithoutCanary: [String] {
+        let entrances = new.entrances
+        if entrances.allSatisfy(\.isTCP) { return [""] }
+        let http = Set(entrances.filter { !$0.isTCP }.map(\.backend.name))
+        return entrances.filter(\.isTCP).flatMap {
+            ["frontends[\($0.frontend.name)]."]
+                + (http.contains($0.backend.name) ? [] : ["backends[\($0.backend.name)]."])
         }
     }
 
@@ -39,8 +53,8 @@ extension Comparison {
     var successors: [(old: String, new: String)] {
         let (before, after) = (old.configuration, new.configuration)
         let used = Set(after.backendsInUse.map { after.backends[$0].name })
-        return after.formerBackends(in: before).sorted { $0.key < $1.key }.flatMap { index, formers in
-            Set(formers).sorted().compactMap { former in
+        let heirs = after.formerBackends(in: before).sorted { $0.key < $1.key }.flatMap { index, formers in
+            Set(formers).sorted().compactMap { former -> (old: String, new: String)? in
                 let (was, will) = (before.backends[former], after.backends[index])
                 let addresses = Set(old.servers.backends[former].map(\.address))
                 let sharesServer = new.servers.backends[index].contains { addresses.contains($0.address) }
@@ -48,6 +62,8 @@ extension Comparison {
                 return was.name != will.name && succeeds ? (was.name, will.name) : nil
             }
         }
+        let renamed = renamedBackends.sorted { $0.key < $1.key }.map { (old: $0.key, new: $0.value) }
+        return heirs + renamed.filter { pair in used.contains(pair.new) && !heirs.contains { $0 == pair } }
     }
 
     /// The backends of TCP frontends whose health check passes only one of several servers, as it does with a primary
@@ -68,8 +84,8 @@ extension Comparison {
         // A warning stays the same when its key gets another index, or a frontend or backend another name.
         func identity(_ warning: ConfigurationProblem) -> String {
             let parts = (warning.path + warning.text).split(separator: "\"", omittingEmptySubsequences: false)
-            let isBypass = warning.text.hasPrefix("can be bypassed")
-            return parts.enumerated().filter { !isBypass || $0.offset.isMultiple(of: 2) }.map(\.element).joined()
+            return parts.enumerated().filter { !warning.isBypass || $0.offset.isMultiple(of: 2) }.map(\.element)
+                .joined()
                 .filter { !$0.isNumber }
         }
         var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)

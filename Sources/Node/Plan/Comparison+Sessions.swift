@@ -8,20 +8,24 @@ import Proxy
 extension Comparison {
     var sessionChanges: [Plan.Change] {
         let used = Set(old.configuration.backendsInUse.map { old.configuration.backends[$0].name })
-        let tcp = Set(old.tcpBackends.map(\.name))
-        let (before, after) = (old.backendsByName, new.backendsByName)
+        let tcp = Set(old.entrances.filter(\.isTCP).map(\.backend.name))
+        let plain = Set(new.entrances.filter(\.frontend.servesPlainHTTP).map(\.backend.name))
         let pairs = (used.sorted().map { (old: $0, new: $0) } + successors).compactMap { pair in
-            before[pair.old].flatMap { was in after[pair.new].map { (was: was, will: $0) } }
+            old.backend(named: pair.old).flatMap { was in new.backend(named: pair.new).map { (was: was, will: $0) } }
         }
         return pairs.compactMap(Self.renaming) + pairs.filter { tcp.contains($0.was.name) }.compactMap(Self.promotion)
-            + new.configuration.frontends.flatMap(changes(of:))
+            + pairs.filter { plain.contains($0.will.name) }.compactMap(Self.securedCookie)
+    }
+
+    private static func securedCookie(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
+        guard was.stickCookie?.needsTLS == false, will.stickCookie?.needsTLS == true, was.hasChoice else { return nil }
+        let text = "browsers wouldn't send the Secure sticky cookie of backend \(will.name) to a frontend without TLS"
+        return Plan.Change(text, can: Impact.movesSessions)
     }
 
     /// Sticky cookies and the hash identify a server by its name, which includes the backend's.
     private static func renaming(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
-        guard was.stickCookie != nil || was.balance == .hash, was.servers.count > 1 || was.discovery != nil else {
-            return nil
-        }
+        guard was.stickCookie != nil || was.balance == .hash, was.hasChoice else { return nil }
         if was.name != will.name {
             return Plan.Change("backend \(was.name) would become \(will.name)", can: Impact.movesSessions)
         }
@@ -41,62 +45,20 @@ extension Comparison {
         guard will.balance != .single, !backups.isEmpty, regulars(was) == 1, regulars(will) > 1 else { return nil }
         return Plan.Change("backend \(will.name) would have a second server that is no backup", can: Impact.addsWriter)
     }
-
-    /// No canary judges a TCP frontend, and the sample shows neither concurrent connections nor what they write.
-    private func changes(of will: Configuration.Frontend) -> [Plan.Change] {
-        let former = old.configuration.frontends.first { ($0.endpoint, $0.isUDP) == (will.endpoint, will.isUDP) }
-        guard let was = former, was.mode != .http, will.mode != .http else { return [] }
-        var changes: [Plan.Change] = []
-        if let limit = will.settings.connectionsMax, limit < was.settings.connectionsMax ?? .max {
-            let text = "TCP frontend \(will.name) would accept only \(Plan.counted(limit, "connection")) per node"
-            changes.append(Plan.Change(text, can: Impact.locksOut))
-        }
-        let (before, after) = (old.choices(of: was), new.choices(of: will))
-        let singles = Set(old.tcpBackends.filter { $0.balance == .single }.map(\.name))
-        for (index, choice) in after.enumerated() where !before.contains(choice) {
-            let passed = after[index...].first {
-                singles.contains($0.backend) && $0.backend != choice.backend && before.contains($0)
-                    && choice.mayOverlap($0)
-            }
-            guard let passed else { continue }
-            let text = "frontend \(will.name) would send clients of backend \(passed.backend) to \(choice.backend)"
-            changes.append(Plan.Change(text, can: Impact.addsWriter))
-        }
-        return changes
-    }
 }
 
-extension Routing {
-    /// A TCP frontend's rule or default backend, in a form that is equal across configurations.
-    fileprivate struct Choice: Equatable {
-        var conditions: ConnectionRule
-        let backend: String
+extension Configuration.Backend {
+    /// A client could be sent to another server.
+    fileprivate var hasChoice: Bool { servers.count > 1 || discovery != nil }
+}
 
-        func mayOverlap(_ other: Choice) -> Bool {
-            let (own, others) = (conditions.serverNames, other.conditions.serverNames)
-            return own.isEmpty || others.isEmpty || (own + others).contains { $0.contains("*") }
-                || own.contains(where: others.contains)
+extension Configuration.Frontend {
+    /// false if a proxy in front may terminate TLS, or if a rule responds to every request without TLS.
+    fileprivate var servesPlainHTTP: Bool {
+        let isBehindProxy = settings.isClientSecure || !settings.trustedProxies.isEmpty || !settings.acceptProxy.isEmpty
+        let answersAll = settings.requestRules.prefix { $0.backend == nil }.contains { rule in
+            rule.answer != nil && rule.conditions.allSatisfy { $0 == .isSecure(false) }
         }
-    }
-
-    fileprivate func choices(of frontend: Configuration.Frontend) -> [Choice] {
-        let ruled = frontend.settings.connectionRules.compactMap { rule -> Choice? in
-            guard let index = rule.backend else { return nil }
-            var choice = Choice(conditions: rule, backend: configuration.backends[index].name)
-            choice.conditions.backend = nil
-            return choice
-        }
-        return ruled
-            + (frontend.backendName.isEmpty ? [] : [Choice(conditions: .init(), backend: frontend.backendName)])
-    }
-
-    fileprivate var backendsByName: [String: Configuration.Backend] {
-        Dictionary(configuration.backends.map { ($0.name, $0) }) { first, _ in first }
-    }
-
-    fileprivate var tcpBackends: [Configuration.Backend] {
-        configuration.frontends.filter { $0.mode == .tcp }.flatMap(\.connectionBackends).map {
-            configuration.backends[$0]
-        }
+        return settings.mode == .http && tlsOptions == nil && !isBehindProxy && !answersAll
     }
 }

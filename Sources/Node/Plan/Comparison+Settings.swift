@@ -101,6 +101,7 @@ extension Comparison {
         let vips = Set(old.configuration.vips.map(\.host)).subtracting(new.configuration.vips.map(\.host))
         let closed = Set(old.configuration.frontends.filter { !$0.isForwardedByKernel }.map(\.port))
             .subtracting(new.configuration.frontends.filter { !$0.isUDP }.map(\.port))
+        let tcp = Set(old.configuration.frontends.filter { $0.mode == .tcp }.map(\.port))
         let ofKernel = kernelChanges
         return ofKernel
             + (ofKernel.contains { $0.kind == .vipRemoved } ? [] : vips.subtracting(hosts).sorted()).map {
@@ -111,7 +112,10 @@ extension Comparison {
                 return Plan.Change(kind: .vipRemoved, text: "VIP \($0) would go; \(detail)", isDisruptive: isFloating)
             }
             + closed.subtracting(ports).sorted().map {
-                Plan.Change(kind: .portClosed, text: "port \($0) would close; the sample has no traffic for it")
+                let isTCP = tcp.contains($0)
+                let risk = isTCP ? ", but its TCP clients may connect only rarely" : ""
+                let text = "port \($0) would close; the sample has no traffic for it\(risk)"
+                return Plan.Change(kind: .portClosed, text: text, isDisruptive: isTCP, isCertain: !isTCP)
             }
     }
 
@@ -119,9 +123,7 @@ extension Comparison {
     /// because it may be the source address toward the servers.
     private var kernelChanges: [Plan.Change] {
         guard old.configuration.frontends.contains(where: \.isForwardedByKernel) else { return [] }
-        // Only at the VIPs that stay.
-        let vips = new.configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) }
-        let kept = vips.filter { vip in old.configuration.vips.contains { $0.host == vip.host } }
+        let kept = keptVIPs
         func ports(_ configuration: Configuration) -> Set<String> {
             Set(
                 configuration.frontends.filter(\.isForwardedByKernel).flatMap { frontend in
@@ -133,28 +135,11 @@ extension Comparison {
                 kind: .portClosed, text: "the kernel would stop forwarding \($0), and end its open flows",
                 isDisruptive: true)
         }
-        return closed + kernelRuleChanges
+        return closed
             + removedVIPs.map {
                 let text = "VIP \($0.host) would go; connections that the kernel forwards to or from it would hang"
                 return Plan.Change(kind: .vipRemoved, text: text, isDisruptive: true)
             }
-    }
-
-    /// Without a sample, any change of a kernel frontend's rules may lock clients out, unless it only removes rejections.
-    private var kernelRuleChanges: [Plan.Change] {
-        new.configuration.frontends.filter(\.isForwardedByKernel).compactMap { frontend in
-            let former = old.configuration.frontends.first {
-                $0.isForwardedByKernel && ($0.endpoint, $0.isUDP) == (frontend.endpoint, frontend.isUDP)
-            }
-            let after = frontend.accessRules
-            guard let before = former?.accessRules,
-                !before.filter({ $0.backend != nil || after.contains($0) }).starts(with: after)
-            else { return nil }
-            let text =
-                "the new rules of frontend \(frontend.name) may reject clients that it forwards today"
-                + (frontend.isUDP ? ", and end their flows" : "")
-            return Plan.Change(kind: .refused, text: text, isDisruptive: true, isCertain: false)
-        }
     }
 
     /// Without an admin token, the operator couldn't roll the change back.
@@ -278,15 +263,5 @@ extension Comparison {
                 "Some requests were too long for the sample. Rules on their headers or queries may match differently.")
         }
         return notes
-    }
-}
-
-extension Configuration.Frontend {
-    /// The connection rules up to the last one that rejects, without the differences between backends.
-    fileprivate var accessRules: [ConnectionRule] {
-        var rules = settings.connectionRules + (backendName.isEmpty ? [ConnectionRule()] : [])
-        for index in rules.indices where rules[index].backend != nil { rules[index].backend = 0 }
-        while rules.last?.backend != nil { rules.removeLast() }
-        return rules
     }
 }

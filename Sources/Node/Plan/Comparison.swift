@@ -33,6 +33,9 @@ struct Comparison {
     /// The hosts that clients reach at this cluster.
     private let hosts: Set<String>
     let removedVIPs: [SocketAddress]
+    let keptVIPs: [SocketAddress]
+    /// The new name of each backend that keeps its servers under another one.
+    let renamedBackends: [String: String]
     private var unknowns: [SocketAddress: Unknowns] = [:]
     private var ruleChanges: [SocketAddress: Bool] = [:]
     private var deadEnds: [String: (followed: Int, last: Routing.DeadEnd?)] = [:]
@@ -43,9 +46,18 @@ struct Comparison {
 
     init(old: Routing, new: Routing, hosts: Set<String>) {
         (self.old, self.new, self.hosts) = (old, new, hosts)
-        let kept = new.configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) }
-        removedVIPs = old.configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) }
-            .filter { !kept.contains($0) }
+        let vips = [old, new].map { $0.configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) } }
+        (removedVIPs, keptVIPs) = (vips[0].filter { !vips[1].contains($0) }, vips[0].filter(vips[1].contains))
+        let gone = Dictionary(
+            grouping: old.configuration.backends.filter { new.backend(named: $0.name) == nil }, by: \.targets)
+        let fresh = Dictionary(
+            grouping: new.configuration.backends.filter { old.backend(named: $0.name) == nil }, by: \.targets)
+        renamedBackends = gone.reduce(into: [:]) { names, group in
+            guard !group.key.isEmpty, group.value.count == 1, let heirs = fresh[group.key], heirs.count == 1 else {
+                return
+            }
+            names[group.value[0].name] = heirs[0].name
+        }
     }
 
     /// nil if both configurations treat the request alike, whatever its withheld values were.
@@ -217,7 +229,7 @@ struct Comparison {
     }
 
     private func loginChange(_ before: DryRun.Trace, _ after: DryRun.Trace) -> Result? {
-        let (was, will) = (old.logins(before), new.logins(after))
+        let (was, will) = (old.logins(before).map { renamedBackends[$0] ?? $0 }, new.logins(after))
         func result(_ kind: Plan.Kind, _ text: String, disrupts: Bool) -> Result {
             Result(difference: Difference(kind: kind, text: text), isDisruptive: disrupts && old.serves(before))
         }

@@ -54,9 +54,10 @@ struct Plan: Sendable {
     ///   - samples: one for each node.
     ///   - table: the agreed state of the servers; nil: no server has been changed at run time.
     ///   - fileChanges: differences in files that only other nodes can see.
+    ///   - outdated: the nodes that run an earlier version.
     init(
         from old: Configuration, to new: Configuration, samples: [TrafficSample], table: BackendTable?,
-        replacedFiles: [String], fileChanges: [Change] = []
+        replacedFiles: [String], fileChanges: [Change] = [], outdated: [String] = []
     ) {
         var new = new
         // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when
@@ -76,7 +77,10 @@ struct Plan: Sendable {
             + comparison.selectionChanges(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
-        changes += comparison.guardChanges(keys) + comparison.sessionChanges + fileChanges
+        changes += comparison.guardChanges(keys) + comparison.loginChanges + comparison.sessionChanges + fileChanges
+        changes += comparison.connectionChanges(
+            sampled: Set(tally.localAddresses.map(\.port)), replacesFiles: !replacedFiles.isEmpty)
+        changes += comparison.unjudgedLoginChanges(keys, outdated: outdated)
         warnings = comparison.newWarnings.map { "\($0.path): \($0.text)".printable }
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes

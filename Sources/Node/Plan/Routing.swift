@@ -15,6 +15,7 @@ struct Routing {
     let servers: ServerList
     /// The backends that have no server that could get a request, whatever the health checks say.
     let emptyBackends: Set<String>
+    private let backendsByName: [String: Configuration.Backend]
 
     init(_ configuration: Configuration, table: BackendTable?) {
         self.configuration = configuration
@@ -29,7 +30,10 @@ struct Routing {
                 && !servers.contains { $0.weight > 0 && $0.admin == .ready }
         }
         emptyBackends = Set(empty.map(\.0.name))
+        backendsByName = Dictionary(configuration.backends.map { ($0.name, $0) }) { first, _ in first }
     }
+
+    func backend(named name: String) -> Configuration.Backend? { backendsByName[name] }
 
     func frontend(_ trace: DryRun.Trace) -> FrontendSettings? { trace.frontend.map { dryRun.settings.frontends[$0] } }
 
@@ -135,6 +139,46 @@ struct Routing {
         }
         return .loop
     }
+}
+
+extension Routing {
+    /// A backend to which a frontend sends clients.
+    struct Entrance {
+        let frontend: Configuration.Frontend
+        let backend: Configuration.Backend
+        /// The request rules of both. A TCP frontend applies none.
+        let rules: [RequestRule]
+        /// The folded names of the headers that only a login or a client certificate supplies.
+        let verifiedHeaders: Set<String>
+
+        var isTCP: Bool { frontend.mode != .http }
+    }
+
+    var entrances: [Entrance] {
+        configuration.frontends.flatMap { frontend in
+            let isHTTP = frontend.mode == .http
+            let indexes = Set(frontend.settings.reachedBackends + frontend.routes.map(\.backend)).sorted()
+            let own = frontend.settings.requestRules
+            let lists = indexes.map { isHTTP ? configuration.backends[$0][dynamicMember: \.requestRules] : [] }
+            // Clients do send the other two, and the login service gets them.
+            let verified = Set((own + lists.joined()).flatMap(\.identityHeaders).map(RequestRule.folded))
+                .subtracting(["authorization", "cookie"])
+            return zip(indexes, lists).map {
+                Entrance(
+                    frontend: frontend, backend: configuration.backends[$0], rules: own + $1, verifiedHeaders: verified)
+            }
+        }
+    }
+}
+
+extension Configuration.Backend {
+    /// The addresses and host names of the servers, as configured.
+    var targets: Set<String> { Set(servers.map(\.location) + [discovery?.description].compactMap(\.self)) }
+}
+
+extension Configuration.Server {
+    /// The address or host name, as configured.
+    var location: String { hostName?.description ?? address.description }
 }
 
 extension DryRun.Rejection {
