@@ -116,13 +116,28 @@ import Testing
     }
 
     @Test(arguments: [
-        ("port: 5433,", "port: 5433, maxConnections: 9,", "unchecked"),
+        ("port: 5433,", "port: 5433, maxConnections: 9,", "untested"),
         ("port: 81,", "port: 81, maxConnections: 9,", "canary"),
-        (#""pair", servers"#, #""pair", balance: "leastconn", servers"#, "unchecked"),
+        (#""pair", servers"#, #""pair", balance: "leastconn", servers"#, "untested"),
         (#"stickCookie: "s""#, #"stickCookie: "s", balance: "leastconn""#, "canary"),
     ])
     func noCanaryIsPromisedForTCP(text: String, replacement: String, check: String) throws {
         #expect(try plan(text, replacement).keys.map(\.check.rawValue) == [check])
+    }
+
+    @Test(arguments: [
+        (#"/*db*/ backend: "db""#, #"backend: "db2""#, "! frontend db would leave backend db"),
+        (
+            "/*frontend*/", #"{ name: "n", port: 83, mode: "tcp", backend: "db2" },"#,
+            "! backends db and db2 would share"
+        ),
+        ("/*sni*/", #"{ sni: "other.example", backend: "db2" },"#, "! backends db and db2 would share"),
+    ])
+    func aSecondSelectionNeedsConsent(text: String, replacement: String, expected: String) throws {
+        let copy = #"{ name: "db2", balance: "single", servers: [{ id: "b", address: "10.0.4.2:1" }] },"#
+        let base = Self.base.replacing("backends: [", with: "backends: [ \(copy)")
+        #expect(try plan(text, replacement, in: base).text.contains(expected))
+        #expect(try !plan("10.0.0.22:80", "10.0.0.23:80", in: base.replacing(text, with: replacement)).needsConsent)
     }
 
     @Test func aKnownBypassStaysKnownUnderAnotherName() throws {

@@ -15,7 +15,7 @@ package struct Impact: Sendable {
         /// Only real requests show the effect.
         case canary
         /// Like `canary`, for a key that affects only TCP or UDP clients. Only a plan has it, no key's definition.
-        case unchecked
+        case untested
     }
 
     /// A test of the old and the new value. An absent key has its default, or `.absent` if it has none.

@@ -24,7 +24,7 @@ extension Comparison {
             if checked.contains(where: change.path.hasPrefix), Self.mayPassReplica(change) {
                 change.harm = change.harm ?? Impact.addsWriter
             }
-            if change.check == .canary, unjudged.contains(where: change.path.hasPrefix) { change.check = .unchecked }
+            if change.check == .canary, unjudged.contains(where: change.path.hasPrefix) { change.check = .untested }
             return change
         }
     }

@@ -15,6 +15,31 @@ extension Comparison {
         }
         return pairs.compactMap(Self.renaming) + pairs.filter { tcp.contains($0.was.name) }.compactMap(Self.promotion)
             + pairs.filter { plain.contains($0.will.name) }.compactMap(Self.securedCookie)
+            + (abandonedSelections + rivalSelections).map { Plan.Change($0, can: Impact.addsWriter) }
+    }
+
+    /// The frontends that leave a backend with `balance: "single"`. Another backend doesn't know its selected server.
+    private var abandonedSelections: [String] {
+        continuedFrontends.flatMap { was, will in
+            let kept = Set(will.backendIndexes.map { new.configuration.backends[$0].name })
+            return was.backendIndexes.map { old.configuration.backends[$0] }
+                .filter { $0.balance == .single && !kept.contains(renamedBackends[$0.name] ?? $0.name) }
+                .map { "frontend \(will.name) would leave backend \($0.name) and its selected server" }
+        }
+    }
+
+    /// The backends with `balance: "single"` that newly share a server. Each selects one by itself.
+    private var rivalSelections: [String] {
+        func rivals(_ side: Routing) -> Set<Set<String>> {
+            let uses = side.entrances.map(\.backend).filter { $0.balance == .single }.flatMap { backend in
+                backend.targets.map { ($0, Set([backend.name])) }
+            }
+            return Set(Dictionary(uses) { $0.union($1) }.values.filter { $0.count > 1 })
+        }
+        let known = rivals(old).map { Set($0.map { renamedBackends[$0] ?? $0 }) }
+        return rivals(new).filter { !known.contains(where: $0.isSubset) }.map {
+            "backends \($0.sorted().listed) would share servers, and each select one of them"
+        }.sorted()
     }
 
     private static func securedCookie(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {

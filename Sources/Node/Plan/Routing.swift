@@ -157,7 +157,7 @@ extension Routing {
     var entrances: [Entrance] {
         configuration.frontends.flatMap { frontend in
             let isHTTP = frontend.mode == .http
-            let indexes = Set(frontend.settings.reachedBackends + frontend.routes.map(\.backend)).sorted()
+            let indexes = frontend.backendIndexes
             let own = frontend.settings.requestRules
             let lists = indexes.map { isHTTP ? configuration.backends[$0][dynamicMember: \.requestRules] : [] }
             // Clients do send the other two, and the login service gets them.
@@ -169,6 +169,11 @@ extension Routing {
             }
         }
     }
+}
+
+extension Configuration.Frontend {
+    /// The backends to which it sends clients.
+    var backendIndexes: [Int] { Set(settings.reachedBackends + routes.map(\.backend)).sorted() }
 }
 
 extension Configuration.Backend {
