@@ -11,7 +11,7 @@ from chaos.run import run
 from chaos.shrink import shrink
 
 pytestmark = [pytest.mark.needs("nft", "openssl", "sysctl"), pytest.mark.long, pytest.mark.usefixtures("cluster")]
-CI_SEEDS, CI_OPERATIONS = [225, 267], 14
+CI_SEEDS, CI_OPERATIONS = [175, 293], 14
 PARTS, PART_SECONDS, PART_OPERATIONS = 12, 600, 40
 
 

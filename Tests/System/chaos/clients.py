@@ -6,10 +6,12 @@ import random
 import select
 import socket
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from http.client import HTTPException, HTTPResponse
+from ipaddress import IPv4Network
 from time import monotonic
 
 from chaos.configuration import OFFICE, PORTS
@@ -26,6 +28,8 @@ TRANSIT, TRANSIT_PORT = "10.82.0.", 7300
 TIMEOUT = 30
 # Seconds between new connections, and between the requests of a long connection.
 INTERVAL, PAUSE = 0.05, 1.0
+# A canary needs more requests, from many addresses. A client of the crowd is named by its address.
+CROWD, CROWD_INTERVAL = "10.81.0.128/25", 0.03
 
 PAGES = [
     *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1")),
@@ -38,6 +42,8 @@ LONG = [
     Request("near", "http", "shop.test", "/"),
     Request("far", "https", "shop.test", "/admin/users"),
 ]
+# These pause for a tenth of the time, so that they have packets in flight when the VIP moves.
+BUSY = [Request("near", "tcp"), Request("near", "kernel")]
 
 
 def respell(target: str, chance: random.Random) -> str:
@@ -106,7 +112,23 @@ class Clients:
         self.threads: list[threading.Thread] = []
 
     def start(self) -> None:
-        self.threads = [background(self.arrive), *(background(partial(self.stay, request)) for request in LONG)]
+        self.threads = [background(self.arrive), *(background(partial(self.stay, request)) for request in LONG + BUSY)]
+
+    @contextmanager
+    def crowd(self) -> Iterator[None]:
+        ended, addresses = threading.Event(), list(IPv4Network(CROWD).hosts())
+
+        def arrive() -> None:
+            while not ended.wait(CROWD_INTERVAL):
+                request = replace(self.chance.choice(PAGES), client=str(self.chance.choice(addresses)), service="http")
+                background(partial(self.visit, request, 1))
+
+        thread = background(arrive)
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
 
     def arrive(self) -> None:
         while not self.ended.wait(INTERVAL):
@@ -119,21 +141,22 @@ class Clients:
     def visit(self, request: Request, count: int | None) -> None:
         """Opens a connection, and sends `count` requests, or as many as it lasts for."""
         is_http, exchange = request.service in HTTP, self.history.begin(request)
-        with self.hosts[request.client].entered():
+        with self.hosts.get(request.client, self.hosts["far"]).entered():
             connection = socket.socket(type=socket.SOCK_DGRAM if request.service in ("udp", "transit") else socket.SOCK_STREAM)
         if request.service == "https":
             connection = TLS.wrap_socket(connection, server_hostname=request.host)
         self.sockets.add(connection)
         try:
             connection.settimeout(TIMEOUT)
-            connection.bind((ADDRESSES.get(request.client, ""), 0))
+            connection.bind(("" if request.client in NODES else ADDRESSES.get(request.client, request.client), 0))
             is_transit = request.service == "transit"
             connection.connect((TRANSIT + request.host[1:], TRANSIT_PORT) if is_transit else (VIP, PORTS[request.service]))
             for number in itertools.count(1):
+                exchange.written = monotonic()
                 outcome, peer, stays_open = (fetch if is_http else converse)(connection, exchange)
                 exchange.via = outcome if request.service == "floating" else self.nodes.get(peer, exchange.via)
                 self.history.end(exchange, outcome)
-                if number == count or not stays_open or self.ended.wait(PAUSE):
+                if number == count or not stays_open or self.ended.wait(PAUSE / 10 if request in BUSY else PAUSE):
                     break
                 # An HTTP server may close a connection between requests.
                 if is_http and select.select([connection], [], [], 0)[0]:

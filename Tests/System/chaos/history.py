@@ -26,6 +26,8 @@ class Exchange:
     sent: float
     # The node that served the connection's earlier requests, unless the kernel forwards it.
     via: str = ""
+    # When the request itself left, which is later than `sent` if connecting took long.
+    written: float = field(default_factory=monotonic)
     ended: float = math.inf
     outcome: str = ""
     detail: str = ""

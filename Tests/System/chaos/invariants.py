@@ -99,7 +99,7 @@ class Judge:
         if service not in model.SINGLE:
             return
         first = self.writers.setdefault(service, arrival)
-        if arrival.server == first.server or arrival.exchange.sent < first.at:
+        if arrival.server == first.server or arrival.exchange.written < first.at:
             return
         knowledge = self.history.during(first.exchange.sent, arrival.at)
         if first.server not in knowledge.possible(lambda facts: {first.server} - model.usable(facts)):

@@ -93,11 +93,9 @@ def is_lost_in_failover(start: float) -> Callable[[Exchange], bool]:
 def agree(world: World, changed: set[str], *command: str) -> None:
     with world.history.toggling(*changed):
         world.cluster.config |= world.sections()
-        words = command or ("apply", str(world.cluster.save()), "--yes")
+        words = command or ("apply", str(world.cluster.save()), "--yes", "--no-canary")
         result = json.loads(world.command(*words, "--overwrite", "--json"))
-    # The first change also records the file that it replaces.
-    world.revisions.setdefault(1, world.settings() ^ changed)
-    world.revisions[result["revision"]] = world.settings()
+    world.record_revision(result["revision"], changed)
 
 
 def is_unknown(world: World, settings: set[str]) -> bool:
@@ -108,6 +106,21 @@ def is_unknown(world: World, settings: set[str]) -> bool:
 def apply(world: World, setting: str) -> None:
     unless(is_unknown(world, {setting}))
     agree(world, {setting})
+
+
+@operation(0.7, SETTINGS)
+def canary(world: World, setting: str) -> None:
+    """Applies a change under enough traffic for a canary, which takes a minute."""
+    unless(is_unknown(world, {setting}))
+    with world.clients.crowd(), world.history.toggling(setting):
+        # The owner judges by its recent traffic whether a canary is possible.
+        time.sleep(20)
+        world.cluster.config |= world.sections()
+        result = json.loads(world.node("standby").triad("apply", world.cluster.save(), "--yes", "--overwrite", "--json").out)
+        print(f"    {result['result']}, canary: {result.get('canary')}")
+        # A busy machine may make the canary slower. Any other refusal is repeated here, and is a violation then.
+        result = json.loads(world.command("apply", world.cluster.save(), "--yes", "--overwrite", "--json", "--no-canary"))
+    world.record_revision(result["revision"], {setting})
 
 
 @operation(3, SETTINGS)
@@ -137,7 +150,8 @@ def mistake(world: World, name: str) -> None:
     result = world.node("standby").triad("apply", file, "--overwrite", "--json")
     if json.loads(result.out)["result"] != "refused":
         world.judge.report(Violation("a harmful change needed no consent", name, result.out.strip()))
-        time.sleep(DELAY)
+        # Lets the clients show the harm too.
+        time.sleep(3 * DELAY)
         agree(world, set())
 
 
@@ -257,6 +271,13 @@ def handover(world: World, role: str) -> None:
     hand_over(world, world.node(role))
 
 
+@operation(2)
+def circle(world: World) -> None:
+    """Hands over six times without a pause."""
+    for role in ("standby", "former") * 3:
+        handover(world, role)
+
+
 def victim(world: World, role: str) -> Node:
     """Only one node is out of order at a time, so that the others have a quorum and a choice."""
     if world.has("away") or world.has("failing"):
@@ -350,6 +371,15 @@ def lose(world: World, node: Node, cause: Callable[[], object], cure: Callable[[
 def kill(world: World, role: str, processes: str) -> None:
     node = victim(world, role)
     lose(world, node, node.kill if processes == "all" else lambda: node.process.stop(signal.SIGKILL), lambda: world.launch(node))
+
+
+@operation(2, ROLES)
+def stall(world: World, role: str) -> None:
+    """Freezes a node for much less than the lease, which excuses nothing."""
+    node = world.node(role)
+    node.freeze()
+    time.sleep(0.3)
+    node.thaw()
 
 
 @operation(2, ROLES)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from chaos import model
-from chaos.clients import ADDRESSES, TRANSIT, TRANSIT_PORT, Clients
+from chaos.clients import ADDRESSES, CROWD, TRANSIT, TRANSIT_PORT, Clients
 from chaos.configuration import LEADERSHIP_PORT, PORTS, ROUTER, SERVERS, SETTINGS, SITES, sections
 from chaos.history import History
 from chaos.invariants import Judge, Violation, ViolationError
@@ -63,7 +63,8 @@ class World:
         self.router.ip("address add 10.81.0.1/24 dev eth1", f"address add {TRANSIT}0/24 dev lo")
         self.router.run("sysctl", "net.ipv4.ip_forward=1").expect()
         far.ip("link set eth0 up", *(f"address add {ADDRESSES[name]}/24 dev eth0" for name in ("far", "abroad")))
-        far.ip("route add default via 10.81.0.1")
+        far.ip("route add default via 10.81.0.1", f"route add local {CROWD} dev lo")
+        self.router.ip(f"route add {CROWD} via {ADDRESSES['far']}")
         cluster.client.ip(f"address add {ADDRESSES['near']}/24 dev eth0")
         cluster.client.run("sysctl", *(f"net.ipv4.conf.{name}.accept_redirects=0" for name in ("all", "eth0"))).expect()
         for node in self.nodes:
@@ -115,6 +116,11 @@ class World:
 
     def settings(self) -> set[str]:
         return self.facts & set(SETTINGS)
+
+    def record_revision(self, number: int, changed: set[str]) -> None:
+        # The first change also records the file that it replaces.
+        self.revisions.setdefault(1, self.settings() ^ changed)
+        self.revisions[number] = self.settings()
 
     def write_list(self) -> None:
         listed = [address for client, address in ADDRESSES.items() if f"listed {client}" in self.facts]
