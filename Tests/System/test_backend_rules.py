@@ -98,15 +98,20 @@ def test_connection_hides_no_header_from_a_backends_rules(stage):
     assert [values(sent, name) for name in ("remote-user", "x-env", "x-user")] == [["ann"], ["live"], ["guest"]]
 
 
-def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage):
+@pytest.mark.parametrize("key", ["rules", "routes"])
+def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage, key):
     """Both backends have the same server, and some servers don't resolve dot segments."""
     api, sso = ruled([{"path": "/admin", "answer": 403}])
     stage.start([])
-    frontends = stage.frontends([{"path": "/open", "backend": "open"}])
+    frontends = [frontend | {key: [{"path": "/open", "backend": "open"}]} for frontend in stage.frontends([])]
     stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
     statuses = {"/open/a": 200, "/open/a/../b": 200, "/%6fpen": 200, "/admin/../open/a": 400, "//open/admin": 400}
+    if key == "routes":
+        # Routes don't normalize, so the first two meet the guard, and the others would miss it.
+        statuses |= {"/admin/../open/a": 403, "//open/admin": 403, "/open/../admin": 400, "/open/%2e%2e/admin": 400}
     for version in VERSIONS:
         assert {target: stage.get(target, version=version).status for target in statuses} == statuses
+    stage.node.triad("explain", "http://a/open/../admin").expect(f"response {stage.get('/open/../admin').status}")
 
 
 def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):

@@ -117,6 +117,7 @@ enum Readers {
         "Proxy/HTTP/Rewrite+Cookies": "cookies",
         "Proxy/HTTP/Rewrite+Location": "redirects of servers",
         "Proxy/HTTP/RouteTable": "hosts and paths",
+        "Proxy/HTTP/RouteTable+Readings": "paths as servers read them",
         "Proxy/HTTP/FormText": "queries and cookies",
         "Proxy/HTTP/RuleTable": "requests",
         "Proxy/HTTP/RuleTable+Conditions": "hosts, paths, fields and parameters",

@@ -3,7 +3,7 @@
 //
 // A frontend's routes are evaluated in order, and the first match wins. Hosts are compared without case, port and
 // trailing dot (RFC 9110, 4.2.3). Paths are compared byte by byte and by whole segments: `/v1` matches `/v1`, `/v1/…`
-// and `/v1?…`, but not `/v10`. Nothing is decoded, because routes select servers and don't control access.
+// and `/v1?…`, but not `/v10`. Nothing is decoded; RouteTable+Readings keeps that from bypassing a backend's rules.
 //
 // The routes with the same host form a list, which a hash table finds. A lookup visits the lists of the request's host,
 // of each wildcard above it, and of the routes without a host. The earliest match in any of them wins.
@@ -27,13 +27,14 @@ public struct RouteRule: Sendable, Equatable {
 /// The routes of all frontends, laid out flat.
 struct RouteTable {
     private struct Entry: BitwiseCopyable {
-        /// The offset of the host in `text`; the path follows it.
+        /// The offset of the host in `text`. The path follows it, as written and then normalized.
         var start: Int32
         var hostCount: Int32
         /// The host is a wildcard's suffix, including its leading dot. An empty suffix matches any host.
         var isSuffix: Bool
         /// 0: any path.
         var pathCount: Int32
+        var normalPathCount: Int32
         var backend: Int32
         /// The frontend's next route with the same host.
         var next = RouteTable.noEntry
@@ -60,12 +61,15 @@ struct RouteTable {
         for (route, backend) in zip(routes, backends) {
             let isSuffix = route.host?.hasPrefix("*") ?? true
             let (host, path) = (Array((route.host ?? "").utf8.dropFirst(isSuffix ? 1 : 0)), (route.path ?? "").utf8)
+            let normalPath = (route.path.map(RequestPath.normalized) ?? "").utf8
             entries.append(
                 Entry(
                     start: Int32(clamping: text.count), hostCount: Int32(clamping: host.count), isSuffix: isSuffix,
-                    pathCount: Int32(clamping: path.count), backend: Int32(clamping: backend)))
+                    pathCount: Int32(clamping: path.count), normalPathCount: Int32(clamping: normalPath.count),
+                    backend: Int32(clamping: backend)))
             text.append(contentsOf: host)
             text.append(contentsOf: path)
+            text.append(contentsOf: normalPath)
             hostBytesMax = max(hostBytesMax, host.count)
             hosts.append(host)
         }
@@ -87,15 +91,33 @@ struct RouteTable {
     func backend(_ bytes: Span<UInt8>, _ head: RequestHead, of rules: Range<Int>) -> Int32? {
         // RFC 9112, 3.2.2: an absolute target's authority is what counts.
         let host = Self.name(bytes, head.authority.isEmpty ? head.host : head.authority)
-        return backend(bytes, host: host, path: head.path, of: rules)
+        return backend(bytes, host: host, of: rules) { fitsPath(bytes, head.path, $0, isNormal: false) }
+    }
+
+    /// The same for a path that `RequestPath` has normalized.
+    func backend(_ bytes: Span<UInt8>, host: Range<Int>, normalPath path: Span<UInt8>, of rules: Range<Int>) -> Int32? {
+        backend(bytes, host: host, of: rules) { fitsPath(path, 0..<path.count, $0, isNormal: true) }
+    }
+
+    /// Whether a route for this host has a path.
+    func hasPaths(for bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>) -> Bool {
+        var hasPath = false
+        _ = backend(bytes, host: host, of: rules) { _ in
+            hasPath = true
+            return true
+        }
+        return hasPath
     }
 
     /// The backend of the first route that matches a TLS connection's server name.
     func backend(forHost host: Span<UInt8>, of rules: Range<Int>) -> Int32? {
-        backend(host, host: 0..<host.count, path: 0..<0, of: rules)
+        backend(host, host: 0..<host.count, of: rules) { fitsPath(host, 0..<0, $0, isNormal: false) }
     }
 
-    private func backend(_ bytes: Span<UInt8>, host: Range<Int>, path: Range<Int>, of rules: Range<Int>) -> Int32? {
+    /// - Parameter fits: whether the path of a route that has one matches.
+    @inline(__always)
+    private func backend(_ bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>, fits: (Entry) -> Bool) -> Int32?
+    {
         if rules.isEmpty { return nil }
         var best = Self.noEntry
         // The hash grows from the end of the host, so one pass yields that of every suffix.
@@ -106,7 +128,7 @@ struct RouteTable {
             if isCandidate {
                 let isSuffix = start > host.lowerBound || host.isEmpty
                 let first = buckets[bucket(bytes, start..<host.upperBound, isSuffix: isSuffix, hash, of: rules)]
-                best = firstMatch(from: first, before: best, bytes, path)
+                best = firstMatch(from: first, before: best, fits)
             }
             guard start > host.lowerBound, host.upperBound &- start < hostBytesMax else { break }
             start &-= 1
@@ -131,11 +153,12 @@ struct RouteTable {
     }
 
     /// The first entry of a host's list whose path matches; `limit` if there is none before it.
-    private func firstMatch(from first: Int32, before limit: Int32, _ bytes: Span<UInt8>, _ path: Range<Int>) -> Int32 {
+    @inline(__always) private func firstMatch(from first: Int32, before limit: Int32, _ fits: (Entry) -> Bool) -> Int32
+    {
         var index = first
         while index < limit {
             let entry = entries[Int(truncatingIfNeeded: index)]
-            if entry.pathCount == 0 || fitsPath(bytes, path, entry) { return index }
+            if entry.pathCount == 0 || fits(entry) { return index }
             index = entry.next
         }
         return limit
@@ -161,9 +184,9 @@ struct RouteTable {
         return true
     }
 
-    private func fitsPath(_ bytes: Span<UInt8>, _ path: Range<Int>, _ entry: Entry) -> Bool {
-        let from = Int(truncatingIfNeeded: entry.start &+ entry.hostCount)
-        let count = Int(truncatingIfNeeded: entry.pathCount)
+    private func fitsPath(_ bytes: Span<UInt8>, _ path: Range<Int>, _ entry: Entry, isNormal: Bool) -> Bool {
+        let from = Int(truncatingIfNeeded: entry.start &+ entry.hostCount &+ (isNormal ? entry.pathCount : 0))
+        let count = Int(truncatingIfNeeded: isNormal ? entry.normalPathCount : entry.pathCount)
         // An absolute target may have no path, or only a query: that is the root (RFC 9110, 4.2.3).
         if path.isEmpty || bytes[path.lowerBound] == UInt8(ascii: "?") {
             return count == 1 && text[from] == UInt8(ascii: "/")

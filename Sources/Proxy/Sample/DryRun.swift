@@ -239,10 +239,19 @@ public final class DryRun {
     ) throws(Refusal) {
         let route = pool.bytes(request.from) { routes.backend($0, request.head, of: tables.routes) }
         follow(route, frontend, &trace)
-        var chosen =
+        func routed(by route: Int32?) -> Int? {
             route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
+        }
+        var chosen = routed(by: route)
         rules.dropIdentity(tables.identityNames, request, &fields, pool)
         var asked = RuleRequest(request, client: trace.client, fields, pool)
+        if rules.hasProtectedBackend, chosen != nil,
+            routes.evades(
+                asked, of: tables.routes, pool,
+                isMissed: { routed(by: $0).map { $0 != chosen && !backendRules[$0].isEmpty } ?? false })
+        {
+            throw .pathReadings
+        }
         let certificate = pass.identity.filter(RequestRule.isCertificateHeader)
         var edits = HeadWriter(pool, verified)
         HeaderEdits.append(setting: lines(certificate), pool, to: &edits)

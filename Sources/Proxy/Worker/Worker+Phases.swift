@@ -26,6 +26,8 @@ extension Worker {
             admitRequest(slot, request),
             // Answer an ACME challenge.
             answerChallenge(slot, request),
+            // Refuse a path whose spelling leads past the rules of another route's backend.
+            admitRoute(slot, request),
             // Apply the frontend's rules: their gates, a local response, another backend or another path.
             applyFrontendRules(slot, &request),
             // Write the head for the server, with the frontend's header changes.
@@ -82,6 +84,28 @@ extension Worker {
         let first = Int(frontends[frontend].firstRoute)
         let rules = first..<first + Int(frontends[frontend].routeCount)
         return buffers.bytes(from) { tables.routes.backend($0, head, of: rules) }
+    }
+
+    @inline(__always) private mutating func admitRoute(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+        let frontend = Int(exchanges[slot].frontend)
+        guard tables.rules.hasProtectedBackend, frontends[frontend].routeCount > 0, evadesRoute(slot, request) else {
+            return true
+        }
+        counters.ruleResponse(status: Refusal.pathReadings.status, frontend: exchanges[slot].frontend)
+        refuse(slot, .pathReadings)
+        return false
+    }
+
+    @inline(never) private func evadesRoute(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+        let frontend = Int(exchanges[slot].frontend)
+        let (first, chosen) = (Int(frontends[frontend].firstRoute), request.hasBackend ? exchanges[slot].backend : nil)
+        let usual = frontends[frontend].hasDefaultBackend ? frontends[frontend].backend : nil
+        let asked = RuleRequest(request, client: request.peer, fields, buffers)
+        return chosen != nil
+            && tables.routes.evades(asked, of: first..<first + Int(frontends[frontend].routeCount), buffers) {
+                guard let other = $0 ?? usual, other != chosen else { return false }
+                return !backends[Int(other)].ruleList.isEmpty
+            }
     }
 
     // MARK: the client
