@@ -58,7 +58,7 @@ struct BypassSearch {
         for origin in entrances[frontend] where budget > 0 {
             let (host, path) = (host ?? origin.host ?? Self.unknownHost, path ?? origin.path ?? "/")
             guard tried.insert([host, path]).inserted, let target = target(frontend, host, path),
-                !logins.contains(target.backend), run(guarded, frontend, host, path).matchingRules.contains(number)
+                !logins.contains(target.backend), Self.applies(number, in: run(guarded, frontend, host, path))
             else { continue }
             for other in entrancesByBackend[target.backend] ?? [] where budget > 0 {
                 // Another frontend often serves a denied path on purpose, such as metrics on an internal port.
@@ -67,6 +67,12 @@ struct BypassSearch {
             }
         }
         return nil
+    }
+
+    /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
+    private static func applies(_ number: Int, in trace: DryRun.Trace) -> Bool {
+        guard case .forwarded = trace.outcome else { return trace.matchingRules.contains(number) }
+        return trace.gates.contains(number)
     }
 
     private mutating func bypass(through entrance: Entrance, to wanted: Target, guardedAt path: String) -> Bypass? {

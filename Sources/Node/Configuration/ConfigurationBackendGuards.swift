@@ -47,6 +47,21 @@ struct Entrance {
             || choosing?.allSatisfy(discards) == true
     }
 
+    /// Whether all requests arrive with one Host header, which the condition doesn't match.
+    fileprivate func replacesHost(for condition: RuleCondition) -> Bool {
+        let hosts = changing.flatMap { rule in
+            rule.requestFields.filter { $0.kind == .set && $0.covers("host") }.map {
+                (rule: rule, text: $0.value.pieces)
+            }
+        }
+        guard hosts.count == 1, let (rule, text) = hosts.first, text.count == 1, case .text(let host) = text[0] else {
+            return false
+        }
+        let name = String(host.lowercased().prefix { $0 != ":" })
+        return (rule.conditions.isEmpty && rule.exceptions.isEmpty || choosing == [rule])
+            && !RuleCondition.text(.host, [TextPattern(name)]).implies(condition)
+    }
+
     /// Whether requests for these paths arrive with another one.
     fileprivate func rewrites(_ pattern: TextPattern) -> Bool {
         func rewrites(_ rule: RequestRule) -> Bool {
@@ -93,6 +108,10 @@ extension ConfigurationReader {
                     let open = entrances.first(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
                 {
                     warnOfUnverified(name, place, frontend: open.frontend.name)
+                } else if RequestRule.namesClient(name), rule.exceptingHeaders.contains(name),
+                    entrances.contains(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
+                {
+                    warnOfForgedClient(name, place)
                 } else {
                     continue
                 }
@@ -103,6 +122,15 @@ extension ConfigurationReader {
                 report.warn(
                     place,
                     "misses its requests, because frontend \"\(first.frontend.name)\" rewrites their path first; write the path as the server gets it"
+                )
+            }
+            for condition in rule.conditions {
+                guard case .text(.host, _) = condition, entrances.allSatisfy({ $0.replacesHost(for: condition) }) else {
+                    continue
+                }
+                report.warn(
+                    place,
+                    "misses its requests, because frontend \"\(first.frontend.name)\" replaces their Host header first; move that change to this backend's rules"
                 )
             }
         }

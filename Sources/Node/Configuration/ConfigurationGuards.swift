@@ -67,6 +67,12 @@ extension ConfigurationReader {
     private mutating func checkRewrites(_ rules: [RequestRule], _ places: [Setting]) {
         let rewrites = rules.indices.filter { rules[$0].path != nil && rules[$0].path?.template == nil }.prefix(64)
         for (rule, place) in zip(rules, places) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
+            if let index = rewrites.first(where: { rule.exemptsSource(of: rules[$0]) }) {
+                report.warn(
+                    place,
+                    "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; move the rewrite to the frontend"
+                )
+            }
             for case .text(.path, let patterns) in rule.conditions.prefix(2) {
                 let bypass = rewrites.lazy.flatMap { index in
                     patterns.compactMap { rules[index].source(of: $0) }.map { (rule: index, path: $0) }
@@ -197,10 +203,8 @@ extension ConfigurationReader {
             {
                 report.warn(
                     place, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
-            } else if let name = excepting.first(where: {
-                ["x-forwarded-for", "x-real-ip"].contains(RequestRule.folded($0))
-            }) {
-                report.warn(place, "can be bypassed, because any client can send \(name); use from or notFrom")
+            } else if let name = excepting.first(where: RequestRule.namesClient) {
+                warnOfForgedClient(name, place)
             } else if let name = excepting.first(where: {
                 RequestRule.namesUser($0) && !verified.contains(RequestRule.folded($0))
             }) {
@@ -208,6 +212,10 @@ extension ConfigurationReader {
             }
             absent.subtract((rule.forwardAuth?.copiedHeaders ?? []).map(RequestRule.folded))
         }
+    }
+
+    mutating func warnOfForgedClient(_ name: String, _ place: Setting) {
+        report.warn(place, "can be bypassed, because any client can send \(name); use from or notFrom")
     }
 
     // MARK: HTTPS
@@ -244,6 +252,23 @@ extension RequestRule {
         var exceptional = RequestRule()
         exceptional.exceptions = exceptions
         return exceptional.examinedHeaders
+    }
+
+    /// Whether proxies and CDNs write the client's address into this header.
+    static func namesClient(_ header: String) -> Bool {
+        let name = folded(header)
+        return name == "x-forwarded-for"
+            || ["-real-ip", "-client-ip", "-connecting-ip"].contains(where: name.hasSuffix)
+    }
+
+    /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.
+    fileprivate func exemptsSource(of rewrite: RequestRule) -> Bool {
+        guard let path = rewrite.path, !path.isWhole, !path.from.isEmpty, conditions.isEmpty else { return false }
+        func isExempt(_ prefix: String) -> Bool {
+            let below = RuleCondition.text(.path, [TextPattern(prefix.isEmpty ? "/" : prefix, .segments)])
+            return exceptions.contains { $0.allSatisfy(below.implies) }
+        }
+        return isExempt(path.from) && !isExempt(path.to)
     }
 
     /// The paths that this rule rewrites to those of the pattern; nil if there are none, or the pattern names them itself.
