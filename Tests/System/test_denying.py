@@ -187,6 +187,7 @@ def test_a_node_starts_with_a_list_that_only_earlier_versions_accept(cluster):
         node.triad("explain", f"http://{VIP}/", "--from", client).expect(result)
     node.triad("check", node.file).expect("blocked.txt: line 1", code=1)
     node.triad("reload").expect("blocked.txt: line 1", code=1)
+    node.triad("restart").expect()
     node.write("blocked.txt", "10.0.1.0/24\n")
     wait("the corrected list", lambda: not node.reports("address list"))
     node.triad("explain", f"http://{VIP}/", "--from", "10.0.1.1").expect("response 403")

@@ -45,13 +45,14 @@ struct NodeFile: Sendable {
     }
 
     /// Parses and validates the effective file.
-    func load() -> Result<Configuration, ConfigurationProblems> {
-        guard let text = standInText(history.record) else { return loadUsual() }
+    /// - Parameter isStarting: accept what only a starting node accepts.
+    func load(isStarting: Bool = false) -> Result<Configuration, ConfigurationProblems> {
+        guard let text = standInText(history.record) else { return loadUsual(isStarting: isStarting) }
         return Configuration.read(text, of: usual, place: standIn)
     }
 
-    private func loadUsual() -> Result<Configuration, ConfigurationProblems> {
-        Configuration.loadExplaining(usual, asNode: true)
+    private func loadUsual(isStarting: Bool) -> Result<Configuration, ConfigurationProblems> {
+        Configuration.loadExplaining(usual, asNode: true, isStarting: isStarting)
     }
 
     /// nil: the usual file applies. Editing the usual file always overrides the stand-in.
@@ -113,7 +114,9 @@ extension NodeFile {
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
-        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil { found = file.loadUsual() }
+        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil {
+            found = file.loadUsual(isStarting: true)
+        }
         if let text = file.standInText(record) {
             let standIn = Configuration.read(text, of: usual, place: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }

@@ -98,7 +98,7 @@ final class RestartWatch: Sendable {
     /// Follows `NodeFile.start`, but writes nothing.
     private static func check(_ running: Running) -> RestartFact {
         var fact = RestartFact()
-        var loaded = running.file.load()
+        var loaded = running.file.load(isStarting: true)
         if case .failure(let problems) = loaded {
             let error = problems.all.first?.description
             loaded = Configuration.read(running.source.text, of: running.file.usual)
