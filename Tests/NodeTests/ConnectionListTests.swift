@@ -35,13 +35,11 @@ import Testing
             }
             #expect(flows.allSatisfy { $0.local.hasSameHost(as: local) && $0.remote.port != 0 })
             #expect(ConnectionList.find(local: [local], limit: 2).count == 2)
-            #expect(ConnectionList.hasClient(of: [local]))
         }
     }
 
     @Test func anAddressThatNobodyUsesHasNone() throws {
         let nobody = ["192.0.2.1", "2001:db8::1"].compactMap { SocketAddress(address: $0, port: 0) }
         #expect(ConnectionList.find(local: nobody, limit: 100) == [])
-        #expect(!ConnectionList.hasClient(of: nobody))
     }
 }

@@ -37,7 +37,7 @@ private struct SplitStage {
             SplitOrder.Selection(id: UInt64($0), target: MemberID($0), ports: [80], clients: 20, seed: 7)
         }
         let order = SplitOrder(targets: targets.map { MemberID($0) }, selection: selection)
-        let table = SplitTable(order, gate: "triad_a", vips: vips, members: members)
+        let table = SplitTable(order, gate: "triad_a", vips: vips, members: members, recipients: [])
         return step(.order(table, until: Self.at(nowMs + forMs)))
     }
 

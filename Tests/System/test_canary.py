@@ -2,13 +2,15 @@
 
 import json
 import signal
+import socket
 import time
 from contextlib import ExitStack, closing, suppress
-from http.client import HTTPException
+from http.client import HTTPConnection, HTTPException
 
 import pytest
 
 from harness import TOKEN, VIP, wait
+from harness.network import TIMEOUT
 from harness.site import CHECK, FAILS_POST, GOOD, HANGS, NOT_FOUND, OTHER, SLOW, Client, backend
 
 pytestmark = pytest.mark.needs("nft")
@@ -101,7 +103,7 @@ def test_a_correct_change_passes_and_cuts_no_connection(cluster, site):
     assert cluster.uses(frontends=restricted, **servers(OTHER))
 
     # The site is busy, and yet a rollback starts no canary.
-    assert not {"plan", "canary"} & json.loads(coordinator.triad("rollback", "--json").expect()).keys() and cluster.uses()
+    assert not {"plan", "canary"} & json.loads(coordinator.triad("rollback", "--json").out).keys() and cluster.uses()
     # The connections outlive the drain timeout and the leases.
     time.sleep(6)
     site.release.set()
@@ -109,6 +111,37 @@ def test_a_correct_change_passes_and_cuts_no_connection(cluster, site):
     for client in [download, *pool]:
         client.close()
     wait_for_cleanup(cluster)
+
+
+def test_the_canary_nodes_programs_reach_the_owner_and_its_clients_get_icmp_errors(cluster, site):
+    def ask(connection):
+        connection.request("GET", "/health", headers={"User-Agent": "triad-check"})
+        return connection.getresponse().read().decode()
+
+    def connect(node, port):
+        connection = programs.enter_context(closing(HTTPConnection(VIP, port, TIMEOUT)))
+        with node.entered():
+            connection.connect()
+        return connection
+
+    def errors():
+        return json.loads(canary.run("nstat", "-aszj", "IcmpInDestUnreachs").out)["kernel"]["IcmpInDestUnreachs"]
+
+    with ExitStack() as programs:
+        earlier = [connect(node, 5432) for node in cluster.standbys()]
+        assert {ask(connection) for connection in earlier} == {OLD}
+        command, canary = start_canary(cluster, cluster.owner())
+        diverted_client(site, canary).close()
+        assert {ask(connection) for connection in [*earlier, connect(canary, 80), connect(canary, 5432)]} == {OLD}
+        before = errors()
+        with cluster.client.entered(), socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP) as router:
+            # Fragmentation needed, with its checksum.
+            router.sendto(bytes.fromhex("0304fcfb") + bytes(32), (VIP, 0))
+        wait("the canary node's copy", lambda: errors() == before + 1)
+        command.stop(signal.SIGINT)
+        wait_for_cleanup(cluster)
+        wait("the end of the routing rules", lambda: VIP not in canary.run("ip", "rule").out)
+        assert {ask(connection) for connection in earlier} == {OLD}
 
 
 def test_a_wrong_change_fails_and_harms_few_clients(cluster, site):

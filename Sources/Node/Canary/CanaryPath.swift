@@ -3,7 +3,7 @@
 //
 // The canary node has the VIPs on its interface behind a gate that answers no ARP, as after a planned move:
 //
-//   off ── wanted ──▶ checking for local clients ──▶ serving ⇄ draining ── no connection is left ──▶ off
+//   off ── wanted ──▶ routing local programs to the owner ──▶ serving ⇄ draining ── no connection is left ──▶ off
 //
 // The owner diverts new connections while a split is wanted. It forwards the diverted ones until their target has
 // drained.
@@ -63,8 +63,7 @@ struct CanaryPath {
     var serving: Serving?
     /// Accepting fails if it hasn't started by then.
     var acceptDeadline: Instant?
-    /// Connections of programs on this node to the VIPs, and of all clients that this node serves at the VIPs.
-    var localClients = VIPConnections(.toVIP)
+    /// Connections of all clients that this node serves at the VIPs.
     var clients = VIPConnections(.atVIP)
 
     private(set) var splitID: UInt64 = 0

@@ -111,23 +111,25 @@ extension Runtime {
         canaryPath.acceptDeadline = deadline
         let name = configuration.nodes[me.index].id
         if canaryPath.serving != nil {
-            // A former owner has the VIPs, but its routes for them lead to the owner.
-            if core.keepsFlows || vipAddresses.allSatisfy({ network.routes?.route(to: $0)?.isLocal ?? false }) {
+            if hasVIPs {
                 canaryPath.accepting = .on
             } else if now >= deadline {
                 canaryPath.accepting = .failed("\(name) could not add the VIP to its interface in time")
             }
-        } else if canaryPath.localClients.areAbsent(vipAddresses, interval: .milliseconds(100), now: now),
-            let order = fence?.lastOrder
-        {
+        } else if flows.outbound?.leadsToOwner == true, let order = fence?.lastOrder {
             canaryPath.serving = CanaryPath.Serving(order: order)
             canaryPath.acceptDeadline = nil
             fence?.yield(order: order)
             updateDraining()
         } else if now >= deadline {
-            // The kernel drops packets from outside whose source address is one of its own.
-            canaryPath.accepting = .failed("a program on \(name) has a connection to the VIP, which would break")
+            canaryPath.accepting = .failed("\(name) could not route its own programs to the VIP's owner; see its log")
         }
+    }
+
+    /// The routes can't tell, because those for the VIPs lead to the owner.
+    private var hasVIPs: Bool {
+        guard var watch = try? AddressWatch(), let entries = try? watch.look() else { return false }
+        return vipAddresses.allSatisfy { vip in entries.contains { $0.address.hasSameHost(as: vip) } }
     }
 
     private func drainCanary(_ before: CanaryPath.Serving, now: Instant) {

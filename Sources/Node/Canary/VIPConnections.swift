@@ -1,4 +1,4 @@
-// VIPConnections: whether the kernel has TCP connections to or at the VIPs.
+// VIPConnections: whether the kernel has TCP connections at the VIPs.
 //
 // The kernel walks its whole connection table to answer (sock_diag), which takes milliseconds. So each query runs on a
 // short-lived thread, as in `UnackedBytes`, and the control thread never waits.
@@ -10,8 +10,6 @@ import Synchronization
 
 final class VIPConnections: Sendable {
     enum Side: Sendable {
-        /// Established connections whose remote address is a VIP.
-        case toVIP
         /// Connections whose local address is a VIP, until the client has acknowledged their end.
         case atVIP
         /// Like `atVIP`, without this machine's own programs, whose source address is the VIP, and without the
@@ -49,7 +47,6 @@ final class VIPConnections: Sendable {
     private func run(_ vips: [SocketAddress], _ owner: SocketAddress?) {
         let isEmpty =
             switch side {
-            case .toVIP: !ConnectionList.hasClient(of: vips)
             case .atVIP: ConnectionList.find(local: vips, limit: 1).isEmpty
             case .fromOutside: !ConnectionList.hasOutsideClient(at: vips, except: owner)
             }

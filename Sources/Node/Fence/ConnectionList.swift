@@ -45,11 +45,6 @@ package enum ConnectionList {
         return Array([own, TranslatedConnections.records(at: local, limit: limit &- own.count)].joined())
     }
 
-    /// Whether a program on this machine has an established connection to one of these addresses.
-    package static func hasClient(of remote: [SocketAddress]) -> Bool {
-        dump(matching: remote.map { condition(8, $0) }, states: 1 << 1, limit: 1)?.isEmpty == false
-    }
-
     /// Whether a connection to one of these local addresses comes from another address. True if that is unknown.
     package static func hasOutsideClient(at local: [SocketAddress], except host: SocketAddress?) -> Bool {
         let limit = 1024

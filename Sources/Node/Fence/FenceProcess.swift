@@ -171,7 +171,9 @@ package struct FenceProcess: ~Copyable {
             step(.forward(to: route))
         case .vips(let vips, let new): use(vips, new: new)
         case .inquire(let vips): inquire(slots(of: vips).filter { !state.isSet($0) })
-        case .split(let order, let until): splitter.accept(order, until: until, settings, now: Self.now)
+        case .split(let order, let until):
+            let recipients = gate.recipients(among: order.targets, &watch)
+            splitter.accept(order, until: until, settings, recipients: recipients, now: Self.now)
         case .bye: step(.bye)
         }
     }

@@ -273,7 +273,12 @@ struct Gate: ~Copyable {
             complaints.append("former owners get no ICMP errors and no fragments: this kernel lacks nft_dup_netdev")
             return []
         }
-        let hosts = Set([route.next] + route.detours.compactMap(\.to)).sorted().compactMap { host($0) }
+        return recipients(among: [route.next] + route.detours.compactMap(\.to), &addresses)
+    }
+
+    /// The members whose MAC address is known, once for each interface of a VIP that they are on.
+    mutating func recipients(among members: [MemberID], _ addresses: inout AddressWatch) -> [GateTable.Recipient] {
+        let hosts = Set(members).sorted().compactMap { host($0) }
         var found: [GateTable.Recipient] = []
         for name in Set(settings.vips.map(\.interface)).sorted() {
             guard let interface = Subprocess.interface(name), interface.ethernet != 0 else { continue }

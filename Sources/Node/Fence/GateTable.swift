@@ -64,6 +64,20 @@ package struct GateTable: Sendable {
         let interface: String
         let hardware: [UInt8]
         let own: [UInt8]
+
+        /// The statements that send it a copy of the packet.
+        var copy: String {
+            "ether daddr set \(hardware.hexadecimal(separator: ":")) "
+                + "ether saddr set \(own.hexadecimal(separator: ":")) dup to \"\(interface)\""
+        }
+    }
+
+    /// Matches the packets that belong to a connection but have no ports: ICMP errors and later fragments.
+    static func portless(isIPv6: Bool) -> [String] {
+        [
+            isIPv6 ? "icmpv6 type < 128" : "icmp type destination-unreachable",
+            "meta l4proto tcp \(isIPv6 ? "frag frag-off" : "ip frag-off & 0x1fff") != 0",
+        ]
     }
 
     static let said = "said"
@@ -235,10 +249,7 @@ package struct GateTable: Sendable {
     ///   - ways: one per VIP. If empty, unknown flows are accepted here, and new connections are still recorded.
     ///   - recipients: while this node owns the VIPs, they get a copy of each packet that has no ports to look up.
     func forward(_ ways: [Way], copyingTo recipients: [Recipient], line: UInt32) -> String {
-        let copies = recipients.map {
-            "meta protocol @owns iifname \"\($0.interface)\" ether daddr set \(text($0.hardware)) "
-                + "ether saddr set \(text($0.own)) dup to \"\($0.interface)\""
-        }
+        let copies = recipients.map { "meta protocol @owns iifname \"\($0.interface)\" \($0.copy)" }
         let rest = "add rule netdev \(name) move meta l4proto tcp goto unclaimed"
         let parts =
             Self.chain("copy", in: "netdev \(name)", copies + ["accept"]) + [flushChain("move")] + moveRules(ways)
@@ -331,9 +342,8 @@ package struct GateTable: Sendable {
             let (flows, closing) = ("@\(Self.flowSet(isIPv6))", "@\(closingSet(isIPv6))")
             let ended = "@\(endedSet(isIPv6))"
             let over = "timeout \(Self.overMilliseconds)ms"
+            rules += Self.portless(isIPv6: isIPv6).map { "\($0) goto copy" }
             rules += [
-                isIPv6 ? "icmpv6 type < 128 goto copy" : "icmp type destination-unreachable goto copy",
-                "meta l4proto tcp \(isIPv6 ? "frag frag-off" : "ip frag-off & 0x1fff") != 0 goto copy",
                 "tcp flags & syn != 0 \(key) \(ended) update \(ended) { \(key) timeout \(Self.timeoutMsMin)ms }",
                 "tcp flags & syn != 0 update \(flows) { \(key) } accept",
                 "tcp flags & fin != 0 \(key) \(ended) \(key) \(flows) update \(flows) { \(key) \(over) } accept",

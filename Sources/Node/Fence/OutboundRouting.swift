@@ -1,6 +1,6 @@
-// OutboundRouting: lets a former owner's programs, and the packets that it routes, reach the VIP's owner.
+// OutboundRouting: lets the programs of a former owner or a canary node, and the packets that it routes, reach the VIP's owner.
 //
-// A former owner keeps the VIP on its interface, so the kernel would deliver all packets for it locally. Policy rules in front of
+// Such a node has the VIP on its interface, so the kernel would deliver all packets for it locally. Policy rules in front of
 // the rule for local addresses prevent that, except for the packets of the old connections:
 //
 //   from the VIP to the VIP           lookup local    a program connected while this node was the owner
@@ -19,8 +19,9 @@ import Synchronization
 package final class OutboundRouting: Sendable {
     package enum Role: Equatable, Sendable {
         case owner
-        /// - Parameter owner: the address of the node that owns the VIPs now.
-        case formerOwner(owner: SocketAddress?)
+        /// The node has the VIPs, or is about to, and doesn't own them.
+        /// - Parameter owner: the address of the node that does.
+        case serving(owner: SocketAddress?)
         /// The rules stay until the addresses are gone. Otherwise this kernel would reset its programs' connections to the owner.
         case standby
     }
@@ -38,6 +39,8 @@ package final class OutboundRouting: Sendable {
         /// The VIPs that have rules; nil until the rules of an earlier run have been removed.
         var routed: [FenceAddress]?
         var problem: String?
+        /// The goal of the last attempt, unless it failed.
+        var reached: Goal?
     }
 
     /// Marks the rules as Triad's.
@@ -53,6 +56,11 @@ package final class OutboundRouting: Sendable {
     private let translation: OutboundTranslation
 
     package init(gate: String) { translation = OutboundTranslation(gate: gate) }
+
+    /// Whether packets for the VIPs leave this machine, even when it has the addresses.
+    package var leadsToOwner: Bool {
+        work.withLock { !$0.isRunning && $0.reached == $0.goal && ![.owner, .standby].contains($0.goal.role) }
+    }
 
     /// Call it repeatedly.
     /// - Returns: the error of the last attempt, once.
@@ -88,7 +96,7 @@ package final class OutboundRouting: Sendable {
             let (routed, owner): ([FenceAddress], SocketAddress?) =
                 switch goal.role {
                 case .owner: ([], nil)
-                case .formerOwner(let owner): (goal.vips, owner)
+                case .serving(let owner): (goal.vips, owner)
                 case .standby: (before.filter { vip in addresses.contains { $0.address == vip.address } }, nil)
                 }
             // The next hop comes first, because new connections go to the previous owner until it is set.
@@ -110,7 +118,9 @@ package final class OutboundRouting: Sendable {
             }
             // Rules that may have stayed cause another attempt.
             let left = problem == nil ? routed : Array(Set(before + goal.vips))
-            work.withLock { [problem] in ($0.routed, $0.problem) = (left, problem) }
+            work.withLock { [problem] in
+                ($0.routed, $0.problem, $0.reached) = (left, problem, problem == nil ? goal : nil)
+            }
             done = goal
         }
     }

@@ -64,14 +64,19 @@ struct SplitTable: Equatable, Sendable {
     let selection: SplitOrder.Selection?
     private let vips: [FenceAddress]
     private let targets: [Target]
+    /// The targets' MAC addresses, as far as they are known.
+    private let recipients: [GateTable.Recipient]
 
     /// Doesn't start with `triad_`: the fence would take such a table for the gate of another node.
     static func name(gate: String) -> String { "split_\(gate)" }
 
     /// nil when the order needs no table.
-    init?(_ order: SplitOrder, gate: String, vips: [FenceAddress], members: [SocketAddress]) {
+    init?(
+        _ order: SplitOrder, gate: String, vips: [FenceAddress], members: [SocketAddress],
+        recipients: [GateTable.Recipient]
+    ) {
         name = Self.name(gate: gate)
-        (selection, self.vips) = (order.selection, vips)
+        (selection, self.vips, self.recipients) = (order.selection, vips, recipients)
         targets = order.targets.filter { members.indices.contains($0.index) && members[$0.index] != .nowhere }
             .map { Target(member: $0, address: members[$0.index]) }
         if targets.isEmpty || vips.isEmpty { return nil }
@@ -138,15 +143,23 @@ struct SplitTable: Equatable, Sendable {
         let forget = { (target: Target) in "\(syn) \(target.key) @\(target.set) delete @\(target.set) { \(target.key) }"
         }
         var rules = targets.filter { $0.member != selection?.target }.map(forget)
+        let recipients = recipients.filter { $0.interface == vip.interface }
         if let selection, let target = targets.first(where: { $0.member == selection.target }) {
             let ports = selection.ports.map(String.init).joined(separator: ", ")
+            // The target's kernel would drop the packets of its own programs.
+            let others = recipients.map { "ether saddr != \($0.hardware.hexadecimal(separator: ":")) " }.joined()
             rules += [
-                "\(syn) tcp dport { \(ports) } meta protocol @active "
+                "\(syn) tcp dport { \(ports) } meta protocol @active \(others)\(ip) saddr != \(target.address.host) "
                     + "jhash \(ip) saddr mod \(selection.clients) seed \(selection.seed) 0 "
                     + "add @\(target.set) { \(target.key) } \(forward(target))",
                 forget(target),
             ]
         }
-        return rules + ["\(syn) accept"] + targets.map { "\(packets) \($0.key) @\($0.set) \(forward($0))" }
+        rules += ["\(syn) accept"] + targets.map { "\(packets) \($0.key) @\($0.set) \(forward($0))" }
+        // A target may own the VIP by now, and copy such packets to this node. The hop limit ends that loop.
+        let hops = vip.address.isIPv6 ? "ip6 hoplimit" : "ip ttl"
+        let copies = recipients.map(\.copy).joined(separator: " ")
+        let portless = recipients.isEmpty ? [] : GateTable.portless(isIPv6: vip.address.isIPv6)
+        return rules + portless.map { "\(packets) \($0) \(hops) > 1 \(hops) set 1 \(copies)" }
     }
 }

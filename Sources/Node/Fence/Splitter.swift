@@ -23,8 +23,11 @@ struct Splitter: ~Copyable {
     /// When `run` is due at the latest.
     var deadline: Instant? { state.deadline }
 
-    mutating func accept(_ order: SplitOrder, until: Instant, _ settings: FenceSettings, now: Instant) {
-        let table = SplitTable(order, gate: settings.gateTable, vips: settings.vips, members: settings.members)
+    mutating func accept(
+        _ order: SplitOrder, until: Instant, _ settings: FenceSettings, recipients: [GateTable.Recipient], now: Instant
+    ) {
+        let table = SplitTable(
+            order, gate: settings.gateTable, vips: settings.vips, members: settings.members, recipients: recipients)
         state.step(.order(table, until: until), now: now)
     }
 

@@ -65,12 +65,15 @@ extension Runtime {
 
     private func routeOutbound(now: Instant) {
         let owner = core.knownLeader(now: now).flatMap { configuration.nodes[$0.index].gossipAddress }
-        let role: OutboundRouting.Role =
-            core.keepsFlows ? .formerOwner(owner: owner) : core.role == .leader || core.isForced ? .owner : .standby
+        let isOwner = !core.keepsFlows && (core.role == .leader || core.isForced)
+        let isServing = core.keepsFlows || canaryPath.accepting.isActive || canaryPath.serving != nil
+        let role: OutboundRouting.Role = isOwner ? .owner : isServing ? .serving(owner: owner) : .standby
         if flows.outbound == nil { flows.outbound = OutboundRouting(gate: gateTableName) }
         let problem = flows.outbound?.follow(role, vips: configuration.fenceAddresses(on: me), now: now)
         guard let problem, problem != exchange(&flows.outboundProblem, with: problem) else { return }
-        log.log(.warning, "programs on this node can't reach the VIP's owner while it drains: \(problem)")
+        log.log(
+            .warning, "programs on this node can't reach the VIP's owner while it drains or serves a canary: \(problem)"
+        )
     }
 
     /// A failed check may mean that this machine's database is no longer the primary, so its clients must move at once.
