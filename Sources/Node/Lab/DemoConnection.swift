@@ -44,7 +44,7 @@ struct DemoConnection {
     }
 
     /// Closes the connection, and returns why the promise didn't hold.
-    func close(_ cluster: LabCluster) throws -> [BrokenPromise] {
+    func close(_ cluster: LabCluster) throws -> [String] {
         let results = try cluster.stop(client)
         if results.isEmpty { return ["it carried no message"] }
         return results.filter { !$0.outcome.isSuccess }.prefix(1).map { "it broke (\($0.outcome.word))" }

@@ -9,7 +9,7 @@ import Proxy
 final class DemoSteps {
     let cluster: LabCluster
     /// Each step's promise and its violations.
-    private var promises: [(text: String, broken: [BrokenPromise])] = []
+    private var promises: [(text: String, broken: [String])] = []
     var isBroken: Bool { promises.contains { !$0.broken.isEmpty } }
     /// Total scheduling stalls of this machine during steps that broke a promise.
     private var stalledMs = 0.0
@@ -222,12 +222,12 @@ final class DemoSteps {
         }
         line("VIP", "moved in step \(moves.map(String.init).listed)")
         LabSystem.say("\n" + bold("promises") + "\n")
-        let overlaps: [BrokenPromise] =
+        let overlaps: [String] =
             record.overlaps.isEmpty || cluster.options.fencing == "trust"
             ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
         promises.append(("two nodes never own the VIP at the same time", overlaps))
         let causes = Set(outside.map(\.outcome.word)).sorted().listed
-        let unexplained: BrokenPromise = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
+        let unexplained = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
         promises.append(("no request fails outside the steps", outside.isEmpty ? [] : [unexplained]))
         for (text, broken) in promises {
             let sign = broken.isEmpty ? coloured("held  ", 32) : coloured("BROKEN", 31)

@@ -1,16 +1,5 @@
 // DemoWindow: evaluates client results and VIP ownership in a time window against the failover guarantees ("promises").
-// The demo, its scenarios and the end-to-end tests all use it. No I/O.
-
-/// A violated guarantee, described in one sentence.
-struct BrokenPromise: Equatable, CustomStringConvertible, ExpressibleByStringInterpolation {
-    var description: String
-    /// The violation is only about timing, so a stalled machine could have caused it.
-    var isLate = false
-
-    init(stringLiteral text: String) { description = text }
-
-    init(_ text: String, isLate: Bool) { (description, self.isLate) = (text, isLate) }
-}
+// The demo and its scenarios use it. No I/O.
 
 /// One step's measurements. Times are CLOCK_BOOTTIME nanoseconds.
 struct DemoWindow {
@@ -76,11 +65,9 @@ struct DemoWindow {
         }
 
         /// The same allowance with longer time limits, for a slow or busy machine.
-        /// - Parameters:
-        ///   - stalledMs: how long the CPUs stalled, according to `HiccupMeter`.
-        ///   - slack: an additional factor for all time limits.
-        func stretched(stalledMs: Double, slack: Double = 1) -> Allowance {
-            let longer = { (limit: Double) in (limit * 1.5 + 20 + stalledMs * 2) * slack }
+        /// - Parameter stalledMs: how long the CPUs stalled, according to `HiccupMeter`.
+        func stretched(stalledMs: Double) -> Allowance {
+            let longer = { (limit: Double) in limit * 1.5 + 20 + stalledMs * 2 }
             var stretched = self
             stretched.outageMs = outageMs.map(longer)
             stretched.withoutOwnerMs = withoutOwnerMs.map(longer)
@@ -160,8 +147,8 @@ struct DemoWindow {
     // MARK: evaluation
 
     /// Every promise that the step broke.
-    func broken(_ allowance: Allowance) -> [BrokenPromise] {
-        var broken: [BrokenPromise] = []
+    func broken(_ allowance: Allowance) -> [String] {
+        var broken: [String] = []
         for (nodes, milliseconds) in overlaps where milliseconds > allowance.overlapMs {
             broken.append("\(nodes.joined(separator: " and ")) owned the VIP together for \(Self.ms(milliseconds))")
         }
@@ -170,7 +157,7 @@ struct DemoWindow {
         }
         func limit(_ what: String, _ measured: Double, _ most: Double?) {
             guard let most, measured > most else { return }
-            broken.append(BrokenPromise("\(what) \(Self.ms(measured)), longer than \(Self.ms(most))", isLate: true))
+            broken.append("\(what) \(Self.ms(measured)), longer than \(Self.ms(most))")
         }
         limit("the VIP had no owner for", withoutOwnerMs, allowance.withoutOwnerMs)
         limit("an outage of", longestOutageMs, allowance.outageMs)
@@ -180,20 +167,16 @@ struct DemoWindow {
         return broken
     }
 
-    /// Requests that failed although the allowance forbids it. Response timeouts count as timing violations.
-    private func failures(_ allowance: Allowance) -> [BrokenPromise] {
-        var broken: [BrokenPromise] = []
+    /// Requests that failed although the allowance forbids it.
+    private func failures(_ allowance: Allowance) -> [String] {
+        var broken: [String] = []
         func none(of results: [LoadResult], _ sentence: String, where isWrong: (LoadResult) -> Bool = { _ in true }) {
             let wrong = results.filter { !$0.outcome.isSuccess && isWrong($0) }
             if wrong.isEmpty { return }
-            let isLate = wrong.allSatisfy { $0.outcome == .answerTimeout }
-            broken.append(BrokenPromise("\(Self.counted(wrong.count, "request")) \(sentence)", isLate: isLate))
+            broken.append("\(Self.counted(wrong.count, "request")) \(sentence)")
         }
         if allowance.keepsConnections {
-            let isLate = causes.allSatisfy { $0.name.hasSuffix(LoadOutcome.answerTimeout.word) }
-            if causeCount > 0 {
-                broken.append(BrokenPromise("\(causeCount) failed or broken, expected none", isLate: isLate))
-            }
+            if causeCount > 0 { broken.append("\(causeCount) failed or broken, expected none") }
             return broken
         }
         if allowance.outageMs == nil {
@@ -235,13 +218,6 @@ struct DemoWindow {
         let longest = LoadOutages(results).all.map { $0.milliseconds(until: until) }.max() ?? 0
         let list = causes.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
         return "outage \(ms(longest)), \(failed) of \(results.count) requests failed (\(list))\(suffix)"
-    }
-
-    /// The longest time between the starts of two consecutive requests. The client is open-loop, so more than its
-    /// interval means that the machine stalled and the measurements are unreliable.
-    static func longestStallMs(_ results: [LoadResult]) -> Double {
-        let starts = results.map(\.start).sorted()
-        return zip(starts.dropFirst(), starts).map { Double($0 - $1) / 1e6 }.max() ?? 0
     }
 
     /// Responses per server in the window: `API #1: 40, API #2: 40`.

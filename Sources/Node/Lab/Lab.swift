@@ -1,5 +1,5 @@
 // Lab: runs a real cluster on one machine, with a private network, processes that can't outlive it, and an exact record
-// of VIP ownership. `triad demo` and the end-to-end tests use it.
+// of VIP ownership. `triad demo` uses it.
 //
 // A lab is used by one thread at a time, and its calls block. It leaves nothing behind, even after kill -9. Its network
 // namespaces are anonymous. Its processes run in a PID namespace whose init exits when a pipe from this process closes,

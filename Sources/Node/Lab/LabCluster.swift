@@ -1,5 +1,5 @@
 // LabCluster: real nodes, demo APIs and clients in a `Lab`, with operations to kill, crash, freeze, terminate and
-// restart nodes. `triad demo` and the end-to-end tests use it.
+// restart nodes. `triad demo` uses it.
 //
 // Use it only on the lab's thread. Its calls block.
 
@@ -12,22 +12,16 @@ struct LabClusterOptions {
     var fencing = "wait"
     /// The APIs that run from the start, of the nine in the configuration.
     var apis = [1, 2, 3, 4, 5]
-    var checkInterval = "1s"
     /// More keys of the section `gossip`, in JSON5.
     var gossip = ""
-    var balance = "roundrobin"
     /// More keys of the backend, in JSON5.
     var backend = ""
     /// More lines for the top level of the configuration, in JSON5.
     var extra = ""
-    /// VIPs in addition to the network's own, as `ADDRESS/PREFIX`.
-    var moreVIPs: [String] = []
     /// The kernel forwards port `LabCluster.kernelPort` to the APIs.
     var forwardsInKernel = false
     /// Clients use HTTPS.
     var isSecure = false
-    /// A wrapper command that is prepended to each node's command line.
-    var through: [String] = []
     /// The nodes' initial binary. Clients and commands always use `LabSystem.triad`.
     var binary = LabSystem.triad
 
@@ -131,9 +125,7 @@ final class LabCluster {
             port: 443, tls: { certificates: [{ file: "\(certificate).pem", keyFile: "\(certificate).key" }], \
             defaultCertificate: "lab.example" }
             """ : "port: 80"
-        let vips = (["\(lab.network.vip)/\(lab.network.vipPrefix)"] + options.moreVIPs).map {
-            "    { address: \"\($0)\", interface: \"eth0\", fencing: \"\(options.fencing)\" },\n"
-        }
+        let vip = "\(lab.network.vip)/\(lab.network.vipPrefix)"
         let kernel =
             ", { name: \"kernel\", port: \(Self.kernelPort), mode: \"tcp\", forward: \"kernel\", backend: \"api\" }"
         return """
@@ -142,16 +134,17 @@ final class LabCluster {
               nodes: [
             \(members.joined())  ],
               vip: [
-            \(vips.joined())  ],
+                { address: "\(vip)", interface: "eth0", fencing: "\(options.fencing)" },
+              ],
               gossip: { keyFile: "gossip.key", \(options.gossip) },
               status: { tokenFile: "admin.token" },
               data: "data",
               \(options.extra)
               frontends: [ { name: "http", \(front), mode: "http", backend: "api" }\(options.forwardsInKernel ? kernel : "") ],
               backends: [ {
-                name: "api", balance: "\(options.balance)", \(options.backend)
+                name: "api", balance: "roundrobin", \(options.backend)
                 check: {
-                  type: "http", path: "/health", expect: 200, interval: "\(options.checkInterval)", timeout: "500ms",
+                  type: "http", path: "/health", expect: 200, interval: "1s", timeout: "500ms",
                   rise: 2, fall: 2,
                 },
                 servers: [
@@ -166,7 +159,7 @@ final class LabCluster {
 
     func start(_ node: String) throws {
         let config = "\(directory(node))/triad.json5"
-        let command = options.through + [binary(node), "run", "--config", config, "--node", node]
+        let command = [binary(node), "run", "--config", config, "--node", node]
         nodes[node] = try lab.start(node, command, on: node, log: "\(lab.directory)/\(node)")
     }
 

@@ -1,6 +1,5 @@
 // LabScenario: one scenario per failover guarantee ("promise"): an action on a loaded cluster, and the disruption that
-// it may cause. `triad demo --scenario` uses the promised times as limits, and the end-to-end tests use looser ones.
-// Both strictly forbid two simultaneous VIP owners.
+// it may cause. `triad demo --scenario` uses the promised times as limits, and never allows two simultaneous VIP owners.
 //
 // Every scenario restores the cluster afterwards. Use it only on the lab's thread. Its calls block.
 
@@ -70,8 +69,6 @@ struct LabScenarioOptions {
     /// The binary that a rolling restart upgrades to; the next restart reverts it. nil keeps the binary.
     var upgrade: String?
     var busyMinutes = 10.0
-    /// A factor applied to all promised time limits.
-    var slack = 1.0
     /// The longest outage allowed after a crash, in milliseconds. It depends on the timings and the fencing mode.
     var crashMs = 350.0
 }
@@ -85,7 +82,7 @@ struct LabOutcome {
     /// Anything else that was measured, in words.
     var notes: [String] = []
     /// Promises that did not hold.
-    var broken: [BrokenPromise] = []
+    var broken: [String] = []
 
     /// `outage 241 ms, with empty cache 238 ms; moved after 244 ms; no owner for at most 240 ms; never two owners; …`
     var summary: String {
@@ -378,8 +375,7 @@ final class LabScenarios {
         let window = outcome.window
         let stalledMs = HiccupMeter.shared.stalledMs(from: window.from, to: window.to)
         if stalledMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stalledMs))") }
-        let allowed = promise.stretched(
-            stalledMs: min(stalledMs, Self.stalledMaxMs), slack: options.slack)
+        let allowed = promise.stretched(stalledMs: min(stalledMs, Self.stalledMaxMs))
         outcome.broken += window.broken(allowed)
         if window.cold.isEmpty { outcome.broken.append("a client sent nothing") }
     }

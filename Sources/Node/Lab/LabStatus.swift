@@ -15,7 +15,6 @@ struct LabStatus {
 
     var index: UInt64 { report.state.index }
     var digest: String { report.state.digest }
-    var configDigest: String { report.state.configDigest }
 
     /// The node's problems, except those about down servers, because some of the lab's servers never run.
     var problems: [String] { report.problems.map(\.text).filter { !$0.contains(" is degraded: ") } }

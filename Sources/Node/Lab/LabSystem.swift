@@ -24,15 +24,12 @@ enum LabSystem {
     /// The path of this process's executable.
     static let program = readLink("/proc/self/exe") ?? "triad"
 
-    /// The binary that was built with this process: this one or, for a test bundle, the one next to it.
-    static let ownBuild: String = {
+    /// The binary that runs nodes and clients: this one or, for a test bundle, the one next to it.
+    static let triad: String = {
         let directory = program.split(separator: "/", omittingEmptySubsequences: false).dropLast()
         let sibling = directory.joined(separator: "/") + "/triad"
         return program.hasSuffix("/triad") || access(sibling, X_OK) != 0 ? program : sibling
     }()
-
-    /// The binary that runs nodes and clients. Tests/run points the test bundle at the release build.
-    static let triad = ownBuild == program ? program : Environment.variable("TRIAD_TEST_BINARY") ?? ownBuild
 
     /// CLOCK_REALTIME in nanoseconds, to compare with times that other programs print.
     static func wallNanoseconds() -> UInt64 {
