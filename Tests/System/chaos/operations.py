@@ -118,8 +118,11 @@ def canary(world: World, setting: str) -> None:
         world.cluster.config |= world.sections()
         result = json.loads(world.node("standby").triad("apply", world.cluster.save(), "--yes", "--overwrite", "--json").out)
         print(f"    {result['result']}, canary: {result.get('canary')}")
-        # A busy machine may make the canary slower. Any other refusal is repeated here, and is a violation then.
-        result = json.loads(world.command("apply", world.cluster.save(), "--yes", "--overwrite", "--json", "--no-canary"))
+        if not result["ok"]:
+            # A busy machine may really make the canary node slower.
+            if "median response time" not in result["text"]:
+                world.judge.report(Violation("a command failed", "a canary", result["text"]))
+            result = json.loads(world.command("apply", world.cluster.save(), "--yes", "--overwrite", "--json", "--no-canary"))
     world.record_revision(result["revision"], {setting})
 
 
