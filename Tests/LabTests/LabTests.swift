@@ -34,7 +34,8 @@ struct LabTests {
         }
         try lab.wait("the API answers", answers)
         // As on a former owner, another rule precedes the rule for local addresses.
-        let local = "pref 0 lookup local proto kernel"
+        // 2 is `kernel`. Within one batch, `ip` misreads that name after a number.
+        let local = "pref 0 lookup local proto 2"
         try lab.network.ip(
             ["rule del \(local)", "rule add pref 0 to \(LabNetwork.vip) lookup local proto 173", "rule add \(local)"],
             in: try lab.network.host("n2"))
