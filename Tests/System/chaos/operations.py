@@ -203,6 +203,17 @@ def name(world: World, server: str) -> None:
         world.write_names()
 
 
+def wait_for_switch(world: World) -> None:
+    """While a node is away, each new leader delays a switch by some seconds."""
+    usable = model.usable(world.facts)
+
+    def has_switched() -> bool:
+        selections = [one["selected"] for one in world.owner().status().get("backends", []) if one["name"] in model.SINGLE]
+        return bool(selections) and all(one["server"] in usable and not one["switching"] for one in selections)
+
+    world.expect("a selected server", has_switched)
+
+
 @operation(3, list(SERVERS))
 def drain(world: World, server: str) -> None:
     """Drains the server in all backends that list it, or makes it ready. A switch of `single` resets connections."""
@@ -213,6 +224,7 @@ def drain(world: World, server: str) -> None:
         for backend in world.cluster.config["backends"]:
             if "servers" in backend:
                 world.command(verb, f"{backend['name']}/{server}")
+        wait_for_switch(world)
 
 
 @operation(3, list(SERVERS), ["drop", "reject"])
@@ -237,6 +249,7 @@ def fail_server(world: World, server: str, verdict: str) -> None:
     with world.history.toggling(fact), world.history.excusing(lambda exchange: exchange.request.service != "floating"):
         host.run("nft", f"table ip failure {{ chain in {{ type filter hook input priority 0; {rules}; }}; }}").expect()
         wait_for("down")
+        wait_for_switch(world)
     world.remedies.append(remedy)
     world.expect_status()
 

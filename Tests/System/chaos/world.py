@@ -203,7 +203,9 @@ class World:
 
     def expect_status(self) -> None:
         """Waits until every node reports each of the model's troubles, or nothing if there is none."""
-        words = model.troubles(self.facts)
+        # After a reload the files may differ from the agreed revision.
+        has_drifted = bool(self.revisions) and self.revisions[max(self.revisions)] != self.settings()
+        words = model.troubles(self.facts) + ["no longer use revision"] * has_drifted
 
         def is_right(problems: list[str]) -> bool:
             return all(any(word in text for text in problems) for word in words) if words else not problems
