@@ -16,9 +16,9 @@ BAD, FRIEND = "198.18.200.7", "198.18.201.7"
 REQUEST = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 
 
-def connect(site, source, port):
+def connect(site, source, port, host=VIP):
     with site.cluster.client.entered():
-        return socket.create_connection((VIP, port), TIMEOUT, (source, 0))
+        return socket.create_connection((host, port), TIMEOUT, (source, 0))
 
 
 def ask(site, source, port=80, start=b"", forwarded_for=""):
@@ -281,6 +281,24 @@ def test_a_ban_ends_connections_and_goes_by_the_real_client(site):
     assert banned(node)[BAD]["owner"] is None and ask(site, BAD) == "reset"
     node.triad("unban", BAD, "192.0.2.99").expect(f"unbanned {BAD}", "192.0.2.99 had no ban")
     wait("the client to be served", lambda: ask(site, BAD) == str(GOOD))
+
+
+def test_a_restarted_node_enforces_its_stored_bans_before_it_has_a_leader(site):
+    def is_served(source):
+        with suppress(ConnectionError), connect(site, source, 80, node.address) as client:
+            client.sendall(REQUEST)
+            return client.recv(5) == b"HTTP/"
+        return False
+
+    site.start(frontends=[{"name": "http", "port": 80, "backend": "api"}], backends=[backend("api")])
+    node = site.cluster.owner()
+    for words in (["ban", FRIEND], ["ban", BAD], ["unban", FRIEND]):
+        node.triad(*words).expect()
+    for one in site.cluster.nodes:
+        one.kill()
+    node.start()
+    wait("the bans of the stored log", lambda: is_served(FRIEND) and not is_served(BAD))
+    assert not node.status()["quorum"]
 
 
 def test_thousands_of_bans_survive_failovers_and_restarts_and_expire(site):

@@ -13,7 +13,7 @@ struct Banning {
     static let eventsPerMinuteMax = 10
 
     let publisher = BanPublisher()
-    /// The table that was published last, and the second at which it was, if it had expired bans.
+    /// The table that was published last, and the second at which it was, if it had expired or unconfirmed bans.
     var published: (digest: UInt64, second: UInt64) = (0, 0)
     /// The status and text to respond with when these proposals have been committed.
     var responses: [RequestID: (Int, String)] = [:]
@@ -105,10 +105,10 @@ extension Runtime {
 
     /// Keeps the data plane up to date. Bans expire here even if there is no quorum to remove them from the table.
     func publishBans(now: Instant) {
-        let (table, timeMs) = peek { ($0.table.bans, $0.banTime(now: now)) }
-        let state = (table.digest, timeMs < table.nextEndMs ? 0 : timeMs / 1_000)
+        let (table, timeMs, isBehind) = peek { ($0.table.bans, $0.banTime(now: now), $0.isBehindStoredLog) }
+        let state = (table.digest, timeMs < table.nextEndMs && !isBehind ? 0 : timeMs / 1_000)
         guard state != banning.published else { return }
-        if banning.publisher.publish(table, at: timeMs, to: dataPlane) { banning.published = state }
+        if banning.publisher.publish(core.enforcedBans, at: timeMs, to: dataPlane) { banning.published = state }
     }
 
     /// Thousands of bans must not displace the other events, nor start as many `notify` commands.
