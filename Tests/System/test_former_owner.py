@@ -229,6 +229,17 @@ def test_a_former_owners_programs_follow_each_further_move(cluster, lan):
             wait("the owner", lambda vip=vip, owner=owner: ask(lan.open(former, vip, SERVICE))[0] == owner.name)
 
 
+def test_the_owners_broken_connections_dont_prolong_a_drain(cluster, lan):
+    former, (owner, _) = cluster.owner(), cluster.standbys()
+    former.reload(timeouts={"drain": "1s"}).expect()
+    assert [ask(lan.open(owner, vip, SERVICE))[0] for vip in (VIP, VIP6)] == [former.name] * 2
+    # Whether the resets of these connections still leave the machine depends on cached routes.
+    owner.run("nft", "table inet mute { chain out { type filter hook output priority 0; tcp flags & rst != 0 drop; }; }").expect()
+    cluster.handover(owner)
+    wait("the end of the drain", lambda: is_drained(former))
+    wait("no route for the VIP", lambda: VIP6 not in former.run("ip", "-6", "route", "show", "table", "all").out)
+
+
 def start_with_agents(cluster):
     """Returns the processes that the nodes' leadership checks connect to."""
     agents = {node: node.spawn(f"agent-{node}", *program("name_echo"), "agent", str(PORT)) for node in cluster.nodes}

@@ -45,13 +45,25 @@ package enum ConnectionList {
         return Array([own, TranslatedConnections.records(at: local, limit: limit &- own.count)].joined())
     }
 
-    /// Whether a connection to one of these local addresses comes from another address. True if that is unknown.
+    /// Whether a connection to one of these local addresses comes from a machine other than this one and `host`. True
+    /// if that is unknown.
     package static func hasOutsideClient(at local: [SocketAddress], except host: SocketAddress?) -> Bool {
         let limit = 1024
         guard let found = records(local: local, limit: limit), found.count < limit else { return true }
-        return found.lazy.map(Flow.init).contains {
+        let flows = found.map(Flow.init).filter {
             !$0.remote.hasSameHost(as: $0.local) && host?.hasSameHost(as: $0.remote) != true
         }
+        guard !flows.isEmpty, let host, var watch = try? AddressWatch(), let own = try? watch.look() else {
+            return !flows.isEmpty
+        }
+        // The host's other addresses, such as those of the other IP version, have its MAC address.
+        for flow in flows {
+            guard let index = own.first(where: { $0.address.hasSameHost(as: flow.local) })?.interfaceIndex,
+                let hardware = watch.hardware(of: flow.remote, on: index),
+                hardware == watch.hardware(of: host, on: index)
+            else { return true }
+        }
+        return false
     }
 
     /// The inode of the socket with these two addresses; nil if this machine has none, or if its program has closed it.

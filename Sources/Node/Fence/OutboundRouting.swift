@@ -116,6 +116,9 @@ package final class OutboundRouting: Sendable {
                     from: PolicyRule.all(isIPv6: isIPv6) ?? [], to: wanted, hosts: known.map(\.address.host))
                 problem = PolicyRule.run((isIPv6 ? routes : []) + rules, isIPv6: isIPv6) ?? problem
             }
+            // The kernel lists an expired route for a long time. It may be gone already, so an error doesn't count.
+            let unused = before.filter { $0.address.isIPv6 && !routed.contains($0) }
+            _ = PolicyRule.run(unused.map { "route flush \($0.address.host) table \(Self.table)" }, isIPv6: true)
             // Rules that may have stayed cause another attempt.
             let left = problem == nil ? routed : Array(Set(before + goal.vips))
             work.withLock { [problem] in
