@@ -24,6 +24,7 @@ extension ConfigurationReader {
             let (frontend, places) = (file.frontend, elements(file.element.member("rules")))
             let shadowed = checkRules(frontend.settings.requestRules, places)
             checkHeaders(of: frontend, places, settings)
+            checkRewrites(frontend.settings.requestRules, places, ofFrontend: true)
             checkHTTPS(file, places, among: frontends.map(\.frontend))
             for (number, place) in places.enumerated() where !shadowed.contains(number) {
                 guard let bypass = search.bypass(of: number, in: index) else { continue }
@@ -53,6 +54,11 @@ extension ConfigurationReader {
                         place,
                         "\(isWhole ? "never applies" : "doesn't apply to all of its hosts and paths"), because "
                             + "rules[\(earlier)] handles those requests first; move it before that rule")
+                } else if let earlier = deciding.first(where: { rules[$0].takesEndings(below: rule) }) {
+                    report.warn(
+                        place,
+                        "doesn't apply to all of its paths, because rules[\(earlier)] handles some endings first; move it before that rule"
+                    )
                 }
             }
             // A request that an earlier rule denies needs no further guard.
@@ -63,14 +69,19 @@ extension ConfigurationReader {
         return shadowed
     }
 
-    /// Warns of a backend's guard whose path another rule of that backend produces. The guard sees the path before that.
-    private mutating func checkRewrites(_ rules: [RequestRule], _ places: [Setting]) {
-        let rewrites = rules.indices.filter { rules[$0].path != nil && rules[$0].path?.template == nil }.prefix(64)
+    /// Warns of a guard whose path another rule of its list produces. The guard sees the path before that.
+    /// - Parameter ofFrontend: `BypassSearch` finds a frontend's rewrites, except those with regular expressions.
+    private mutating func checkRewrites(_ rules: [RequestRule], _ places: [Setting], ofFrontend: Bool = false) {
+        let rewrites = rules.indices.filter {
+            rules[$0].prefixChange != nil
+                && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
+        }.prefix(64)
+        let remedy = ofFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
         for (rule, place) in zip(rules, places) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
             if let index = rewrites.first(where: { rule.exemptsSource(of: rules[$0]) }) {
                 report.warn(
                     place,
-                    "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; move the rewrite to the frontend"
+                    "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; \(remedy)"
                 )
             }
             for case .text(.path, let patterns) in rule.conditions.prefix(2) {
@@ -81,7 +92,7 @@ extension ConfigurationReader {
                 report.warn(
                     place,
                     "can be bypassed, because rules[\(bypass.rule)] rewrites \(bypass.path.text) to its path; "
-                        + "list that path too, or move the rewrite to the frontend")
+                        + "list that path too, or \(remedy)")
             }
         }
     }
@@ -103,8 +114,12 @@ extension ConfigurationReader {
                 }
             }
         }
+        // `admin.*` is a usual way to match the first label of Host.
         for (place, text) in namedTexts(rule.member("header"))
-        where Self.isPattern(text) || text.dropFirst().dropLast().contains("*") && !text.contains("*/*") {
+        where Self.isPattern(
+            place.path.lowercased().hasSuffix(".host") && text.hasSuffix("*") ? String(text.dropLast()) : text)
+            || text.dropFirst().dropLast().contains("*") && !text.contains("*/*")
+        {
             warnOfLiteral(place, "write * only at either end, or use headerMatches")
         }
         for (place, text) in namedTexts(rule.member("query"))
@@ -261,9 +276,38 @@ extension RequestRule {
             || ["-real-ip", "-client-ip", "-connecting-ip"].contains(where: name.hasSuffix)
     }
 
+    /// The rule's rewrite, if it replaces one prefix with another. That includes `^/old/(.*)` to `/new/{1}`.
+    fileprivate var prefixChange: PathChange? {
+        guard let template = path?.template else { return path }
+        guard template.pieces.count == 2, case .text(let to) = template.pieces[0], template.pieces[1] == .capture("1")
+        else { return nil }
+        for case .expression(.path, let expressions) in conditions {
+            guard let pattern = expressions.first?.text, pattern.hasPrefix("^/") else { continue }
+            let from = pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) }
+            guard ["(.*)", "(.+)", "(/.*)"].contains(where: pattern[from.endIndex...].hasPrefix) else { continue }
+            let prefixes = [from, to[...]].map { String($0.dropLast($0.hasSuffix("/") ? 1 : 0)) }
+            return PathChange(from: prefixes[0], to: prefixes[1])
+        }
+        return nil
+    }
+
+    /// Whether this rule sends paths to a backend by their ending alone, also below the prefix that the guard protects.
+    fileprivate func takesEndings(below guarding: RequestRule) -> Bool {
+        guard backend != nil, guarding.rateLimit == nil, conditions.count == 1,
+            case .text(.path, let endings) = conditions[0]
+        else { return false }
+        return endings.contains { $0.fit == .end }
+            && guarding.conditions.contains {
+                guard case .text(.path, let patterns) = $0 else { return false }
+                return patterns.contains { [.segments, .beginning].contains($0.fit) && $0.text != "/" }
+            }
+    }
+
     /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.
     fileprivate func exemptsSource(of rewrite: RequestRule) -> Bool {
-        guard let path = rewrite.path, !path.isWhole, !path.from.isEmpty, conditions.isEmpty else { return false }
+        guard let path = rewrite.prefixChange, !path.isWhole, !path.from.isEmpty, conditions.isEmpty else {
+            return false
+        }
         func isExempt(_ prefix: String) -> Bool {
             let below = RuleCondition.text(.path, [TextPattern(prefix.isEmpty ? "/" : prefix, .segments)])
             return exceptions.contains { $0.allSatisfy(below.implies) }
@@ -273,7 +317,8 @@ extension RequestRule {
 
     /// The paths that this rule rewrites to those of the pattern; nil if there are none, or the pattern names them itself.
     fileprivate func source(of pattern: TextPattern) -> TextPattern? {
-        guard let path, ![.end, .within].contains(pattern.fit), !pattern.text.hasPrefix(path.from), pattern.text != "/",
+        guard let path = prefixChange, ![.end, .within].contains(pattern.fit), !pattern.text.hasPrefix(path.from),
+            pattern.text != "/",
             "\(pattern.text)/".hasPrefix("\(path.to)/")
         else { return nil }
         let prefix = path.from.hasSuffix("/") ? path.from.dropLast() : path.from[...]

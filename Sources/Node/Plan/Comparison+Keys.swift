@@ -81,12 +81,12 @@ extension Comparison {
     }
 
     var newWarnings: [ConfigurationProblem] {
-        // A warning stays the same when its key gets another index, or a frontend or backend another name.
+        // A warning stays the same when its key gets another index, a frontend or backend another name, or a URL another port.
         func identity(_ warning: ConfigurationProblem) -> String {
             let parts = (warning.path + warning.text).split(separator: "\"", omittingEmptySubsequences: false)
             return parts.enumerated().filter { !warning.isBypass || $0.offset.isMultiple(of: 2) }.map(\.element)
                 .joined()
-                .filter { !$0.isNumber }
+                .filter { !$0.isNumber && $0 != ":" }
         }
         var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)
         return new.configuration.warnings.filter { warning in
