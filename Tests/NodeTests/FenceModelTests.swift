@@ -51,7 +51,7 @@ private struct ModelGate {
         case .keep:
             forwarding = nil
             dropsUnknown = false
-        case .install, .renew, .noteEnds, .remove, .remember, .refresh: break
+        case .install, .renew, .noteEnds, .mute, .remove, .remember, .refresh: break
         }
         return true
     }

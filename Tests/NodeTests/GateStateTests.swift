@@ -204,7 +204,8 @@ private struct GateStage {
         stage.parts = 1
         stage.yield()
         // It may own again soon, and knows its flows by then.
-        #expect(stage.lines == [.serve, .learn(dropsUnknown: false), .remember(part: 0), .forward(to: nil)])
+        #expect(
+            stage.lines == [.serve, .learn(dropsUnknown: false), .remember(part: 0), .forward(to: nil), .mute(true)])
         #expect(stage.reports == [dropped])
         stage.pass(untilMs: 5000)
         #expect(!stage.addressLines.contains(.remove(vip: 0)))
@@ -214,7 +215,17 @@ private struct GateStage {
         #expect(stage.reports == [dropped])
         stage.drop()
         #expect(stage.addressLines.last == .remove(vip: 0))
-        #expect(stage.lines.suffix(2) == [.close, .keep])
+        #expect(stage.lines.suffix(2) == [.keep, .mute(false)])
+        #expect(stage.lines.dropLast(2).last == .close)
+    }
+
+    @Test func aNewToolMutesAgain() {
+        var stage = GateStage()
+        stage.yield()
+        stage.forget()
+        stage.tell(.gate(.ended(reason: "killed")))
+        stage.pass(untilMs: 1100)
+        #expect(stage.lines.first == .install && stage.lines.contains(.mute(true)))
     }
 
     @Test(arguments: [false, true]) func longConnectionsAreRefreshedBeforeTheyExpire(forwards: Bool) {
@@ -238,7 +249,7 @@ private struct GateStage {
         stage.forget()
         stage.tell(.forward(to: FlowRoute(MemberID(1))))
         stage.hold(untilMs: 1200)
-        #expect(stage.lines == [.forward(to: FlowRoute(MemberID(1))), .open(until: GateStage.at(1200))])
+        #expect(stage.lines == [.forward(to: FlowRoute(MemberID(1))), .open(until: GateStage.at(1200)), .mute(false)])
     }
 
     /// The VIP comes back to a node with so many connections that to name them all takes longer than clients should wait.
@@ -272,7 +283,7 @@ private struct GateStage {
         stage.yield()
         stage.forget()
         stage.hold(untilMs: 1200)
-        #expect(stage.lines == [.open(until: GateStage.at(1200)), .keep])
+        #expect(stage.lines == [.open(until: GateStage.at(1200)), .keep, .mute(false)])
         #expect(stage.reports == [.held(term: 1)])
         #expect(!stage.addressLines.contains(.remove(vip: 0)))
     }

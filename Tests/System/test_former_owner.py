@@ -1,5 +1,6 @@
 """A draining former owner is invisible to everything but its old connections, and resets them if it fails a check."""
 
+import re
 import socket
 import threading
 from contextlib import suppress
@@ -9,6 +10,7 @@ import pytest
 from harness import VIP, wait
 from harness.kernel import PORT, VIP6, Forwarding, ask
 from harness.network import TIMEOUT, program
+from harness.ownership import Ownership
 
 pytestmark = pytest.mark.needs("nft")
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
@@ -238,6 +240,28 @@ def test_the_owners_broken_connections_dont_prolong_a_drain(cluster, lan):
     cluster.handover(owner)
     wait("the end of the drain", lambda: is_drained(former))
     wait("no route for the VIP", lambda: VIP6 not in former.run("ip", "-6", "route", "show", "table", "all").out)
+
+
+def test_a_former_owner_stays_silent_when_its_firewall_is_flushed(cluster, lan):
+    former, (owner, _) = cluster.owner(), cluster.standbys()
+    lan.session(VIP)
+    cluster.handover(owner)
+    wait("the second guard", lambda: former.run("nft", "list tables").out.count("mute_") == 2)
+    # A node that owns the VIP again still has these tables for a moment.
+    for table in re.findall(r"\w+ mute_\w+", former.run("nft", "list tables").out):
+        owner.run("nft", former.run("nft", f"list table {table}").out.replace("flags owner", "")).expect()
+    # Frozen, the node can't shorten the time without its gate.
+    former.freeze()
+    former.run("nft", "flush ruleset").expect()
+    former.ip(f"address replace {VIP}/32 dev eth0", f"address replace {VIP6}/128 dev eth0 nodad")
+    for vip in (VIP, VIP6):
+        with Ownership(cluster, vip) as ownership:
+            assert former not in ownership.owners()
+            assert ownership.owner() is owner
+    former.thaw()
+    wait("the gate", lambda: "netdev triad_" in former.run("nft", "list tables").out)
+    lan.close()
+    wait("the second guard to go", lambda: "mute_" not in former.run("nft", "list tables").out)
 
 
 def start_with_agents(cluster):

@@ -170,6 +170,7 @@ struct Gate: ~Copyable {
             prepare(&addresses)
             text = table.renew(line: number, over: elements?.families() ?? [], notesEnds: notesEnds)
         case .noteEnds: text = table.noteEnds(line: number)
+        case .mute(let isMuted): text = table.mute(isMuted, line: number)
         case .open(let until):
             // Read the clock as late as possible: the element's timeout starts when the command is executed.
             let left = Instant(nanoseconds: System.bootNanoseconds()).duration(to: until) - GateState.Timing.tick

@@ -11,6 +11,8 @@ enum GateLine: Equatable, Sendable {
     case renew(notesEnds: Bool)
     /// Track the connections that this node closes, so that clients can reuse their ports sooner. Needs Linux 5.16.
     case noteEnds
+    /// Add or remove the tables that keep a former owner silent while another program has removed the gate.
+    case mute(Bool)
     case open(until: Instant)
     case serve
     case close

@@ -147,6 +147,8 @@ struct GateState: Sendable {
     private var refresh: (parts: Range<Int>, at: Instant)?
     /// Whether `noteEnds` is in effect; nil if it hasn't been tried on this table.
     private var notesEnds: Bool?
+    /// The last `mute` that this `nft` has answered; nil if it may be for other VIPs.
+    private var isMuted: Bool? = false
     /// The table has been removed, or the attempt to remove it was abandoned.
     private(set) var isGone = false
 
@@ -241,6 +243,7 @@ struct GateState: Sendable {
             inFlight = nil
             switch sent.line {
             case .noteEnds: notesEnds = false
+            case .mute(let value): isMuted = value
             // The set is full. Reinstalling the table would lose the other flows too.
             case .remember(let part): remembered(part)
             case .refresh: refresh?.at = now.advanced(by: Timing.refreshPause)
@@ -300,6 +303,7 @@ struct GateState: Sendable {
             // New VIPs need forwarding rules.
             if case .to(_?) = forwarding { seekAt = now }
         case .noteEnds: notesEnds = true
+        case .mute(let value): isMuted = value
         case .open(let until):
             openUntil = until
             openBy = now.advanced(by: sent.at.duration(to: until))
@@ -424,7 +428,7 @@ struct GateState: Sendable {
         }
         if !runs, !stopping, needsTool, now >= startAt {
             runs = true
-            linesWritten = 0
+            (linesWritten, isMuted) = (0, false)
             if isDecided, phase != .usable { decideBy = now.advanced(by: decisionTimeout) }
             effects.append(.start)
         }
@@ -433,10 +437,12 @@ struct GateState: Sendable {
         lineID += 1
         linesWritten += 1
         switch line {
-        case .install: (seekAt, isOutdated) = (nil, false)
-        case .renew: isOutdated = false
+        case .install, .renew:
+            isOutdated = false
+            if line == .install { seekAt = nil }
+            if isMuted == true { isMuted = nil }
         case .forward, .keep, .remove: seekAt = nil
-        case .noteEnds, .open, .serve, .close, .learn, .remember, .refresh: break
+        case .noteEnds, .mute, .open, .serve, .close, .learn, .remember, .refresh: break
         }
         inFlight = Sent(id: lineID, line: line, at: now)
         effects.append(.write(line, id: lineID))
@@ -513,6 +519,7 @@ struct GateState: Sendable {
         if forwarding != wantedForwarding || isSeekingDue(now) { return nextForForwarding(now) }
         switch wish {
         case .open(let until) where until != openUntil && until != withheldUntil: return .open(until: until)
+        case _ where isMuted != (wish == .serving): return .mute(wish == .serving)
         default: return notesEnds == nil ? .noteEnds : nextRefresh(now)
         }
     }

@@ -34,6 +34,8 @@ package struct GateTable: Sendable {
         var linkLocal: SocketAddress?
         /// Interfaces of other VIPs that packets pass before they come to this one's, such as a VLAN's parent.
         var below: [String] = []
+
+        var family: GateFamily { vip.address.isIPv6 ? .ip6 : .arp }
     }
 
     /// Where packets of connections begun elsewhere go, for one VIP.
@@ -191,28 +193,10 @@ package struct GateTable: Sendable {
                 "\(marked) meta mark set meta mark & \(~Self.kernelMark) accept",
                 "\(packets) meta protocol != @serves drop", "\(packets) \(past)jump move",
             ]
-            parts += rulesOut(entry)
+            let rules = [Self.vouching(entry)] + Self.silencing(entry, when: "meta protocol != @owns")
+            parts += rules.map { "add rule \(entry.family) \(name) out \($0)" }
         }
         return parts + overRules + renewal.commands(table: name, families: families.filter { $0 != .netdev })
-    }
-
-    /// A node that serves but doesn't own must resolve its clients without teaching them its MAC address for the VIP.
-    /// So its requests get the source 0.0.0.0 (an ARP probe, RFC 5227) or the interface's link-local IPv6 address.
-    private func rulesOut(_ entry: GuardedVIP) -> [String] {
-        let host = entry.vip.address.host
-        if entry.vip.address.isIPv6 {
-            let way = entry.linkLocal.map { "ip6 saddr set \($0.host) accept" } ?? "drop"
-            return [
-                "ip6 saddr \(host) icmpv6 type nd-neighbor-solicit meta protocol != @owns \(way)",
-                // The target of an advertisement.
-                "icmpv6 type nd-neighbor-advert @th,64,128 \(hex(entry.vip.address)) meta protocol != @owns drop",
-            ].map { "add rule ip6 \(name) out \($0)" }
-        }
-        return [
-            "arp saddr ip \(host) meta protocol != @owns arp operation request arp daddr ip != \(host) "
-                + "arp saddr ip set 0.0.0.0 accept",
-            "arp saddr ip \(host) meta protocol != @owns drop",
-        ].map { "add rule arp \(name) out \($0)" }
     }
 
     /// Sends outgoing FIN and RST packets to the chain `over`. A separate line, because kernels before 5.16 reject it.
@@ -410,15 +394,11 @@ package struct GateTable: Sendable {
         }
     }
 
-    private func say(_ line: UInt32) -> String { Self.confirmation(line, in: name) }
+    func say(_ line: UInt32) -> String { Self.confirmation(line, in: name) }
 
     /// `GateWatch` recognizes a transaction by this number. `ElementBatch` says why this isn't `add element`.
     static func confirmation(_ line: UInt32, in table: String) -> String {
         "flush set netdev \(table) \(said); add set netdev \(table) \(said) { type mark; elements = { \(line) }; }"
-    }
-
-    private func hex(_ address: SocketAddress) -> String {
-        "0x" + address.hostBytes.hexadecimal()
     }
 
     private func text(_ hardware: [UInt8]) -> String {
