@@ -174,6 +174,7 @@ def test_operators_stop_a_canary(cluster, site):
             (lambda: command.stop(signal.SIGHUP), ""),
             (lambda: command.stop(signal.SIGKILL), ""),
             (lambda: owner.triad("cancel").expect("cancelled the change by anna"), "cancelled the change"),
+            (lambda: owner.triad("rollback").expect("cancelled the change by anna"), "cancelled the change"),
             (lambda: canary.triad("reload").expect(), "nothing changed"),
             (lambda: owner.triad("reload").expect(), f"{owner} was reloaded"),
         ]:

@@ -2,6 +2,7 @@
 //
 //   phase       waits for                                                 then
 //   proposing   the configuration to be stored                            locking (a plan: examining)
+//   cancelling  the log to show that the other change has stopped         the end of a rollback that has no target
 //   locking     the log to name this change as pending                    examining
 //   examining   every reachable node's findings                           drafting
 //   drafting    the next revision and the plan                            canary, verifying, or the end of a plan
@@ -30,6 +31,7 @@ struct ApplyProcedure: ChangeProcedure {
 
     private indirect enum Phase: Sendable {
         case new, proposing, locking, examining, drafting
+        case cancelling(LogEditor, ChangeProblem)
         case canary(CanaryRun)
         case verifying, committing
         case awaiting(Rollout)
@@ -52,6 +54,8 @@ struct ApplyProcedure: ChangeProcedure {
     /// The version of the log that the last write was based on, and why that write failed.
     private var written: (version: UInt64, problem: String?)?
     private var timeout: Instant?
+    /// The pending change whose lock a rollback takes.
+    private var displaced: (change: PendingChange, isStopped: Bool)?
 
     init(id: UInt64, _ order: ChangeOrder) { (self.id, self.order) = (id, order) }
 
@@ -59,6 +63,7 @@ struct ApplyProcedure: ChangeProcedure {
         switch phase {
         case .canary(let run): run.deadline
         case .awaiting(let rollout): rollout.deadline
+        case .cancelling(let editor, _): editor.deadline
         default: timeout
         }
     }
@@ -95,7 +100,7 @@ struct ApplyProcedure: ChangeProcedure {
 
     private mutating func requireStillValid(_ event: ProcedureEvent, _ view: ChangeView) throws(Stop) {
         switch phase {
-        case .committing, .awaiting, .releasing, .finished: return
+        case .cancelling, .committing, .awaiting, .releasing, .finished: return
         case .new: base = view.log?.last
         default: break
         }
@@ -142,6 +147,12 @@ struct ApplyProcedure: ChangeProcedure {
         case (.new, _):
             phase = .proposing
             effects.append(.propose(order, log))
+        case (.proposing, .proposed(.failure(let problem))) where order.isRollback:
+            guard view.pending != nil, let editor = try? LogEditor(cancelling: view, from: order.from) else {
+                throw Stop(problem)
+            }
+            cancel(editor, problem, .tick, view, now: now)
+        case (.cancelling(let editor, let problem), _): cancel(editor, problem, event, view, now: now)
         case (.proposing, .proposed(let result)):
             proposal = try result.mapError(Stop.init).get()
             if order.isPlan { return ask(.examine(proposal), view.reachable, in: .examining, now: now) }
@@ -163,7 +174,10 @@ struct ApplyProcedure: ChangeProcedure {
     // MARK: - Phases
 
     private mutating func lock(_ log: RevisionLog, _ view: ChangeView, now: Instant) throws(Stop) {
-        if log.pending?.id == id { return ask(.examine(proposal), view.reachable, in: .examining, now: now) }
+        if log.pending?.id == id {
+            displaced?.isStopped = true
+            return ask(.examine(proposal), view.reachable, in: .examining, now: now)
+        }
         if hasTimedOut(now), !view.unready.isEmpty {
             let remedy = "Start Triad there, or edit the file on each node and run `triad reload` there"
             throw Stop(
@@ -177,7 +191,29 @@ struct ApplyProcedure: ChangeProcedure {
         let pending = PendingChange(
             id: id, node: view.node, boot: view.boot, text: proposal.text, base: base?.number ?? 0, from: order.from,
             note: order.note, atMs: order.atMs)
+        displaced = view.pending.map { ($0, false) }
         write(log.with(pending), view)
+    }
+
+    /// A rollback stops the pending change even if it has no revision to return to.
+    private mutating func cancel(
+        _ editor: LogEditor, _ problem: ChangeProblem, _ event: ProcedureEvent, _ view: ChangeView, now: Instant
+    ) {
+        var editor = editor
+        editor.step(event, view, now: now)
+        while let effect = editor.nextEffect() {
+            guard case .finish(var outcome) = effect else {
+                effects.append(effect)
+                continue
+            }
+            if outcome.result == .done {
+                // Before the first revision, stopping the change is all that a rollback can mean.
+                let status = order.revision == nil && base == nil ? 200 : problem.status
+                outcome = ChangeOutcome(result: .cancelled, status: status, text: "\(outcome.text): \(problem)")
+            }
+            return finish(outcome, view)
+        }
+        phase = .cancelling(editor, problem)
     }
 
     private mutating func examine(
@@ -304,6 +340,9 @@ struct ApplyProcedure: ChangeProcedure {
             outcome.revision ?? view.log?.last?.number ?? 0, draft.plan, canaryResult
         )
         if let canaryResult, [.applied, .agreed].contains(outcome.result) { outcome.text += "\n\(canaryResult.text)" }
+        if let (change, isStopped) = displaced, isStopped {
+            outcome.text += "\ncancelled the \(change.isRestart ? "canary" : "change") by \(change.author)"
+        }
         phase = .finished
         effects.append(.finish(outcome))
     }
