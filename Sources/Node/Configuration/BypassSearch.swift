@@ -1,4 +1,5 @@
-// BypassSearch: finds a request that reaches a backend past a frontend's password, login, allow list or denied path. Pure.
+// BypassSearch: finds a request that reaches a backend past a frontend's password, login, allow list, or denied or
+// rate-limited path. Pure.
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
 // a guarded request leads to. Every other entrance to that backend is then tried in both. So each finding is a real
@@ -34,6 +35,8 @@ struct BypassSearch {
     private let backends: [BackendSettings]
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
     private var budget = 10_000
+    /// The rule of the current search, if it only limits the rate of a path.
+    private var limit: RequestRule?
     private lazy var guarded: DryRun = dryRun(keepsGuards: true)
     private lazy var unguarded: DryRun = dryRun(keepsGuards: false)
     private lazy var entrances: [[Entrance]] = frontends.indices.map(findEntrances)
@@ -51,6 +54,7 @@ struct BypassSearch {
     mutating func bypass(of number: Int, in frontend: Int) -> Bypass? {
         let rule = frontends[frontend].settings.requestRules[number]
         guard rule.restricts, budget > 0 else { return nil }
+        limit = rule.limitsPath && !rule.admitsOnlySome ? rule : nil
         let (host, path) = (rule.example(of: .host), rule.example(of: .path))
         // The operator has made an exception for some hosts on purpose.
         let exceptsHosts = rule.exceptions.joined().contains { if case .text(.host, _) = $0 { true } else { false } }
@@ -88,9 +92,9 @@ struct BypassSearch {
             let gates =
                 trace.gates.map { frontend.settings.requestRules[$0] }
                 + trace.backendGates.map { backends[wanted.backend].requestRules[$0] }
-            guard case .forwarded(let backend, _) = trace.outcome, !gates.contains(where: \.admitsOnlySome) else {
-                continue
-            }
+            guard case .forwarded(let backend, _) = trace.outcome, !gates.contains(where: \.admitsOnlySome),
+                limit == nil || !gates.contains(where: { $0.rateLimit != nil && !$0.conditions.isEmpty })
+            else { continue }
             let (scheme, standard) = frontend.tls == nil ? ("http", 80) : ("https", 443)
             let port = frontend.port == standard ? "" : ":\(frontend.port)"
             return Bypass(url: "\(scheme)://\(host)\(port)\(path)", frontend: frontend.name, backend: backend)
@@ -107,7 +111,7 @@ struct BypassSearch {
     private mutating func run(_ dryRun: DryRun, _ frontend: Int, _ host: String, _ path: String) -> DryRun.Trace {
         budget -= 1 + frontends[frontend].requestRules.count / 64
         var request = SampledRequest(local: dryRun.settings.frontends[frontend].address, client: Self.outsider)
-        request.head = ["GET \(path) HTTP/1.1", "Host: \(host)"]
+        request.head = ["\(limit?.example(of: .method) ?? "GET") \(path) HTTP/1.1", "Host: \(host)"]
         return dryRun.run(request, listsRules: true) { _ in false }
     }
 
@@ -152,9 +156,14 @@ struct BypassSearch {
 }
 
 extension RequestRule {
-    /// Whether the rule admits only some clients, or denies a path on all hosts.
+    /// Whether the rule admits only some clients, or denies or limits a path on all hosts.
     fileprivate var restricts: Bool {
-        admitsOnlySome || isGuard && answer != nil && conditions.count == 1 && example(of: .path) != nil
+        admitsOnlySome || limitsPath || isGuard && answer != nil && conditions.count == 1 && example(of: .path) != nil
+    }
+
+    /// Whether the rule limits the rate of a path on all hosts, for all methods or some.
+    fileprivate var limitsPath: Bool {
+        rateLimit != nil && example(of: .path) != nil && conditions.count == (example(of: .method) == nil ? 1 : 2)
     }
 
     /// Whether the rule requires a password or a login, or denies all clients but some.
