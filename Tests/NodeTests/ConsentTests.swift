@@ -1,5 +1,6 @@
 // ConsentTests: which changes need the operator's consent although no sampled request shows their harm.
 
+import Foundation
 import Gossip
 import Proxy
 import Testing
@@ -143,6 +144,33 @@ import Testing
             let plan = plan(try load(old), try load(new), replacing: ["new.txt"])
             #expect(plan.needsConsent == needsConsent && !plan.keys.isEmpty, "\(plan.text)")
         }
+    }
+
+    @Test(arguments: [
+        (#"backend: "mt""#, true), (#"mode: "tcp", backend: "mt""#, true),
+        (#"tls: true, routes: [{ host: "a.example", backend: "mt" }]"#, true), (#"backend: "copy""#, true),
+        (#"tls: { clientCA: "whole.pem" }, backend: "mt""#, true),
+        (#"tls: { clientCA: "blog.pem", clientCertificate: "optional" }, backend: "mt""#, true),
+        (#"tls: { clientCA: "blog.pem" }, backend: "mt""#, false), (#"redirect: "https", backend: "mt""#, false),
+        (#"rules: [{ scheme: "http", answer: 404 }], backend: "mt""#, false),
+        (#"rules: [{ scheme: "http", answer: 404 }], trustedProxies: ["10.0.0.0/8"], backend: "mt""#, true),
+    ])
+    func clientCertificatesAreAGuard(frontend: String, needsConsent: Bool) throws {
+        let backends = ["mt", "copy"].map { #"{ name: "\#($0)", servers: [{ id: "a", address: "10.0.0.30:80" }] },"# }
+        let old = Example(text: Self.base).with(#".pem" }, backend: "web""#, #".pem" }, backend: "mt""#)
+            .with("backends: [", "backends: [" + backends.joined())
+        let new = old.with("frontends: [", #"frontends: [{ name: "n", port: 83, \#(frontend) },"#)
+        let plan = plan(try load(old), try load(new))
+        #expect(plan.needsConsent == needsConsent, "\(plan.text)")
+        #expect(plan.text.contains("without their clientCA") == needsConsent)
+    }
+
+    @Test(arguments: [("blog.pem", false), ("whole.pem", true)])
+    func aClientCAMayGetAnotherNameButNoOtherContent(source: String, needsConsent: Bool) throws {
+        let old = try load()
+        files.scratch.write("ca2.pem", try String(contentsOfFile: files.scratch.file(source), encoding: .utf8))
+        let plan = plan(old, try load(Example(text: Self.base).with("blog.pem", "ca2.pem")), replacing: ["ca2.pem"])
+        #expect(plan.needsConsent == needsConsent && !plan.keys.isEmpty, "\(plan.text)")
     }
 
     @Test func aListOfUsersThatWasEditedInPlaceCounts() throws {

@@ -65,6 +65,19 @@ import Testing
         ("/*db*/", #"rules: [{ from: ["10.0.0.0/8"], reject: true }],"#, "the new rules of frontend db may reject"),
         ("/*db*/", #"rules: [{ notFrom: ["192.0.2.0/24"], reject: true }],"#, "the new rules of frontend db may"),
         ("db.example", "bd.example", "the new rules of frontend sni may reject"),
+        ("/*web*/", #"{ setRequestHeaders: { "X-Client-Cert-Subject": "{query}" } }"#, "a rule would write the"),
+        (
+            #"["X-User"] }"#,
+            #"["X-User"] }, { headerMatches: { "X-A": "(.*)" }, setRequestHeaders: { "X-User": "{1}" } }"#,
+            "a rule would write the identity header X-User"
+        ),
+        ("10.0.3.2:1", "10.0.4.2:1", "backend pair would use servers of backend db"),
+        ("10.0.3.2:1", "[::ffff:10.0.4.2]:1", "backend pair would use servers of backend db"),
+        ("/*db*/", #"routes: [{ sni: "a.example", backend: "pair" }],"#, "frontend db would send clients of"),
+        (#""pair", servers"#, #""pair", sendProxy: "v2", servers"#, "backends[pair].sendProxy"),
+        (#""pair", servers"#, #""pair", maxConnections: 1, servers"#, "backends[pair].maxConnections"),
+        ("/*db*/", "perSource: { connections: 1 },", "frontends[db].perSource.connections"),
+        ("gossip:", "limits: { connections: 2 }, gossip:", "limits.connections"),
     ])
     func harmful(text: String, replacement: String, expected: String) throws {
         let plan = try plan(text, replacement)
@@ -81,7 +94,14 @@ import Testing
         ("/*db*/", #"rules: [{ from: ["192.0.2.0/24"], reject: true }],"#),
         (#""db.example""#, #"["db.example", "pg.example"]"#),
         (#"stickCookie: "s""#, #"stickCookie: { name: "s", sameSite: "strict" }"#),
-        ("port: 81,", "port: 81, maxConnections: 100,"),
+        ("port: 81,", "port: 81, maxConnections: 100,"), ("port: 81,", "port: 81, perSource: { connections: 9 },"),
+        ("gossip:", "limits: { connections: 15000 }, gossip:"), ("10.0.0.22:80", "10.0.4.2:1"),
+        (#""open", rules"#, #""open", sendProxy: "v2", maxConnections: 9, rules"#),
+        ("/*web*/", #"{ setRequestHeaders: { "X-Original-Path": "{path}" } }"#),
+        (
+            #"["X-User"] }"#,
+            #"["X-User"] }, { headerMatches: { "X-Client-Cert-Subject": "CN=(.*)" }, setRequestHeaders: { "X-User": "{1}" } }"#
+        ),
         ("/*frontend*/", #"{ name: "n", port: 83, backend: "open", rules: [{ path: "/x", answer: 403 }] },"#),
     ])
     func harmless(text: String, replacement: String) throws {
@@ -138,6 +158,54 @@ import Testing
         let base = Self.base.replacing("backends: [", with: "backends: [ \(copy)")
         #expect(try plan(text, replacement, in: base).text.contains(expected))
         #expect(try !plan("10.0.0.22:80", "10.0.0.23:80", in: base.replacing(text, with: replacement)).needsConsent)
+    }
+
+    @Test func aReadPoolNeedsConsentOnce() throws {
+        let pool = #"{ name: "read", servers: [{ id: "b", address: "10.0.4.2:1" }, /*read*/ ] },"#
+        let base = Self.base.replacing("backends: [", with: "backends: [ \(pool)")
+        let frontend = #"{ name: "n", port: 83, mode: "tcp", backend: "read" },"#
+        #expect(try plan("/*frontend*/", frontend, in: base).text.contains("! backend read would use servers of"))
+        let used = base.replacing("/*frontend*/", with: frontend)
+        #expect(try !plan("/*read*/", #"{ id: "a", address: "10.0.4.1:1" }"#, in: used).needsConsent)
+    }
+
+    @Test(arguments: ["", #"method: "POST","#])
+    func aRewriteMustNotLeadPastARateLimit(method: String) throws {
+        let limit = #"{ path: "/login", \#(method) rateLimit: { rate: "5/m" } }"#
+        let base = Self.base.replacing("port: 81,", with: "port: 81, rules: [\(limit), /*open*/ ],")
+        let past = try plan("/*open*/", #"{ path: "/p", stripPath: "/p" }"#, in: base)
+        #expect(past.text.contains("! frontends[public].rules[0]: a new way") && past.text.contains("/p/login"))
+        let apart = try plan("/*open*/", #"{ path: "/p", replacePath: "/q" }"#, in: base)
+        #expect(!apart.needsConsent && apart.warnings.isEmpty, "\(apart.text)")
+    }
+
+    @Test func aNewSecureCookieWithoutTLSIsOnlyMentioned() throws {
+        let secure = #"stickCookie: { name: "s", secure: true },"#
+        let base = Self.base.replacing(#"stickCookie: "s","#, with: "/*cookie*/")
+        let unused = base.replacing("/*cookie*/", with: secure).replacing("82,", with: #"82, clientScheme: "https","#)
+        let frontend = #"{ name: "n", port: 83, backend: "cart" },"#
+        for plan in try [plan("/*cookie*/", secure, in: base), plan("/*frontend*/", frontend, in: unused)] {
+            #expect(!plan.needsConsent && plan.text.contains("- browsers wouldn't send the Secure"), "\(plan.text)")
+        }
+    }
+
+    @Test func onlyAnExistingGuardThatBecomesIdleNeedsConsent() throws {
+        let check = #"{ header: { "Remote-User": "bob" }, answer: 403 },"#
+        let login = #"{ path: "/wiki", forwardAuth"#
+        let (late, early) = (
+            Self.base.replacing("/*web*/", with: check), Self.base.replacing(login, with: check + login)
+        )
+        #expect(try plan(late, early, in: late).text.contains("! backends[web].rules[0]: a new way"))
+        let added = try plan(Self.base, early)
+        #expect(!added.needsConsent && added.text.contains("never sees"), "\(added.text)")
+    }
+
+    @Test func aNewRedirectMayTakeTheRequestsOfAGuard() throws {
+        let office = #"{ path: "/office", notFrom"#
+        let moved = try plan(office, #"{ path: "/office", redirect: "https://office.example/" }, "# + office)
+        #expect(!moved.needsConsent && moved.text.contains("never applies"), "\(moved.text)")
+        let routed = try plan(office, #"{ path: "/office", backend: "web" }, "# + office)
+        #expect(routed.text.contains("! frontends[http].rules[1]: a new way"), "\(routed.text)")
     }
 
     @Test func aKnownBypassStaysKnownUnderAnotherName() throws {

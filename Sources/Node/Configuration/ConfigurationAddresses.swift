@@ -1,7 +1,7 @@
 // ConfigurationAddresses: parses IP addresses with and without a port, and suggests corrections. Only servers may have
 // host names.
 
-import Proxy
+package import Proxy
 
 extension Setting {
     /// A bare IP address, in its canonical form.
@@ -105,5 +105,13 @@ extension Setting {
             return "\(rest)\(port)"
         }
         return String(rest)
+    }
+}
+
+extension SocketAddress {
+    /// The IPv4 address that an IPv4-mapped one (::ffff:a.b.c.d) stands for. Others stay as they are.
+    package var unmapped: SocketAddress {
+        guard isIPv6, high == 0, low >> 32 == 0xffff else { return self }
+        return SocketAddress(high: low << 32, low: 0, port: port, isIPv6: false)
     }
 }

@@ -17,7 +17,7 @@ extension Configuration {
         /// For HTTP frontends only; nil without sticky sessions.
         package var stickCookie: StickCookie?
         /// The default limit on requests in flight (TCP: connections) per node and server; nil is unlimited.
-        var maxConnections: Int?
+        package var maxConnections: Int?
         /// Health checks are ignored while fewer than this percentage of servers are up; nil disables panic mode.
         var panicThreshold: Int?
         /// nil without autoscaling.

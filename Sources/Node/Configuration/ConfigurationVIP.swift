@@ -219,8 +219,7 @@ extension ConfigurationReader {
             }
             prefix = number
         }
-        if address.isIPv6, address.high == 0, address.low >> 32 == 0xffff {
-            let plain = SocketAddress(high: address.low << 32, low: 0, port: 0, isIPv6: false)
+        if case let plain = address.unmapped, plain != address {
             report.add(setting, "\"\(text)\" is an IPv4-mapped address; write \"\(plain.host)/32\"")
             return nil
         }

@@ -36,6 +36,28 @@ extension Comparison {
         }
     }
 
+    /// The paths of the keys whose new values can lock TCP clients out. The sample doesn't show concurrent connections.
+    var keysAgainstConnections: Set<String> {
+        let frontends = continuedFrontends.filter { $0.will.mode != .http && !$0.will.isForwardedByKernel }
+        if frontends.isEmpty { return [] }
+        let total = old.configuration.limits.connectionsMax
+        func isHalved(_ was: Int?, _ will: Int?) -> Bool { will.map { $0 * 2 < was ?? total } ?? false }
+        var harms = ["limits.connections": isHalved(total, new.configuration.limits.connectionsMax)]
+        for (was, will) in frontends {
+            harms["frontends[\(will.name)].maxConnections"] = will.connectionsMax ?? .max < was.connectionsMax ?? .max
+            harms["frontends[\(will.name)].perSource.connections"] =
+                new.connectionsPerSource(at: will) < old.connectionsPerSource(at: was)
+            let formers = was.backendIndexes.map { old.configuration.backends[$0] }
+            for former in formers {
+                guard let backend = new.backend(named: renamedBackends[former.name] ?? former.name) else { continue }
+                let path = "backends[\(backend.name)]"
+                harms["\(path).sendProxy"] = (former.sendProxy == nil) != (backend.sendProxy == nil)
+                harms["\(path).maxConnections"] = isHalved(former.maxConnections, backend.maxConnections)
+            }
+        }
+        return Set(harms.filter(\.value).keys)
+    }
+
     /// What would keep all clients of a TCP frontend away, although its port stays open. Follows "would".
     private func obstacle(from was: Configuration.Frontend, to will: Configuration.Frontend) -> String? {
         if will.mode == .http { return "expect HTTP" }
@@ -60,7 +82,7 @@ extension Comparison {
     }
 }
 
-/// A frontend's connection rule or default, in a form that is equal across configurations.
+/// A frontend's connection rule, route or default, in a form that is equal across configurations.
 private struct Choice: Equatable {
     var conditions = ConnectionRule()
     /// nil rejects.
@@ -120,11 +142,20 @@ private struct Choice: Equatable {
 }
 
 extension Routing {
+    fileprivate func connectionsPerSource(at frontend: Configuration.Frontend) -> Int {
+        dryRun.settings.frontends.first { $0.name == frontend.name }?.sources?.connections ?? .max
+    }
+
     /// In matching order. The last one is the default.
     fileprivate func choices(of frontend: Configuration.Frontend, renaming names: [String: String] = [:]) -> [Choice] {
         var fallback = ConnectionRule()
         if !frontend.backendName.isEmpty { fallback.backend = frontend.settings.backend }
-        return (frontend.settings.connectionRules + [fallback]).map { rule in
+        let routes = frontend.routes.map { route in
+            var rule = ConnectionRule()
+            (rule.serverNames, rule.backend) = ([route.sni].compactMap(\.self), route.backend)
+            return rule
+        }
+        return (frontend.settings.connectionRules + routes + [fallback]).map { rule in
             let name = rule.backend.map { configuration.backends[$0].name }
             var choice = Choice(conditions: rule, backend: name.map { names[$0] ?? $0 })
             choice.conditions.backend = nil

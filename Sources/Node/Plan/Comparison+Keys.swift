@@ -13,14 +13,11 @@ extension Comparison {
         let replicated = backendsWithReplicas
         let heirs = successors.filter { replicated.contains($0.old) }.map(\.new)
         let checked = (replicated + heirs).map { "backends[\($0)]." }
-        // The sample doesn't show concurrent connections.
-        let lowered = continuedFrontends.filter { was, will in
-            will.mode != .http && will.settings.connectionsMax ?? .max < was.settings.connectionsMax ?? .max
-        }.map { "frontends[\($0.will.name)].maxConnections" }
+        let lockouts = keysAgainstConnections
         let unjudged = pathsWithoutCanary
         return difference.changes.map { change in
             var change = change
-            if lowered.contains(change.path) { change.harm = Impact.locksOut }
+            if lockouts.contains(change.path) { change.harm = Impact.locksOut }
             if checked.contains(where: change.path.hasPrefix), Self.mayPassReplica(change) {
                 change.harm = change.harm ?? Impact.addsWriter
             }

@@ -60,16 +60,26 @@ extension Comparison {
         }
     }
 
-    /// New rules that write a header which servers trust to come from a login or a client certificate.
+    /// New rules that write a header which servers trust to come from a login or a client certificate, or that copy
+    /// a client's text into a header which clients can't send today.
     private var overwrittenIdentities: [String] {
         let verified = Set(old.requestRules.flatMap(\.identityHeaders).map(RequestRule.folded))
-        if verified.isEmpty { return [] }
+        let discarded = Dictionary(
+            old.entrances.map { ($0.backend.name, $0.discardedFields) }, uniquingKeysWith: +)
         let known = old.requestRules.filter { !$0.requestFields.isEmpty }
         return new.entrances.flatMap { entrance -> [String] in
             let names = entrance.verifiedHeaders.intersection(verified)
+            func isFiltered(_ name: String) -> Bool {
+                RequestRule.isCertificateHeader(name)
+                    || discarded[entrance.backend.name, default: []].contains {
+                        $0.covers(name) && (RequestRule.namesUser(name) || $0.kind == .remove && !$0.hasWildcard)
+                    }
+            }
             return entrance.rules.flatMap { rule in
                 rule.requestFields.filter { field in
-                    field.kind != .remove && names.contains(RequestRule.folded(field.name))
+                    field.kind != .remove
+                        && (names.contains(RequestRule.folded(field.name))
+                            || entrance.isChosenByClient(field.value, in: rule) && isFiltered(field.name))
                         && !known.contains {
                             $0.requestFields.contains(field) && $0.conditions == rule.conditions
                                 && $0.exceptions == rule.exceptions
@@ -96,6 +106,15 @@ extension Routing.Entrance {
     fileprivate var identityHeaders: Set<String> {
         let discarded = discardedFields.filter { !$0.hasWildcard }.map(\.name).filter(RequestRule.namesUser)
         return verifiedHeaders.union(discarded.map(RequestRule.folded))
+    }
+
+    /// Whether the text has a part of the request that neither a login nor a client certificate supplies.
+    fileprivate func isChosenByClient(_ text: RuleText, in rule: RequestRule) -> Bool {
+        [.host, .path, .query].contains { text.pieces.contains(.value($0)) }
+            || text.captures.compactMap(rule.group).contains { group in
+                guard case .expression(.field(let name), _) = rule.conditions[group.condition] else { return true }
+                return !RequestRule.isCertificateHeader(name) && !verifiedHeaders.contains(RequestRule.folded(name))
+            }
     }
 
     /// The changes that replace or remove a header in every request.

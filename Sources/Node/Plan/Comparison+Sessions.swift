@@ -9,13 +9,14 @@ extension Comparison {
     var sessionChanges: [Plan.Change] {
         let used = Set(old.configuration.backendsInUse.map { old.configuration.backends[$0].name })
         let tcp = Set(old.entrances.filter(\.isTCP).map(\.backend.name))
-        let plain = Set(new.entrances.filter(\.frontend.servesPlainHTTP).map(\.backend.name))
         let pairs = (used.sorted().map { (old: $0, new: $0) } + successors).compactMap { pair in
             old.backend(named: pair.old).flatMap { was in new.backend(named: pair.new).map { (was: was, will: $0) } }
         }
         return pairs.compactMap(Self.renaming) + pairs.filter { tcp.contains($0.was.name) }.compactMap(Self.promotion)
-            + pairs.filter { plain.contains($0.will.name) }.compactMap(Self.securedCookie)
-            + (abandonedSelections + rivalSelections).map { Plan.Change($0, can: Impact.addsWriter) }
+            + unsentCookies(pairs)
+            + (abandonedSelections + rivalSelections + poolsBesideSelections).map {
+                Plan.Change($0, can: Impact.addsWriter)
+            }
     }
 
     /// The frontends that leave a backend with `balance: "single"`. Another backend doesn't know its selected server.
@@ -42,10 +43,37 @@ extension Comparison {
         }.sorted()
     }
 
-    private static func securedCookie(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
-        guard was.stickCookie?.needsTLS == false, will.stickCookie?.needsTLS == true, was.hasChoice else { return nil }
-        let text = "browsers wouldn't send the Secure sticky cookie of backend \(will.name) to a frontend without TLS"
-        return Plan.Change(text, can: Impact.movesSessions)
+    /// The other backends of TCP frontends that newly share a server with a `balance: "single"` one. Only the operator
+    /// knows whether their clients just read.
+    private var poolsBesideSelections: [String] {
+        func pairs(_ side: Routing) -> Set<[String]> {
+            let entrances = side.entrances.filter { !$0.frontend.isUDP }
+            let pools = entrances.filter { $0.isTCP && $0.backend.balance != .single }.map(\.backend)
+            return Set(
+                entrances.map(\.backend).filter { $0.balance == .single }.flatMap { single in
+                    let targets = single.targets
+                    return pools.filter { !$0.targets.isDisjoint(with: targets) }.map { [$0.name, single.name] }
+                })
+        }
+        return pairs(new).subtracting(pairs(old).map { $0.map { renamedBackends[$0] ?? $0 } }).map {
+            "backend \($0[0]) would use servers of backend \($0[1]), whichever that one selects"
+        }.sorted()
+    }
+
+    /// The Secure sticky cookies that are newly behind a frontend without TLS. Only one that browsers send today has
+    /// sessions to lose.
+    private func unsentCookies(_ pairs: [(was: Configuration.Backend, will: Configuration.Backend)]) -> [Plan.Change] {
+        func backends(_ side: Routing) -> Set<String> {
+            let plain = side.entrances.filter(\.frontend.servesPlainHTTP).map(\.backend)
+            return Set(plain.filter { $0.stickCookie?.needsTLS == true && $0.hasChoice }.map(\.name))
+        }
+        return backends(new).subtracting(backends(old)).sorted().map { name in
+            let text = "browsers wouldn't send the Secure sticky cookie of backend \(name) to a frontend without TLS"
+            let isSent = pairs.contains {
+                $0.will.name == name && $0.was.stickCookie?.needsTLS == false && $0.was.hasChoice
+            }
+            return isSent ? Plan.Change(text, can: Impact.movesSessions) : Plan.Change(kind: .setting, text: text)
+        }
     }
 
     /// Sticky cookies and the hash identify a server by its name, which includes the backend's.
@@ -80,10 +108,6 @@ extension Configuration.Backend {
 extension Configuration.Frontend {
     /// false if a proxy in front may terminate TLS, or if a rule responds to every request without TLS.
     fileprivate var servesPlainHTTP: Bool {
-        let isBehindProxy = settings.isClientSecure || !settings.trustedProxies.isEmpty || !settings.acceptProxy.isEmpty
-        let answersAll = settings.requestRules.prefix { $0.backend == nil }.contains { rule in
-            rule.answer != nil && rule.conditions.allSatisfy { $0 == .isSecure(false) }
-        }
-        return settings.mode == .http && tlsOptions == nil && !isBehindProxy && !answersAll
+        settings.mode == .http && !mayServeHTTPS && !answersAll(butExceptions: true)
     }
 }

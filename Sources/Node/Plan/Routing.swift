@@ -174,6 +174,21 @@ extension Routing {
 extension Configuration.Frontend {
     /// The backends to which it sends clients.
     var backendIndexes: [Int] { Set(settings.reachedBackends + routes.map(\.backend)).sorted() }
+
+    /// Whether it terminates TLS, or a proxy in front may.
+    var mayServeHTTPS: Bool {
+        tlsOptions != nil || settings.isClientSecure || !settings.trustedProxies.isEmpty
+            || !settings.acceptProxy.isEmpty
+    }
+
+    /// Whether a rule responds to every request, as a redirect to HTTPS does, so that none reaches a backend.
+    /// - Parameter butExceptions: also if the rule has `unless` or `notFrom`.
+    func answersAll(butExceptions: Bool = false) -> Bool {
+        settings.requestRules.prefix { $0.backend == nil }.contains { rule in
+            rule.answer != nil && (butExceptions || rule.exceptions.isEmpty)
+                && rule.conditions.allSatisfy { $0 == .isSecure(false) && !mayServeHTTPS }
+        }
+    }
 }
 
 extension Configuration.Backend {
@@ -182,8 +197,8 @@ extension Configuration.Backend {
 }
 
 extension Configuration.Server {
-    /// The address or host name, as configured.
-    var location: String { hostName?.description ?? address.description }
+    /// The address or host name, as configured. An IPv4-mapped address counts as its IPv4 address.
+    var location: String { hostName?.description ?? address.unmapped.description }
 }
 
 extension DryRun.Rejection {
