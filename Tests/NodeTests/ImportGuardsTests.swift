@@ -57,6 +57,50 @@ import Testing
         #expect(try rules(try convert(site("\(line)\n  use_backend b if { hdr(host) -i x.y:81 }"))).first == exact)
     }
 
+    @Test(
+        "routes read the Host header if the default backend has any guard",
+        arguments: ["http-request redirect location /login unless { src 10.0.0.1 }", "http-request del-header X-User"])
+    func hostsBeforeGuards(line: String) throws {
+        let result = try convert(site("use_backend a if { hdr(host) -i x.y }", b: line))
+        #expect(try rules(result) == [#"header: { "Host": "x.y" }, backend: "a""#])
+    }
+
+    @Test("a host that begins with a dot can't miss the route to a guarded backend") func emptyLabel() throws {
+        let (line, route) = ("use_backend a if { hdr_end(host) -i .x.y }", #"host: "*.x.y", backend: "a""#)
+        #expect(try rules(try convert(site(line))) == [route])
+        let result = try convert(site(line, a: "http-request deny unless { src 10.0.0.1 }"))
+        #expect(try rules(result) == [#"header: { "Host": ".*" }, answer: 403"#, route])
+    }
+
+    @Test("X_Edge can't take the route for X-Edge past a guard") func underscores() throws {
+        let (line, edge) = ("use_backend a if { hdr(X-Edge) -m found }", #"header: { "x-edge": true }"#)
+        #expect(try rules(try convert(site(line))) == [#"\#(edge), backend: "a""#])
+        let result = try convert(site(line, b: "http-request deny unless { src 10.0.0.1 }"))
+        #expect(try rules(result) == ["\(edge), unless: { \(edge) }, answer: 403", #"\#(edge), backend: "a""#])
+        #expect(try "\(outcome(result, "use_backend"))".contains("`_` for `-` in the name, gets 403"))
+    }
+
+    @Test("ambiguous paths are denied only where their line might apply") func ambiguousPaths() throws {
+        let result = try convert(site("http-request deny if { path_beg /v1/ } !{ path_reg ^/v1/[a-z]+$ }"))
+        let parameters = #"pathMatches: ";.*/""#
+        #expect(try rules(result).first == #"path: "/v1/", \#(parameters), unless: { \#(parameters) }, answer: 403"#)
+        #expect(result.text?.contains("// for line 5: only requests that servers read in several ways") == true)
+    }
+
+    @Test("a route by suffix announces the 400 beside a protected backend") func sessionParameters() throws {
+        let line = "use_backend a if { path_end .do }"
+        #expect(try fate(try convert(site(line)), "use_backend") == "converted")
+        let result = try convert(site(line, a: "http-request set-header X-Real-IP %[src]"))
+        #expect(try "\(outcome(result, "use_backend"))".contains(";jsessionid=1, gets 400"))
+    }
+
+    @Test("a denial by a parameter announces that only haproxy splits at `?`") func questionMarks() throws {
+        let result = try convert(site("http-request deny if { urlp(debug) -m found }"))
+        #expect(try rules(result) == [#"query: { "debug": true }, answer: 403"#])
+        #expect(try fate(result, "http-request deny") == "differs")
+        #expect(try "\(outcome(result, "http-request deny"))".contains("?a=1?debug=…"))
+    }
+
     @Test("a backend that no route leads to keeps its guards") func unreachedBackend() throws {
         let result = try convert(site("", a: "http-request deny if { path_beg /a/ }"))
         #expect(try rules(result, ofBackends: true) == [#"path: "/a/", answer: 403"#])
@@ -90,6 +134,27 @@ import Testing
             ("http-request del-header content- -m beg", "answer: 403"), ("rspidel ^X-.*:.1", "answer: 403"),
             ("http-request del-header Upgrade", #"header: { "Upgrade": true }, answer: 403"#),
         ]) func removals(line: String, expected: String) throws
+    {
+        let result = try convert(site(line))
+        #expect(try rules(result) == [expected] && result.notes.contains { $0.isLost && $0.line == 5 })
+        #expect(result.text?.contains("DECIDE: line 5") == true)
+    }
+
+    @Test(
+        "a rewrite that can't be converted keeps the client's value from the servers",
+        arguments: [
+            ("http-request replace-header X-Role .* guest", #"removeRequestHeaders: ["X-Role"]"#),
+            ("http-request replace-value X-Role a b if METH_PUT", #"method: "PUT", removeRequestHeaders: ["X-Role"]"#),
+            ("http-send-name-header X-Server", #"removeRequestHeaders: ["X-Server"]"#),
+            ("http-request replace-header Cookie a b", #"header: { "Cookie": true }, answer: 403"#),
+            ("http-request replace-header Host a b", "answer: 403"),
+            ("option http-restrict-req-hdr-names delete", "answer: 403"),
+            ("option http-restrict-req-hdr-names reject", "answer: 403"),
+            ("http-request set-query a=b if { path_beg /a/ }", #"path: "/a/", answer: 403"#),
+            ("http-request set-method GET", "answer: 403"), ("http-request set-uri /%[src]", "answer: 403"),
+            ("http-request replace-uri (a|b)/(.*) /\\2", "answer: 403"), ("reqirep ^X-Role:.* X-Role:a", "answer: 403"),
+            ("http-request set-path /b if { path_beg /a/ } { path_len gt 9 }", #"path: "/a/", answer: 403"#),
+        ]) func rewrites(line: String, expected: String) throws
     {
         let result = try convert(site(line))
         #expect(try rules(result) == [expected] && result.notes.contains { $0.isLost && $0.line == 5 })

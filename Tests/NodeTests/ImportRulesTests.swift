@@ -280,9 +280,7 @@ import Testing
     @Test(
         "other rules are left out and named",
         arguments: [
-            "http-request set-method GET",
-            "http-request set-header Content-Length 0", "http-request replace-uri (a|b)/(.*) /\\2",
-            "use_backend a if { path_len 4 }",
+            "http-request set-header Content-Length 0", "use_backend a if { path_len 4 }",
             "use_backend gone if { path /a }", "http-request disable-l7-retry",
             "http-request deny deny_status 429 if { sc_http_req_rate(0) gt 9 }", "use_backend a if { nbsrv(b) eq 0 }",
         ]) func lost(line: String) throws

@@ -40,8 +40,6 @@ struct HAProxyAction {
     /// The proxy responds itself, so the request reaches no server.
     var answers: Bool { members.contains { $0.hasPrefix("redirect: ") || $0.hasPrefix("answer: ") } }
     var writesCertificate: Bool { fields.contains { $0.value?.contains("{clientCertificate") == true } }
-    /// The header's value can't be converted. The rule only removes the header, so that clients can't forge it.
-    var losesValue: Bool { loss != nil && !fields.isEmpty && members.isEmpty }
 
     /// The action denies access or only removes headers, so it must apply to every request that might match.
     var isGuard: Bool { denies || members.isEmpty && !fields.isEmpty && fields.allSatisfy { $0.value == nil } }
@@ -67,6 +65,25 @@ struct HAProxyAction {
         (members, denies, loss, advice) = ([Self.refused], true, why, "list the headers to remove instead of answer")
     }
 
+    /// A rewrite that can't be converted. Its requests are denied, because servers may rely on never seeing the original.
+    init(unrewritten changes: Set<HAProxyScope.Part>, why: String = Self.rewriting) {
+        self.init(lost: why, changes)
+        (members, denies, advice) = ([Self.refused], true, "remove this rule if servers may get the original request")
+    }
+
+    /// A request header whose new value can't be converted. Servers trust it, so the client's value must not reach them.
+    private init(unwritten name: String, why: String) {
+        let lower = name.lowercased()
+        if ["host", "cookie"].contains(lower) || Configuration.RequestRule.ownFields.contains(lower) {
+            // Without such a header, a site would fail in ways that are hard to trace.
+            self.init(unrewritten: [lower == "host" ? .host : .field(lower)], why: why)
+            if lower != "host" { counted = HAProxyMatch(asking { $0.headers = [.init(name: name, texts: [])] }) }
+        } else {
+            self.init(lost: why, [.field(lower)])
+            fields = [.init(key: "removeRequestHeaders", name: name)]
+        }
+    }
+
     /// An action that needs no rule, and whose remaining words don't matter.
     private init(skipping words: inout ImportWords, difference: String? = nil, needless: String? = nil) {
         (self.difference, self.needless) = (difference, needless)
@@ -82,6 +99,7 @@ struct HAProxyAction {
             loss = context.isResponse ? Self.responses : "rules can't match a pattern against all lines of a request"
             if !context.isResponse { advice = "add pathMatches or headerMatches" }
         case let keyword where HAProxyObsolete.removals.contains(keyword): self.init(unremoved: Self.removing)
+        case let keyword where HAProxyObsolete.rewrites.contains(keyword): self.init(unrewritten: [])
         case _ where verb.hasPrefix("set-var") || verb.hasPrefix("unset-var") || verb.hasPrefix("track-sc"):
             self.init(skipping: &words, needless: "this has no effect by itself; see the lines that use its value")
         case _ where verb == "capture" || verb == "set-log-level":
@@ -157,13 +175,13 @@ struct HAProxyAction {
             )
             changes = [.source]
         case "set-src", "set-src-port": self.init(lost: "rules can't change the client's address", [.source])
-        case "set-method": self.init(lost: Self.rewriting, [.method])
-        case "set-query": self.init(lost: Self.rewriting, [.query])
+        case "set-method": self.init(unrewritten: [.method])
+        case "set-query": self.init(unrewritten: [.query])
         case "normalize-uri":
             self.init(lost: Self.rewriting, [.path, .query])
         case "replace-header", "replace-value":
-            let name = words.rest.dropFirst().first?.lowercased() ?? ""
-            if name == "host", words.rest.count == 4, let value = words.rest.last, !value.contains("\\"),
+            let name = words.rest.dropFirst().first ?? ""
+            if name.lowercased() == "host", words.rest.count == 4, let value = words.rest.last, !value.contains("\\"),
                 [".*", "^.*$", "(.*)"].contains(words.rest.dropFirst(2).first)
             {
                 var set = ImportWords(ImportLine(number: 0, words: [words.keyword, "set-header", "Host", value]))
@@ -171,7 +189,7 @@ struct HAProxyAction {
                 self.init(change: &set, "Request", context)
                 return
             }
-            self.init(lost: Self.rewriting, [name == "host" ? .host : .field(name)])
+            self.init(unwritten: name, why: Self.rewriting)
         case _ where verb.hasPrefix("sc-"):
             self.init(lost: HAProxyKnown.limits)
         default: self.init(change: &words, "Request", context)
@@ -188,7 +206,7 @@ struct HAProxyAction {
 
     private static let removing =
         "a rule can remove headers only by their name, or by its beginning, its end or a part of it"
-    private static let rewriting =
+    static let rewriting =
         "rules can only set, add and remove headers, and rewrite paths; see rules in cluster/docs/routing.md"
 
     private init(refusing words: inout ImportWords, status: Int) {
@@ -266,9 +284,8 @@ struct HAProxyAction {
             return
         }
         _ = (words.take(), words.take())
-        let removal = ImportDraft.Rule.Field(key: "remove\(message)Headers", name: name)
         if verb == "del-header" {
-            fields = [removal]
+            fields = [.init(key: "remove\(message)Headers", name: name)]
             return
         }
         // Other uses of a UUID, such as a nonce, must not be the client's choice.
@@ -280,11 +297,7 @@ struct HAProxyAction {
         var format = HAProxyFormat(context)
         guard let value = words.next.flatMap({ format.text($0, inResponse: message == "Response") }) else {
             loss = "the value can't be converted; see the placeholders of setRequestHeaders and setResponseHeaders"
-            // Servers trust this header because haproxy sets it, so clients must not be able to forge it.
-            if message == "Request", verb == "set-header", lower != "host" {
-                fields = [removal]
-                loss = "\(loss ?? ""). The header is removed from client requests"
-            }
+            if message == "Request", verb == "set-header" { self = HAProxyAction(unwritten: name, why: loss ?? "") }
             _ = words.takeAll()
             return
         }
@@ -381,14 +394,15 @@ struct HAProxyAction {
     }
 
     private init(path words: inout ImportWords, _ context: HAProxyScope) {
-        self.init(lost: Self.rewriting, words.next?.hasSuffix("-path") == true ? [.path] : [.path, .query])
+        self.init(unrewritten: words.next?.hasSuffix("-path") == true ? [.path] : [.path, .query])
         guard let found = HAProxyRewrite(words.next ?? "", Array(words.rest.dropFirst())) else { return }
         if found.changesNothing {
-            (loss, changes, needless) = (nil, [], "the path stays the same")
+            self = HAProxyAction(skipping: &words, needless: "the path stays the same")
         } else if context.hasChanged(.path) {
             loss = "an earlier line may have rewritten the path, but only one rule can; merge them"
         } else {
-            (loss, changes, rewrite) = (nil, [.path], found)
+            self = HAProxyAction()
+            (changes, rewrite) = ([.path], found)
         }
         _ = words.takeAll()
     }

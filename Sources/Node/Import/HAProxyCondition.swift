@@ -111,6 +111,19 @@ struct HAProxyCondition {
     var isAssumed: Bool { tests.contains { $0.difference != nil && $0.outside == nil && $0.above == $0.below } }
     var slips: [String] { (tests.compactMap(\.slip) + tests.compactMap(\.leniency)).unique }
     var fragile: [Configuration.Conditions] { tests.flatMap(\.fragile) }
+    /// The requests that may match, whatever the results of the tests with `fragile` conditions are.
+    var withoutFragileTests: HAProxyMatch {
+        var rest = self
+        rest.rows = rows.map { row in
+            row.map { term in
+                Term(
+                    tests: term.tests.map { $0.fragile.isEmpty ? $0 : HAProxyTest(unknown: "") },
+                    isNegated: term.isNegated)
+            }
+        }
+        if required?.fragile.isEmpty == false { rest.required = nil }
+        return rest.match(.above) ?? .all
+    }
     /// The superset has no more than unusual requests that haproxy doesn't match.
     var isBoundedClosely: Bool {
         let above = match(.above)

@@ -212,10 +212,8 @@ enum HAProxyKnown {
             [
                 "http-request …", "http-response …", "http-after-response …", "h1-case-adjust …",
                 "h1-case-adjust-file *",
-                "option h1-case-adjust-bogus-client", "option h1-case-adjust-bogus-server", "http-send-name-header …",
-                "option http-restrict-req-hdr-names *", "reqadd …", "reqrep …", "reqirep …",
-                "rspadd …",
-                "rsprep …", "rspirep …",
+                "option h1-case-adjust-bogus-client", "option h1-case-adjust-bogus-server",
+                "option http-restrict-req-hdr-names *", "reqadd …", "rspadd …", "rsprep …", "rspirep …",
             ]
         ),
         (

@@ -12,6 +12,9 @@ enum HAProxyObsolete {
     /// The directives that remove the headers that match a pattern.
     static let removals: Set = ["reqdel", "reqidel", "rspdel", "rspidel"]
 
+    /// The directives that rewrite the lines of a request that match a pattern.
+    static let rewrites: Set = ["reqrep", "reqirep"]
+
     /// Returns nil if the line has no equivalent.
     static func modern(_ line: [String]) -> [String]? {
         var words = ImportWords(ImportLine(number: 0, words: line))

@@ -53,10 +53,13 @@ struct HAProxyProxy: Sendable {
         /// The rule keeps requests or their headers from the servers.
         var isGuard: Bool {
             let name = (modern ?? line.words).dropFirst(2).first?.lowercased() ?? ""
-            let replaces = verb == "set-header" && name != "host" && !name.hasPrefix("x-forwarded-")
+            let replaces =
+                ["set-header", "replace-header", "replace-value"].contains(verb) && name != "host"
+                && !name.hasPrefix("x-forwarded-")
             return denies || kind == .redirect || HAProxyObsolete.removals.contains(line.keyword)
                 || !kind.isOfResponses
-                    && (replaces || ["del-header", "redirect", "return", "use-service"].contains(verb)
+                    && (replaces
+                        || ["del-header", "redirect", "return", "use-service", "set-query", "set-method"].contains(verb)
                         || verb.hasPrefix("lua."))
         }
         var tracks: Bool { verb.hasPrefix("track-sc") }
@@ -268,11 +271,19 @@ struct HAProxyProxy: Sendable {
             let modern = HAProxyObsolete.modern(words.line.words)
             let isGuard =
                 HAProxyObsolete.denials[words.keyword] != nil || HAProxyObsolete.removals.contains(words.keyword)
+                || HAProxyObsolete.rewrites.contains(words.keyword)
             guard modern != nil || isGuard else { return .unknown }
             rules.append(
                 Rule(
                     line: words.line, kind: words.keyword.hasPrefix("req") ? .oldRequest : .oldResponse, modern: modern)
             )
+        // These two can't be converted either, but as rules they fail closed.
+        case "http-send-name-header" where words.rest.count == 1:
+            let modern = ["http-request", "set-header", words.line.words[1], "%s"]
+            rules.append(Rule(line: words.line, kind: .oldRequest, modern: modern))
+        case "option" where words.next == "http-restrict-req-hdr-names" && words.rest.last != "preserve":
+            let modern = ["http-request", "del-header", "[^a-zA-Z0-9-]", "-m", "reg"]
+            rules.append(Rule(line: words.line, kind: .oldRequest, modern: modern))
         case "monitor-uri" where words.rest.count == 1: monitor = words.line
         case "disabled":
             isDisabled = true

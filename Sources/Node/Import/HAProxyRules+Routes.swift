@@ -19,8 +19,11 @@ struct HAProxyBackendName {
     /// The copies of a backend whose servers have no port.
     var namesByPort: [UInt16: String] = [:]
 
-    var denies: Bool { refuses || rules.contains(where: \.denies) }
     var hasGuards: Bool { refuses || rules.contains(where: \.isGuard) }
+    /// With such a backend, Triad rejects a path whose readings lead to different backends.
+    var makesRoutesStrict: Bool {
+        rules.contains { $0.isGuard || $0.kind == .request && $0.words.next == "set-header" }
+    }
 }
 
 extension HAProxyRules {
@@ -61,9 +64,20 @@ extension HAProxyRules {
             choices[index].isProtected = isProtected
         }
         var choosing = context
-        choosing.routesByHeader = needsHostHeader(choices) || fallback.denies && !fallback.section.isEmpty
+        choosing.routesByHeader = needsHostHeader(choices) || fallback.hasGuards && !fallback.section.isEmpty
+        refuseEmptyLabels(choices.filter(\.hasGuards).map { $0.condition(choosing) })
+        let isStrict = backends.values.contains(where: \.makesRoutesStrict)
         var isHostNoted = false
-        for choice in choices { choose(choice, choice.condition(choosing), &isHostNoted) }
+        for choice in choices { choose(choice, choice.condition(choosing), isStrict: isStrict, &isHostNoted) }
+    }
+
+    /// In haproxy, the host `.example.com` ends with `.example.com`, but it misses a route for `*.example.com`.
+    private mutating func refuseEmptyLabels(_ guarded: [HAProxyCondition]) {
+        let hosts = guarded.flatMap { $0.match(.above)?.alternatives ?? [] }.flatMap(\.conditions.hosts)
+        guard !context.isTCP, hosts.contains(where: { $0.hasPrefix("*") }) else { return }
+        let label = "a host that begins with a dot would miss its route, and that backend's guards"
+        let match = HAProxyMatch(asking { $0.headers = [.init(name: "Host", texts: [".*"])] })
+        add(ImportDraft.Rule(members: [HAProxyAction.refused], label: label), for: match)
     }
 
     private func choices(
@@ -82,7 +96,7 @@ extension HAProxyRules {
     }
 
     /// Whether a host with a port or a final dot must miss the routes as it does in haproxy, because a later line tests
-    /// the port or leads to a denial.
+    /// the port or leads to a guard.
     private func needsHostHeader(_ choices: [Choice]) -> Bool {
         var earlier = Configuration.Conditions()
         for choice in choices {
@@ -90,7 +104,7 @@ extension HAProxyRules {
             if condition.needsHostHeader { return true }
             let all = condition.match(.above)?.alternatives.map(\.conditions) ?? []
             let isByName = { (one: Configuration.Conditions) in !one.hosts.isEmpty }
-            if choice.backend?.denies == true, !all.allSatisfy(isByName) { return true }
+            if choice.hasGuards, !all.allSatisfy(isByName) { return true }
             let withPorts = all.flatMap(\.headers).filter { $0.name == "Host" }.flatMap(\.texts).filter {
                 $0.contains(":")
             }
@@ -101,7 +115,9 @@ extension HAProxyRules {
         return false
     }
 
-    private mutating func choose(_ choice: Choice, _ condition: HAProxyCondition, _ isHostNoted: inout Bool) {
+    private mutating func choose(
+        _ choice: Choice, _ condition: HAProxyCondition, isStrict: Bool, _ isHostNoted: inout Bool
+    ) {
         var words = choice.rule.words
         _ = (words.takeCondition(), words.take())
         let (line, differences) = (words.line, condition.differences)
@@ -140,6 +156,10 @@ extension HAProxyRules {
         if let index = slips.firstIndex(of: HAProxyTest.byName) {
             if isHostNoted { slips.remove(at: index) } else { slips[index] += ", also in the later routes" }
             isHostNoted = true
+        }
+        let all = above.alternatives.map(\.conditions)
+        if isStrict, all.contains(where: { !$0.pathEnds.isEmpty || !$0.pathPatterns.isEmpty }) {
+            slips.append("a path that matches only without its ;parameters, such as ;jsessionid=1, gets 400")
         }
         let key =
             choice.entry == nil

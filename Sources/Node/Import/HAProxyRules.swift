@@ -170,6 +170,10 @@ struct HAProxyRules {
         rule.question = isExact ? (action.realm == nil ? nil : action.advice) : Self.question(line, action)
         rule.file = action.file
         guard let match, let slips = add(action, as: rule, for: match) else {
+            if action.rewrite != nil {
+                let refusal = HAProxyAction(unrewritten: [], why: Self.reason(differences))
+                return emit(refusal, words, line, condition, [Self.reason(differences)], within: reached)
+            }
             ask(Self.question(line))
             let why = action.answers ? Self.passingOn(Self.reason(condition.differences)) : Self.reason(differences)
             notes.settle(
@@ -194,7 +198,7 @@ struct HAProxyRules {
             return .notConverted("\(loss). \(how) until you resolve the DECIDE comment")
         }
         if action.denies { return .failingClosed(why) }
-        if action.loss != nil { return .notConverted(why) }
+        if action.loss != nil, !action.isGuard { return .notConverted(why) }
         return .notConverted(
             action.isGuard
                 ? "\(why). The header is removed wherever the line might apply" : "\(why); \(Self.approximate)")
@@ -287,13 +291,14 @@ struct HAProxyRules {
     /// reading does, and its exception only if all do.
     mutating func refuseAmbiguous(_ condition: HAProxyCondition, _ line: ImportLine) {
         for fragile in condition.fragile {
-            var match = HAProxyMatch([fragile]).and(HAProxyMatch(unless: [fragile]), .above)
-            var label = "paths whose escapes or ;parameters change the result of the next rule"
-            if !fragile.parameters.isEmpty, let above = condition.match(.above) {
-                // Other hosts and paths may repeat the parameter.
-                match = match?.and(HAProxyMatch(above.alternatives.map(\.conditions)), .above)
-                label = "queries whose `;` or repeated parameters change the result of the next rule"
-            }
+            let match = HAProxyMatch([fragile]).and(HAProxyMatch(unless: [fragile]), .above)?
+                .and(condition.withoutFragileTests, .above)
+            let example =
+                !fragile.parameters.isEmpty
+                ? "a repeated parameter, or `;` in the query"
+                : !fragile.headers.isEmpty || !fragile.headerPatterns.isEmpty
+                    ? "a repeated header, or `_` for `-` in its name" : "escapes or ;parameters in the path"
+            let label = "for line \(line.number): only requests that servers read in several ways, as with \(example)"
             add(ImportDraft.Rule(members: [HAProxyAction.refused], source: line, label: label), for: match ?? .all)
         }
     }
@@ -337,7 +342,7 @@ struct HAProxyRules {
     }
 
     private static func question(_ line: ImportLine, _ action: HAProxyAction) -> String? {
-        guard action.isGuard && !action.losesValue || action.loss != nil && action.fields.isEmpty else { return nil }
+        guard action.isGuard || action.loss != nil && action.fields.isEmpty else { return nil }
         return "line \(line.number) can't be converted exactly: \(action.advice.map { "\($0): " } ?? "")\(line.text)"
     }
 }

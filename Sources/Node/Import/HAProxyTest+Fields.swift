@@ -28,7 +28,12 @@ extension HAProxyTest {
     /// Notes where rules find other headers under this name than haproxy does.
     mutating func noteName(_ name: String, isException: Bool, _ context: HAProxyScope) {
         if isException, !context.isGuard, name.contains(where: { $0 == "-" || $0 == "_" }) {
-            leniency = "`_` equals `-` in header names"
+            if context.selectsBackend {
+                fragile = below
+                addSlip("a request whose \(name) is ambiguous, as with `_` for `-` in the name, gets 403")
+            } else {
+                leniency = "`_` equals `-` in header names"
+            }
         }
         let isForwarding = name.hasPrefix("x-forwarded-") || name.hasPrefix("x-client-cert") || name == "forwarded"
         guard context.isOfBackend, !context.visible.contains(.field(name)),
@@ -111,8 +116,13 @@ extension HAProxyTest {
             test.fragile = test.above
             test.slip = "a query that servers read in several ways, such as a=1;\(name)=…, gets 403"
         }
+        if context.bounds.contains(.above) {
+            test.addSlip("a second `?` doesn't begin a parameter, so ?a=1?\(name)=… doesn't match")
+        }
         return test
     }
+
+    private mutating func addSlip(_ how: String) { slip = slip.map { "\($0); \(how)" } ?? how }
 
     static func header(_ name: String, matches expressions: [RegularExpression]) -> [Conditions] {
         expressions.isEmpty ? [] : asking { $0.headerPatterns = [.init(name: name, expressions: expressions)] }
