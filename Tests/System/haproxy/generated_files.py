@@ -98,6 +98,7 @@ class Writer:
         guards = ["deny"] * 6 + ["allow", "deny deny_status 404", "reject", "redirect location https://login.test/"]
         changes = [f"del-header {header}", f"del-header {header}", f"set-header {header} checked", "del-header x-us -m beg"]
         changes += ["add-header X-Forwarded-Proto http", "del-header X-Key", "replace-path ^/open/(.*) /\\1"]
+        changes.append(f"replace-header {header} .* checked")
         if self.chance.random() < 0.6:
             return f"http-request {self.chance.choice(guards)} {self.condition()}"
         return " ".join(["http-request", self.chance.choice(changes), *self.sometimes(0.5, self.condition())])

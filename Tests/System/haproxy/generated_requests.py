@@ -10,7 +10,7 @@ VALUES = ["red", "blue", "7", "green"]
 TRUSTED_HEADERS = ["x-user", "x-role"]
 FORGED = "forged"
 
-ODD_HOSTS = ["corp.test.evil", "xcorp.test", "wiki.corp.test,shop.test", "127.0.0.1", "[::1]:80"]
+ODD_HOSTS = ["corp.test.evil", "xcorp.test", ".corp.test", "wiki.corp.test,shop.test", "127.0.0.1", "[::1]:80"]
 ODD_PATHS = [
     *("/ADMIN", "/Admin/", "/administrators", "/open/a%0Ab.php", "/open/%20.php"),
     *("/open/a.php/", "/a;x=!b", "/a;admin/b", "/a.css;.php", "/a%2eb", "/a%20", "/a..b", "/x//y"),
