@@ -1,4 +1,5 @@
 // swift-tools-version: 6.2
+import Foundation
 import PackageDescription
 
 let strict: [SwiftSetting] = [
@@ -22,42 +23,42 @@ let compact = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release
 // `triad import` and `triad demo` never run in a node. Without optimization they compile in a fifth of the time.
 let tool = SwiftSetting.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))
 
-/// A part of Node: a folder there, and a module of its own, so that all parts are compiled side by side and each uses only those that
-/// it names.
-func part(
-    _ name: String, on others: [String] = [], exclude pages: [String] = ["DESIGN.md"], level: SwiftSetting = compact
-) -> Target {
-    .target(
-        name: "Node\(name)",
-        dependencies: ["CLinux", "Gossip", "Proxy"] + others.map { .init(stringLiteral: "Node\($0)") },
-        path: "Sources/Node/\(name)", exclude: pages, swiftSettings: strict + [level])
+/// The Markdown files in a folder. SwiftPM warns of files that it doesn't know, and takes no patterns.
+func pages(in folder: String) -> [String] {
+    let files = try? FileManager.default.subpathsOfDirectory(atPath: "\(Context.packageDirectory)/\(folder)")
+    return (files ?? []).filter { $0.hasSuffix(".md") }.sorted()
 }
 
-let parts = [
-    part("Base"),
-    part("Configuration", on: ["Base"]),
-    part("Import", on: ["Base", "Configuration"], level: tool),
-    part("Fence", on: ["Base", "Configuration"], exclude: ["DESIGN.md", "GATE.md"]),
-    part("Kernel", on: ["Base", "Configuration", "Fence"]),
-    part("Certificates", on: ["Base", "Configuration"]),
-    part(
-        "Report", on: ["Base", "Configuration", "Certificates"],
-        exclude: ["Metrics/DESIGN.md", "Problems/DESIGN.md", "Status/DESIGN.md"]),
-    part("Lab", on: ["Base", "Configuration", "Report"], level: tool),
+/// The module in a folder of Sources/Node. It may import the modules that it names, and those that they import.
+func node(_ folder: String, on modules: [Target.Dependency], level: SwiftSetting = compact) -> Target {
+    let path = "Sources/Node/\(folder)"
+    return .target(
+        name: "Node\(folder)", dependencies: modules, path: path, exclude: pages(in: path),
+        swiftSettings: strict + [level])
+}
+
+// A release build starts a module when all that it imports is compiled, so every new dependency can lengthen the build.
+let nodeModules = [
+    node("Support", on: ["Gossip", "ProxySystem"]),
+    node("Netlink", on: ["NodeSupport"]),
+    node("Fence", on: ["NodeNetlink"]),
+    node("Storage", on: ["NodeSupport"]),
+    node("HTTPClient", on: ["NodeSupport", "Proxy"]),
+    node("Configuration", on: ["NodeSupport", "Proxy"]),
+    node("Certificates", on: ["NodeConfiguration", "NodeHTTPClient"]),
+    node("Scout", on: ["NodeCertificates", "NodeStorage"]),
+    node("Forwarding", on: ["NodeConfiguration", "NodeFence"]),
+    node("Firewall", on: ["NodeForwarding"]),
+    node("AdminAPI", on: ["NodeCertificates"]),
+    node("Rollout", on: ["NodeAdminAPI", "NodeFence", "NodeScout"]),
+    node("Status", on: ["NodeCertificates"]),
+    node("Platform", on: ["NodeStatus"]),
+    node("AdminServer", on: ["NodeAdminAPI", "NodeStatus"]),
+    node("Daemon", on: ["NodeAdminServer", "NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("Commands", on: ["NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("Import", on: ["NodeConfiguration"], level: tool),
+    node("Demo", on: ["NodeStatus"], level: tool),
 ]
-
-let partNames = parts.map { Target.Dependency(stringLiteral: $0.name) }
-
-// SwiftPM warns of files in a target's folder that it doesn't know, and takes no patterns.
-let nodePages =
-    ["DESIGN.md"]
-    + [
-        "Changes", "Faults", "Joining", "Names", "Platforms", "Probes", "Runtime", "Scaling", "Scout", "Storage",
-        "Canary", "Flows",
-        "Plan",
-    ].map {
-        "\($0)/DESIGN.md"
-    }
 
 let package = Package(
     name: "triad",
@@ -68,29 +69,15 @@ let package = Package(
     targets: [
         .target(name: "CLinux", cSettings: [.unsafeFlags(["-Wall", "-Wextra", "-Werror"])]),
         .target(name: "COpenSSL", cSettings: [.unsafeFlags(["-Wall", "-Wextra", "-Werror"])]),
-        .target(name: "Gossip", exclude: ["DESIGN.md"], swiftSettings: strict + [quick]),
+        .target(name: "Gossip", exclude: pages(in: "Sources/Gossip"), swiftSettings: strict + [quick]),
+        .target(name: "ProxySystem", dependencies: ["CLinux"], path: "Sources/Proxy/System", swiftSettings: strict),
         .target(
-            name: "Proxy", dependencies: ["CLinux", "COpenSSL"],
-            exclude: [
-                "DESIGN.md", "Balancing/DESIGN.md", "Checks/DESIGN.md", "Compression/DESIGN.md", "HTTP2/DESIGN.md",
-                "Protection/DESIGN.md",
-                "TLS/DESIGN.md",
-            ],
+            name: "Proxy", dependencies: ["COpenSSL", "ProxySystem"], exclude: ["System"] + pages(in: "Sources/Proxy"),
             swiftSettings: strict),
-        .target(
-            name: "Node",
-            dependencies: [
-                "CLinux", "Gossip", "Proxy", "NodeBase", "NodeCertificates", "NodeConfiguration", "NodeFence",
-                "NodeKernel", "NodeReport",
-            ],
-            exclude: nodePages + ["CommandLine"] + parts.map { String($0.name.dropFirst("Node".count)) },
-            swiftSettings: strict + [compact]),
-        .target(
-            name: "NodeCommandLine", dependencies: ["Node"] + partNames, path: "Sources/Node/CommandLine",
-            exclude: ["DESIGN.md"], swiftSettings: strict + [compact]),
         .plugin(name: "Commits", capability: .buildTool(), path: "Sources/Commits"),
         .executableTarget(
-            name: "Triad", dependencies: ["NodeCommandLine"], swiftSettings: strict, plugins: ["Commits"]),
+            name: "Triad", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
+            swiftSettings: strict + [compact], plugins: ["Commits"]),
         .target(
             name: "Simulation", dependencies: ["Gossip"], path: "Tests/Simulation", exclude: ["DESIGN.md"],
             swiftSettings: strict + [fast, quick]),
@@ -102,13 +89,14 @@ let package = Package(
         .testTarget(
             name: "ProxyTests", dependencies: ["COpenSSL", "Proxy"], exclude: ["Fixtures"], swiftSettings: strict),
         .testTarget(
-            name: "NodeTests", dependencies: ["Node", "NodeCommandLine"] + partNames, exclude: ["Fixtures"],
+            name: "NodeTests", dependencies: ["Triad"], exclude: ["Fixtures"],
             swiftSettings: strict),
-        .testTarget(name: "LabTests", dependencies: ["NodeLab", "Triad"], swiftSettings: strict),
+        .testTarget(name: "LabTests", dependencies: ["NodeDemo", "Triad"], swiftSettings: strict),
         .testTarget(
-            name: "FuzzTests", dependencies: ["Gossip", "Proxy", "Node"] + partNames, path: "Tests/Fuzz",
+            name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
+            path: "Tests/Fuzz",
             exclude: ["Driver", "corpus", "dictionaries", "run"], swiftSettings: strict),
         .testTarget(name: "TidyTests", swiftSettings: strict),
-    ] + parts,
+    ] + nodeModules,
     swiftLanguageModes: [.v6]
 )

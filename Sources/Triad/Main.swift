@@ -1,9 +1,16 @@
-// Main: the entry of `triad`, and the one module that is compiled anew after each commit: it knows how many there are.
-// Which command runs is decided in Node's Commands.swift.
+// Main: the entry point of `triad`. Only this module is recompiled after each commit, since it has their count.
 
-import NodeCommandLine
+import CLinux
+import Glibc
+import NodeSupport
 
 @main
 enum Main {
-    static func main() { Program.run(commits: commits) }
+    static func main() {
+        Version.commits.store(commits, ordering: .relaxed)
+        // In the container image, the binary's file capabilities are permitted but not yet effective.
+        if geteuid() != 0 { _ = clinux_keep_capabilities(.max) }
+        Console.ignoreBrokenPipes()
+        exit(Commands.run(Array(CommandLine.arguments.dropFirst())))
+    }
 }

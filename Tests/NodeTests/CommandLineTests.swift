@@ -111,9 +111,9 @@ import Testing
     }
 
     @Test func keysAreNew() {
-        let first = KeygenCommand.key()
+        let first = RandomKey.bytes()
         #expect(first.count == 32)
-        #expect(first != KeygenCommand.key())
+        #expect(first != RandomKey.bytes())
         #expect(Base64.encode(first).utf8.count == 44)
     }
 }

@@ -21,9 +21,9 @@ extension ImportSuite {
     func load(_ result: ImportCommand.Result) throws -> Configuration {
         let scratch = Scratch()
         scratch.write("triad.json5", try #require(result.text))
-        scratch.write("gossip.key", Base64.encode(KeygenCommand.key()))
+        scratch.write("gossip.key", Base64.encode(RandomKey.bytes()))
         scratch.write("status.password", "long-enough\n")
-        scratch.write("admin.token", Base64.encode(KeygenCommand.key()))
+        scratch.write("admin.token", Base64.encode(RandomKey.bytes()))
         #expect(result.problems.isEmpty)
         return try Configuration.load(scratch.file("triad.json5"), environment: { _ in nil }).get()
     }

@@ -91,7 +91,7 @@ import Testing
     private func follow(
         _ link: PlatformLink, _ stage: AddressCourse.Stage, until isTrue: (AddressCourse) -> Bool
     ) throws {
-        try #require(eventually { isTrue(link.follow(stage, now: Runtime.now()).course) })
+        try #require(eventually { isTrue(link.follow(stage, now: Instant.now).course) })
     }
 
     /// The platform is a file, and refuses the first call.

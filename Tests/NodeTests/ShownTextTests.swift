@@ -49,7 +49,7 @@ import Testing
         // As a node of another version may say it.
         let report = try #require(StatusReport(json: Self.report.json()))
         expectPlain(StatusTable().lines(report).joined(separator: "\n"), "triad status")
-        expectPlain(StatusCommand.firstLine(Self.evil), "an answer's first line")
+        expectPlain(StatusText.firstLine(Self.evil), "an answer's first line")
         do throws(UsageProblem) {
             _ = try StatusURL("ops:geheim@\u{9b}31m:x", lookUp: { _ in nil })
             Issue.record("accepted")

@@ -301,7 +301,7 @@ import Testing
         stage.server.answer(ticket, status: 200, text: "n2 leads now", now: stage.now)
         #expect(stage.run { !$0.received[client].isEmpty })
         #expect(status(stage.text(client)) == 200)
-        #expect(UInt64(AdminResponse.moveTimeoutMs) * 1_000_000 > StatusServer.Limit.moveNs)
+        #expect(UInt64(AdminResponse.moveTimeoutMs) * 1_000_000 > AdminRequest.moveNs)
     }
 
     @Test func aClientThatLeavesIsForgotten() throws {

@@ -10,7 +10,7 @@ struct MetricsTests {
         var names: Set<String> = []
         for file in SourceTree.files
         where file.path.hasPrefix("Sources/Node/Report/Status/") && file.text.contains("MetricsWriter")
-            || file.path == "Sources/Node/Report/Metrics/MetricTables.swift"
+            || file.path == "Sources/Node/Status/Metrics/MetricTables.swift"
         {
             for part in quoted(file.text) where isName(part) { names.insert("triad_" + part) }
         }

@@ -55,16 +55,16 @@ enum Rules {
 
     /// Files that may contain unsafe code. Keep such a file small, and wrap what it does in a safe type at once.
     static let unsafeFiles: Set<String> = [
-        "Sources/Node/Base/Console.swift",  // writes of a string's bytes
-        "Sources/Node/Base/NameLookup.swift",  // getaddrinfo's list
-        "Sources/Node/Base/Disk.swift",  // file reads and writes to and from arrays
-        "Sources/Node/Base/Subprocess.swift",  // child processes, the kill timer
-        "Sources/Node/Base/SignalDescriptor.swift",  // signalfd's records
+        "Sources/Node/Support/Terminal/Console.swift",  // writes of a string's bytes
+        "Sources/Node/Support/Network/NameLookup.swift",  // getaddrinfo's list
+        "Sources/Node/Support/Files/Disk.swift",  // file reads and writes to and from arrays
+        "Sources/Node/Support/Processes/Subprocess.swift",  // child processes, the kill timer
+        "Sources/Node/Support/Processes/SignalDescriptor.swift",  // signalfd's records
         "Sources/Proxy/System/ArrayTransfers.swift",  // sockets to and from arrays
         "Sources/Proxy/Counters.swift",  // a block of atomic words, read by another thread
         "Sources/Proxy/Text/Words.swift",  // checked loads of up to sixteen bytes
         "Sources/Proxy/Text/RegularExpression.swift",  // PCRE2's objects
-        "Sources/Proxy/Text/Outside.swift",  // a look at one byte behind its bounds check
+        "Sources/Proxy/System/Text/Outside.swift",  // a look at one byte behind its bounds check
         "Sources/Proxy/Compression/EncoderPool.swift",  // the libraries' streams
         "Sources/Proxy/HTTP2/ByteQueue.swift",  // blocks that are kept and given again
         "Sources/Proxy/HTTP2/HPACKTables.swift",  // flat tables that all threads read

@@ -1,6 +1,6 @@
 """What was seen from outside: who answered for the VIP, asked a thousand times a second, and what clients got.
 
-`triad observe` and `triad load` write the logs (Sources/Node/Lab: AnswerTracker, LoadFigures say how). Times are
+`triad observe` and `triad load` write the logs (Sources/Node/Demo: AnswerTracker, LoadFigures say how). Times are
 CLOCK_BOOTTIME nanoseconds.
 """
 

@@ -1,6 +1,6 @@
 // Faults: after a crash (a trap, a bad address, an abort), the process re-executes itself with the same arguments and
 // PID. Unlike the rest of this module, this file has state and policy, because Swift code can't be trusted in a corrupt
-// process. Sources/Node/Faults/DESIGN.md has the reasons and the rejected alternatives.
+// process. Sources/Node/Storage/Crashes/DESIGN.md has the reasons and the rejected alternatives.
 //
 // The scout (`triad scout`) exits instead, and leaves a crash report for the main process, which restarts it.
 #ifndef CLINUX_FAULTS_H

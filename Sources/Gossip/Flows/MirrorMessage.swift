@@ -1,4 +1,4 @@
-// MirrorMessage: the datagrams with which nodes replicate the flows that the kernel forwards (`FlowMirror` in Node/Kernel).
+// MirrorMessage: the datagrams with which nodes replicate the flows that the kernel forwards (`FlowMirror` in NodeForwarding).
 
 /// A TCP connection or a UDP flow that the kernel forwards to a server.
 public struct KernelFlow: Equatable, Sendable {

@@ -2,8 +2,9 @@
 //
 // Responses are untrusted input: an invalid number or date is treated as absent.
 
+import NodeHTTPClient
+import NodeSupport
 import Proxy
-import NodeBase
 
 /// An error returned by the CA, or a failure to reach it.
 struct ACMEProblem: Error, Equatable, CustomStringConvertible {

@@ -4,9 +4,10 @@
 // When the CA rejects a nonce, the request is retried with the new nonce from that response.
 
 import Gossip
-import Proxy
-import NodeBase
 import NodeConfiguration
+import NodeHTTPClient
+import NodeSupport
+import Proxy
 
 struct ACMEClient {
     private enum Limit {
@@ -193,7 +194,7 @@ struct ACMEClient {
             for address in try NameLookup.servers(of: HostName(name: url.host, port: url.port)) {
                 do throws(HTTPProblem) {
                     // Each address gets its own timeout, because one may be unreachable.
-                    let deadline = HTTPCall.deadline(afterMs: Limit.timeoutMs)
+                    let deadline = System.deadline(afterMs: Limit.timeoutMs)
                     let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
                         request, to: address, over: client, deadline: deadline)
                     if let fresh = answer.field("replay-nonce") { nonce = fresh }

@@ -8,9 +8,9 @@
 
 import Glibc
 import Gossip
-import Proxy
-import NodeBase
 import NodeConfiguration
+import NodeSupport
+import Proxy
 
 struct ACMEOrder {
     private enum Limit {

@@ -3,10 +3,10 @@
 
 import Glibc
 import Gossip
+package import NodeConfiguration
+import NodeSupport
 package import Proxy
 import Synchronization
-import NodeBase
-package import NodeConfiguration
 
 package final class CertificateOrders: Sendable {
     private enum Limit {

@@ -1,10 +1,10 @@
 // Configuration: the parsed and validated configuration file, with all defaults filled in.
 //
-// Outside tests, only ConfigurationReader.swift should create one. It is a plain value that any thread may use. Secrets
+// Outside tests, only Reader/Reader.swift should create one. It is a plain value that any thread may use. Secrets
 // (keys, token, password) are part of the value, but never of `digest` or of a description.
 
+package import NodeSupport
 package import Proxy
-package import NodeBase
 
 package struct Configuration: Sendable, Equatable {
     /// The file's path, for messages.

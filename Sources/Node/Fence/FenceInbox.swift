@@ -9,8 +9,8 @@
 import CLinux
 import Glibc
 import Gossip
-import NodeBase
-import Proxy
+import NodeSupport
+import ProxySystem
 
 struct FenceInbox: ~Copyable {
     /// A shorter lease isn't paused, because the fence would have too little time left to renew the gate.

@@ -5,7 +5,7 @@
 // rejected. The cluster's keys reach the fence only this way, never in arguments or the environment.
 
 package import Gossip
-package import Proxy
+package import ProxySystem
 
 /// A route on a VIP's interface that exists while the VIP does.
 package struct FenceRoute: Sendable, Equatable, Hashable {
@@ -15,6 +15,11 @@ package struct FenceRoute: Sendable, Equatable, Hashable {
     /// The router; nil: the network is on the link.
     var via: SocketAddress?
     var metric: Int?
+
+    package init(network: SocketAddress, prefix: Int, via: SocketAddress? = nil, metric: Int? = nil) {
+        (self.network, self.prefix, self.via) = (network, prefix, via)
+        self.metric = metric
+    }
 }
 
 /// A VIP with its interface and routes.

@@ -2,8 +2,8 @@
 
 import CLinux
 import Glibc
-import NodeBase
-import Proxy
+import NodeSupport
+import ProxySystem
 
 extension FenceProcess {
     /// Runs the fence and returns its exit status.

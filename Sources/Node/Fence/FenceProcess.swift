@@ -10,8 +10,9 @@
 import CLinux
 import Glibc
 import Gossip
-import Proxy
-package import NodeBase
+import NodeNetlink
+package import NodeSupport
+import ProxySystem
 
 package struct FenceProcess: ~Copyable {
     private enum Source: UInt8 { case link = 1, doorbell, watch, tool, gate, gateTool, split }

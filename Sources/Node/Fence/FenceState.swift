@@ -31,7 +31,7 @@
 //    and no add is in flight, or the gate is closed and no command that opens it is in flight.
 
 import Gossip
-import NodeBase
+import NodeSupport
 
 struct FenceState: Sendable {
     private var gate: GateState

@@ -6,8 +6,8 @@
 // dies. The fence's single thread owns this type, and no call blocks.
 
 import CLinux
-import Proxy
-import NodeBase
+import NodeSupport
+import ProxySystem
 
 struct FenceTool: ~Copyable {
     enum Kind: Sendable {

@@ -2,9 +2,9 @@
 // goes to stdout; a note for each line and the next steps go to stderr.
 
 import Glibc
-import Proxy
-package import NodeBase
 import NodeConfiguration
+package import NodeSupport
+import Proxy
 
 package enum ImportCommand {
     package static let command = Subcommand(
@@ -77,7 +77,7 @@ package enum ImportCommand {
 
     /// The errors that `triad check` would report once the keys, certificates and other referenced files exist.
     private static func problems(of text: String) -> [ConfigurationProblem] {
-        let secret = Base64.encode(KeygenCommand.key())
+        let secret = Base64.encode(RandomKey.bytes())
         let environment = ["TRIAD_GOSSIP_KEY": secret, "TRIAD_TOKEN": secret]
         var reader = ConfigurationReader(file: "triad.json5", environment: { environment[$0] })
         guard case .failure(let problems) = reader.read(Array(text.utf8)) else { return [] }

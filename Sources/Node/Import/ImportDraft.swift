@@ -1,8 +1,8 @@
 // ImportDraft: the converted configuration in the structure of triad.json5, before it is rendered. A value that the
 // source files don't provide is nil, and becomes a placeholder with a DECIDE comment (ImportText.swift).
 
+import NodeSupport
 import Proxy
-import NodeBase
 
 struct ImportDraft: Sendable, Equatable {
     var cluster = "web"

@@ -1,8 +1,8 @@
 // ImportText: renders a draft as triad.json5. A missing value becomes a placeholder with a DECIDE comment. Placeholder
 // addresses come from reserved ranges (RFC 5737, RFC 2544), so they can't work by accident.
 
+import NodeSupport
 import Proxy
-import NodeBase
 
 struct ImportText {
     private var lines: [String] = []

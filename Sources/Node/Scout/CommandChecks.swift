@@ -5,7 +5,7 @@
 
 import CLinux
 import Glibc
-import NodeBase
+import NodeSupport
 import Proxy
 
 /// A command that is run as a check.

@@ -1,22 +1,28 @@
 // MachineChecks: this node's leadership checks, as the scout runs them.
 
-import NodeBase
-import NodeConfiguration
+package import NodeConfiguration
+import NodeSupport
 import Proxy
 
-struct MachineChecks: Equatable {
+package struct MachineChecks: Equatable {
     /// Of all checks, in the order of the configuration.
-    private(set) var ids: [String] = []
+    package private(set) var ids: [String] = []
     private(set) var probes: [ProbeTarget] = []
     private(set) var commands: [CommandTarget] = []
 
+    package init() {}
+
+    init(ids: [String], probes: [ProbeTarget], commands: [CommandTarget]) {
+        (self.ids, self.probes, self.commands) = (ids, probes, commands)
+    }
+
     /// A check's ID among the scout's results. No server has such an ID.
-    static func id(of check: Configuration.LeadershipCheck) -> String { "leadership:\(check.name)" }
+    package static func id(of check: Configuration.LeadershipCheck) -> String { "leadership:\(check.name)" }
 }
 
 extension MachineChecks {
     /// - Parameter id: gives each check its ID among the scout's results.
-    init(
+    package init(
         _ checks: [Configuration.LeadershipCheck], of node: String, in configuration: Configuration,
         id: (Configuration.LeadershipCheck) -> String = Self.id
     ) {
@@ -34,7 +40,7 @@ extension MachineChecks {
         }
     }
 
-    func adding(_ other: MachineChecks) -> MachineChecks {
+    package func adding(_ other: MachineChecks) -> MachineChecks {
         MachineChecks(ids: ids + other.ids, probes: probes + other.probes, commands: commands + other.commands)
     }
 }

@@ -5,15 +5,16 @@
 // tried again.
 
 import Gossip
+import NodeStorage
 import Proxy
 
-struct Quarantine: Sendable, Equatable {
+package struct Quarantine: Sendable, Equatable {
     /// One crash may be a coincidence, such as memory that something else corrupted.
     static let endsMax = 2
 
     private var ends: [String: Int] = [:]
     /// The quarantined work, sorted: `check api/api_1`, `name web.internal:8080`, `order www.example.com`.
-    private(set) var works: [String] = []
+    package private(set) var works: [String] = []
 
     func contains(_ work: Work, _ name: String) -> Bool {
         !works.isEmpty && works.contains("\(work.rawValue) \(name)")

@@ -1,10 +1,10 @@
 // ScoutCoder+Names: encodes and decodes DNS answers, certificate orders and agreed documents.
 
 import Gossip
-import Proxy
-import NodeBase
 import NodeCertificates
 import NodeConfiguration
+import NodeSupport
+import Proxy
 
 extension ScoutCoder {
     mutating func name(_ name: inout HostName) {

@@ -6,12 +6,13 @@
 // exit status (at most a millisecond).
 
 import CLinux
-import Gossip
-import Proxy
-import NodeBase
-import NodeCertificates
+package import Gossip
+package import NodeCertificates
+import NodeStorage
+package import NodeSupport
+package import Proxy
 
-struct ScoutLink: ~Copyable {
+package struct ScoutLink: ~Copyable {
     /// The scout's name in messages.
     private static let name = "the process that checks servers and looks names up"
 
@@ -83,16 +84,16 @@ struct ScoutLink: ~Copyable {
     private var ends: [String] = []
 
     /// The latest health check result of each server, by id.
-    private(set) var views: Prober.Views = [:]
+    package private(set) var views: Prober.Views = [:]
     /// The leadership checks whose latest run failed.
-    private(set) var failedRuns: Set<String> = []
-    private(set) var leftOut = Quarantine.kept()
+    package private(set) var failedRuns: Set<String> = []
+    package private(set) var leftOut = Quarantine.kept()
 
     /// - Parameters:
     ///   - node: this node's index among `nodeCount`.
     ///   - token: the reactor token for the scout's socket.
     ///   - program: this binary, unless a test says otherwise.
-    init(node: Int, of nodeCount: Int, token: Token, program: String = "/proc/self/exe") {
+    package init(node: Int, of nodeCount: Int, token: Token, program: String = "/proc/self/exe") {
         self.node = node
         self.nodeCount = nodeCount
         self.token = token
@@ -106,17 +107,17 @@ struct ScoutLink: ~Copyable {
     }
 
     /// The process id of the scout that runs.
-    var process: Int32? { child?.process.process }
+    package var process: Int32? { child?.process.process }
 
     /// Descriptions of the scout crashes since the last call.
-    mutating func takeEnds() -> [String] {
+    package mutating func takeEnds() -> [String] {
         defer { ends = [] }
         return ends
     }
 
     /// Re-enables quarantined work.
     /// - Returns: the re-enabled entries; empty for an unknown name.
-    mutating func retry(_ name: String) -> [String] {
+    package mutating func retry(_ name: String) -> [String] {
         let found = leftOut.retry(name)
         if !found.isEmpty {
             leftOut.keep()
@@ -129,7 +130,7 @@ struct ScoutLink: ~Copyable {
     // MARK: checks
 
     /// Run exactly these checks from now on. One that stays (same id and address) keeps its health.
-    mutating func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
+    package mutating func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
         let wanted = servers + machine.probes
         if wanted == targets, machine == self.machine { return }
         (targets, self.machine) = (wanted, machine)
@@ -148,19 +149,19 @@ struct ScoutLink: ~Copyable {
     }
 
     /// Check this server at once, because something suggests that it isn't well.
-    mutating func probeNow(_ id: String) {
+    package mutating func probeNow(_ id: String) {
         // Don't queue the request: it would arrive too late.
         if stale.isEmpty, child?.stream.isIdle == true { put(.suspect(id)) }
     }
 
     /// Run the leadership checks at once.
-    mutating func recheckMachine() { put(.recheckMachine) }
+    package mutating func recheckMachine() { put(.recheckMachine) }
 
     /// nil for a server that wasn't checked yet.
-    func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
+    package func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
 
     /// Servers whose health changed since the last call, in order.
-    mutating func takeChanges() -> [ProbeChange] {
+    package mutating func takeChanges() -> [ProbeChange] {
         defer { changes = [] }
         return changes
     }
@@ -180,11 +181,11 @@ struct ScoutLink: ~Copyable {
 
     // MARK: names
 
-    var hasNames: Bool { !names.isEmpty }
+    package var hasNames: Bool { !names.isEmpty }
 
     /// Resolve exactly these names from now on.
     /// - Parameter resolvers: as in `NameLookup`.
-    mutating func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
+    package mutating func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
         if wanted == names, resolvers == self.resolvers { return }
         (names, self.resolvers) = (wanted, resolvers)
         answers = answers.filter { wanted.contains($0.key) }
@@ -193,7 +194,7 @@ struct ScoutLink: ~Copyable {
     }
 
     /// All DNS answers, if any changed since the last call.
-    mutating func takeAnswers() -> [HostName: NameAnswer]? {
+    package mutating func takeAnswers() -> [HostName: NameAnswer]? {
         defer { hasNewAnswers = false }
         return hasNewAnswers ? answers : nil
     }
@@ -202,7 +203,7 @@ struct ScoutLink: ~Copyable {
 
     /// Order certificates, if this node is the leader.
     /// - Parameter documents: all that the cluster has agreed on.
-    mutating func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
+    package mutating func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
         if duty == self.duty, !duty.leads || documents == self.documents && gossipKeys == self.gossipKeys { return }
         (self.duty, self.documents, self.gossipKeys) = (duty, documents, gossipKeys)
         stale.insert(.orders)
@@ -210,13 +211,15 @@ struct ScoutLink: ~Copyable {
     }
 
     /// The scout's oldest document change that hasn't been started.
-    mutating func nextChange() -> DocumentChange? { documentChanges.isEmpty ? nil : documentChanges.removeFirst() }
+    package mutating func nextChange() -> DocumentChange? {
+        documentChanges.isEmpty ? nil : documentChanges.removeFirst()
+    }
 
-    mutating func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
+    package mutating func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
         if change.scout == process { put(.written(change.number, result)) }
     }
 
-    mutating func takeNews() -> [CertificateOrders.News] {
+    package mutating func takeNews() -> [CertificateOrders.News] {
         defer { news = [] }
         return news
     }
@@ -224,7 +227,7 @@ struct ScoutLink: ~Copyable {
     // MARK: the process
 
     /// When `tick` is next due; nil: no scout runs and there is no work.
-    var deadline: UInt64? {
+    package var deadline: UInt64? {
         guard let child else { return hasWork ? startAt : nil }
         return child.stream.isIdle && stale.isEmpty ? silentAt : min(retryAt, silentAt)
     }
@@ -235,7 +238,7 @@ struct ScoutLink: ~Copyable {
         !addresses.isEmpty || !names.isEmpty || duty.leads && !(duty.sites.isEmpty && documents.isEmpty)
     }
 
-    mutating func tick(now: UInt64, reactor: borrowing Reactor) {
+    package mutating func tick(now: UInt64, reactor: borrowing Reactor) {
         guard child != nil else {
             if hasWork, now >= startAt { start(now: now, reactor: reactor) }
             return
@@ -252,7 +255,7 @@ struct ScoutLink: ~Copyable {
     }
 
     /// Call when the reactor reports `token`.
-    mutating func hear(now: UInt64) {
+    package mutating func hear(now: UInt64) {
         guard let frames = child?.stream.receive() else { return died(now: now) }
         for frame in frames {
             switch ScoutAnswer.decoded(frame) {

@@ -2,9 +2,9 @@
 // but malformed messages are still rejected. Passwords and keys travel here, never in arguments or the environment.
 
 import Gossip
-import Proxy
-import NodeBase
 import NodeCertificates
+import NodeSupport
+import Proxy
 
 /// Main process to scout.
 enum ScoutCommand: Sendable, Equatable {

@@ -2,9 +2,9 @@
 // agreed documents go to the main process, which proposes them to the cluster.
 
 import Gossip
-import Proxy
 import NodeCertificates
 import NodeConfiguration
+import Proxy
 
 struct ScoutOrders {
     /// Readable when there are changes to forward, or the store has decoded new documents.

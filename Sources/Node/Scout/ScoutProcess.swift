@@ -7,8 +7,8 @@
 
 import CLinux
 import Glibc
+package import NodeSupport
 import Proxy
-package import NodeBase
 
 package struct ScoutProcess: ~Copyable {
     private enum Source: UInt8 { case main = 1, probe, names, orders, command }

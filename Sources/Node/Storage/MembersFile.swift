@@ -2,22 +2,22 @@
 // a roster, this overrides the configuration, which may have changed since. The file is then removed, because it would
 // become stale: a leader of an older version deletes the roster from the log, possibly after the members have changed.
 
-import Gossip
-import NodeBase
+package import Gossip
+package import NodeSupport
 
-enum MembersFile {
+package enum MembersFile {
     private static func path(in directory: String) -> String { "\(directory)/members" }
 
     /// Returns nil if the file is missing or unreadable.
-    static func read(in directory: String) -> Roster? {
+    package static func read(in directory: String) -> Roster? {
         let bytes = try? Disk().read(path(in: directory), limit: Limits.datagramBytesMax)
         return bytes.flatMap { Roster($0) }
     }
 
-    static func remove(in directory: String) { try? Disk().remove(path(in: directory)) }
+    package static func remove(in directory: String) { try? Disk().remove(path(in: directory)) }
 
     /// Blocks until the file is durable, so call it only at start.
-    static func write(_ roster: Roster, in directory: String) throws(DiskError) {
+    package static func write(_ roster: Roster, in directory: String) throws(DiskError) {
         try Disk().replace(path(in: directory), with: roster.encode())
     }
 }

@@ -12,13 +12,13 @@
 // trusted after a failed fsync. Only durable operations are ever reported as persisted.
 
 import Glibc
-import Gossip
-import Proxy
+package import Gossip
+package import NodeSupport
+import ProxySystem
 import Synchronization
-import NodeBase
 
-final class Storage: Sendable {
-    enum Completion: Equatable, Sendable {
+package final class Storage: Sendable {
+    package enum Completion: Equatable, Sendable {
         /// Everything submitted with this ticket or an earlier one is durable.
         case persisted(ticket: UInt64)
         /// The submitted operations aren't durable. Storage keeps retrying unless the reason asks for a restart.
@@ -32,13 +32,13 @@ final class Storage: Sendable {
     static let silenceMax = Duration.seconds(5)
 
     /// The state read from the directory at start.
-    let recovered: RecoveredState
+    package let recovered: RecoveredState
     /// The boot id at start, already durable and higher than any earlier one in this directory. See `durableBoot`.
-    let boot: UInt64
+    package let boot: UInt64
     /// The directory's boot id before this start; 0 for none.
-    let formerBoot: UInt64
+    package let formerBoot: UInt64
     /// Messages for the operator about an incomplete write that was discarded at start.
-    let notes: [String]
+    package let notes: [String]
     private let channel: StorageChannel
     private let thread: BackgroundThread
 
@@ -47,7 +47,7 @@ final class Storage: Sendable {
     ///   - identity: `CLUSTER/NODE`; a directory that another node wrote is refused.
     ///   - retryMs: pause between attempts while the disk fails.
     /// - Throws: why the directory can't be used, with the remedy.
-    init(
+    package init(
         directory: String, identity: String = "", disk: Disk = Disk(), retryMs: Int32 = 1000
     ) throws(StorageProblem) {
         // The clock keeps boot ids increasing if the directory was emptied, and the stored id does if the clock went
@@ -72,34 +72,34 @@ final class Storage: Sendable {
     private static var clock: UInt64 { UInt64(clamping: System.wallMilliseconds()) *| 1000 }
 
     /// Readable when there are completions.
-    var eventDescriptor: Int32 { channel.completed }
+    package var eventDescriptor: Int32 { channel.completed }
 
     /// Asks for operations to be made durable after all earlier ones. Returns at once. Any thread.
-    func submit(_ operations: [StorageOperation], ticket: UInt64) { channel.submit(operations, ticket: ticket) }
+    package func submit(_ operations: [StorageOperation], ticket: UInt64) { channel.submit(operations, ticket: ticket) }
 
     /// Detects a hung disk, which the blocked storage thread can't report. Call it periodically.
-    func look(now: UInt64) { channel.look(now: now) }
+    package func look(now: UInt64) { channel.look(now: now) }
 
     /// The boot id on disk: `boot`, or the result of `raiseBoot`.
-    var durableBoot: UInt64 { channel.boots.durable }
+    package var durableBoot: UInt64 { channel.boots.durable }
 
     /// Requests a boot id above `known`, the id of a run that the directory has no record of. `durableBoot` changes
     /// once the new id is stored. May be repeated.
-    func raiseBoot(above known: UInt64) {
+    package func raiseBoot(above known: UInt64) {
         channel.raiseBoot(to: max(known +| 1, Self.clock), above: known)
     }
 
     /// The disk has too little free space to reserve for the next writes. The available space is reserved.
-    var lacksRoom: Bool { channel.lacksRoom }
+    package var lacksRoom: Bool { channel.lacksRoom }
 
     /// The duration of the slowest recent write, including the one in progress.
-    func slowestWrite(now: UInt64) -> Duration { channel.slowestWrite(now: now) }
+    package func slowestWrite(now: UInt64) -> Duration { channel.slowestWrite(now: now) }
 
     /// The completions since the last call.
-    func takeCompletions() -> [Completion] { channel.takeCompletions() }
+    package func takeCompletions() -> [Completion] { channel.takeCompletions() }
 
     /// Writes the pending operations if the disk works, stops the thread and unlocks the directory.
-    func close() {
+    package func close() {
         channel.stop()
         thread.join()
     }

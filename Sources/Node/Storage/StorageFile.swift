@@ -10,13 +10,15 @@
 // returns data that an earlier process never synced or failed to sync.
 
 import Glibc
-import Gossip
-import Proxy
-import NodeBase
+package import Gossip
+import NodeSupport
+import ProxySystem
 
 /// A message for the operator: why the data directory can't be used, with the remedy.
-struct StorageProblem: Error, Equatable, Sendable, CustomStringConvertible {
-    var description: String
+package struct StorageProblem: Error, Equatable, Sendable, CustomStringConvertible {
+    package var description: String
+
+    package init(description: String) { self.description = description }
 }
 
 extension StorageProblem {
@@ -29,13 +31,13 @@ extension StorageProblem {
 
 extension RecoveredState {
     /// Storage doesn't look into the snapshot, so check it before it is used.
-    func requireReadableSnapshot(in directory: String) throws(StorageProblem) {
+    package func requireReadableSnapshot(in directory: String) throws(StorageProblem) {
         guard let snapshot, !BackendTable.isReadable(snapshot.bytes) else { return }
         throw StorageProblem(newerDataIn: directory, "its snapshot has an unknown format")
     }
 }
 
-struct StorageFile {
+package struct StorageFile {
     /// The log is rewritten after it has grown by this much.
     static let growthBytesMax = 4 << 20
     /// The least disk space reserved for each of the two files, if available.
@@ -60,7 +62,7 @@ struct StorageFile {
     /// All submitted state. It is also on disk unless `isDoubtful`.
     private(set) var image: StorageImage
     /// The boot id that the directory held when it was opened; 0: none.
-    private(set) var formerBoot: UInt64 = 0
+    package private(set) var formerBoot: UInt64 = 0
     /// A write failed, so the file's contents are unknown until it is rewritten.
     private(set) var isDoubtful = true
 
@@ -99,7 +101,7 @@ struct StorageFile {
 
     /// Reads a directory without locking or changing it, so its node may be running.
     /// - Returns: nil if the directory has no log.
-    static func inspect(_ directory: String) throws(StorageProblem) -> RecoveredState? {
+    package static func inspect(_ directory: String) throws(StorageProblem) -> RecoveredState? {
         while true {
             let before = Disk.identity(of: "\(directory)/log")
             do {

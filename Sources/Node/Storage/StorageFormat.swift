@@ -22,7 +22,7 @@
 // change.
 
 import Gossip
-import Proxy
+import ProxySystem
 
 enum StorageFormat {
     static let preamble = Array("triad log 1\n".utf8)

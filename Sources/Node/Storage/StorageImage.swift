@@ -2,7 +2,7 @@
 // one up to date, so that it can rewrite the file at any time. Pure.
 
 import Gossip
-import Proxy
+import ProxySystem
 
 struct StorageImage: Equatable, Sendable {
     /// The cluster and node that wrote the file, such as `web/n1`; empty if unspecified.

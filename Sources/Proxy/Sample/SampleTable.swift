@@ -1,4 +1,4 @@
-// SampleTable: the traffic sample of a node, shared by all workers behind one lock. Sources/Node/Plan/DESIGN.md
+// SampleTable: the traffic sample of a node, shared by all workers behind one lock. Sources/Node/Rollout/Plan/DESIGN.md
 // explains the method.
 //
 // The table has a section of examples for each level of `SampleKeys`, and two sections of weighted records: this hour's

@@ -2,14 +2,14 @@
 
 /// A range of addresses: `10.0.0.0/8`.
 public struct Network: BitwiseCopyable, Equatable, Hashable, Sendable, CustomStringConvertible {
-    private let high: UInt64
-    private let low: UInt64
-    private let highMask: UInt64
-    private let lowMask: UInt64
-    private let isIPv6: Bool
+    @usableFromInline let high: UInt64
+    @usableFromInline let low: UInt64
+    @usableFromInline let highMask: UInt64
+    @usableFromInline let lowMask: UInt64
+    @usableFromInline let isIPv6: Bool
 
     /// - Parameter prefix: 0 ... 32, or 0 ... 128 for IPv6. The address's host bits are ignored.
-    public init(_ address: SocketAddress, prefix: Int) {
+    @inlinable public init(_ address: SocketAddress, prefix: Int) {
         highMask = prefix >= 64 ? .max : prefix <= 0 ? 0 : ~(UInt64.max >> UInt64(prefix))
         lowMask = prefix >= 128 ? .max : prefix <= 64 ? 0 : ~(UInt64.max >> UInt64(prefix - 64))
         high = address.high & highMask
@@ -32,12 +32,12 @@ public struct Network: BitwiseCopyable, Equatable, Hashable, Sendable, CustomStr
     public var description: String { "\(address.host)/\(prefix)" }
 
     /// The network address: `address` with its host bits cleared.
-    public static func first(of address: SocketAddress, prefix: Int) -> SocketAddress {
+    @inlinable public static func first(of address: SocketAddress, prefix: Int) -> SocketAddress {
         let network = Network(address, prefix: prefix)
         return SocketAddress(high: network.high, low: network.low, port: address.port, isIPv6: address.isIPv6)
     }
 
-    @inline(__always) public func contains(_ address: SocketAddress) -> Bool {
+    @inlinable @inline(__always) public func contains(_ address: SocketAddress) -> Bool {
         address.isIPv6 == isIPv6 && address.high & highMask == high && address.low & lowMask == low
     }
 }

@@ -5,7 +5,7 @@
 // token's generation identifies stale events, for a descriptor that has since been closed and reused.
 // Unsafe code is allowed in this file (see TidyTests).
 
-import CLinux
+public import CLinux
 import Glibc
 
 /// Identifies one registration: the kind of object, its slot in that kind's table, and the slot's generation.
@@ -15,36 +15,36 @@ public struct Token: Equatable, Hashable, Sendable {
     /// - Parameters:
     ///   - kind: chosen by the reactor's owner, to dispatch on.
     ///   - slot: 0 ..< 2^24.
-    public init(kind: UInt8, slot: Int, generation: UInt32 = 0) {
+    @inlinable public init(kind: UInt8, slot: Int, generation: UInt32 = 0) {
         raw = UInt64(kind) << 56 | UInt64(slot & 0xff_ffff) << 32 | UInt64(generation)
     }
 
-    init(raw: UInt64) { self.raw = raw }
+    @inlinable public init(raw: UInt64) { self.raw = raw }
 
-    public var kind: UInt8 { UInt8(raw >> 56) }
-    public var slot: Int { Int(raw >> 32 & 0xff_ffff) }
-    public var generation: UInt32 { UInt32(truncatingIfNeeded: raw) }
+    @inlinable public var kind: UInt8 { UInt8(raw >> 56) }
+    @inlinable public var slot: Int { Int(raw >> 32 & 0xff_ffff) }
+    @inlinable public var generation: UInt32 { UInt32(truncatingIfNeeded: raw) }
 }
 
 /// The epoll events reported for a descriptor.
 public struct Readiness: OptionSet, Sendable {
     public let rawValue: UInt32
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
+    @inlinable public init(rawValue: UInt32) { self.rawValue = rawValue }
 
-    public static let readable = Readiness(rawValue: EPOLLIN.rawValue)
-    public static let writable = Readiness(rawValue: EPOLLOUT.rawValue)
+    @inlinable public static var readable: Readiness { Readiness(rawValue: EPOLLIN.rawValue) }
+    @inlinable public static var writable: Readiness { Readiness(rawValue: EPOLLOUT.rawValue) }
     /// The peer closed its sending side (or all of it).
-    public static let peerClosed = Readiness(rawValue: EPOLLRDHUP.rawValue)
-    public static let hungUp = Readiness(rawValue: EPOLLHUP.rawValue)
-    public static let failed = Readiness(rawValue: EPOLLERR.rawValue)
+    @inlinable public static var peerClosed: Readiness { Readiness(rawValue: EPOLLRDHUP.rawValue) }
+    @inlinable public static var hungUp: Readiness { Readiness(rawValue: EPOLLHUP.rawValue) }
+    @inlinable public static var failed: Readiness { Readiness(rawValue: EPOLLERR.rawValue) }
 }
 
 public struct Reactor: ~Copyable {
-    private let epoll: Int32
-    private let events: UnsafeMutableBufferPointer<epoll_event>
+    @usableFromInline let epoll: Int32
+    @usableFromInline let events: UnsafeMutableBufferPointer<epoll_event>
 
     /// The most events returned by one wait. Further ready events come first in the next wait.
-    public var eventsMax: Int { events.count }
+    @inlinable public var eventsMax: Int { events.count }
 
     /// - Parameter eventsMax: events taken from the kernel per wait.
     public init(eventsMax: Int = 256) throws(SystemError) {
@@ -87,13 +87,13 @@ public struct Reactor: ~Copyable {
     /// - Parameters:
     ///   - timeoutMs: -1 waits for ever.
     ///   - most: the most events to return, above 0.
-    public func wait(timeoutMs: Int32, most: Int = .max) -> Int {
+    @inlinable public func wait(timeoutMs: Int32, most: Int = .max) -> Int {
         let count = clinux_wait(epoll, events.baseAddress, Int32(min(most, events.count)), timeoutMs)
         return count < 0 ? 0 : Int(count)
     }
 
     /// - Parameter index: less than the result of the last `wait`.
-    public func event(at index: Int) -> (token: Token, readiness: Readiness) {
+    @inlinable public func event(at index: Int) -> (token: Token, readiness: Readiness) {
         let event = events[index]
         return (Token(raw: event.data.u64), Readiness(rawValue: event.events))
     }

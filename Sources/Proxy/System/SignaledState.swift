@@ -4,12 +4,12 @@
 // unoptimized modules, which leaked the descriptor.
 
 import Glibc
-import Synchronization
+public import Synchronization
 
 public final class SignaledState<State: Sendable>: Sendable {
     /// Readable from a `signal` until the next `drain`.
     public let descriptor: Int32
-    private let state: Mutex<State>
+    @usableFromInline let state: Mutex<State>
 
     public init(_ state: State) throws(SystemError) {
         descriptor = try System.eventDescriptor()
@@ -19,20 +19,22 @@ public final class SignaledState<State: Sendable>: Sendable {
     deinit { System.close(descriptor) }
 
     /// Accesses the state without touching the descriptor.
-    public func withLock<Value: Sendable>(_ body: (inout State) -> Value) -> Value { state.withLock { body(&$0) } }
+    @inlinable public func withLock<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
+        state.withLock { body(&$0) }
+    }
 
     public func signal() { System.signal(descriptor) }
 
     public func drain() { System.drain(descriptor) }
 
     /// Changes the state, and wakes the reader.
-    public func post<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
+    @inlinable public func post<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
         defer { signal() }
         return withLock(body)
     }
 
     /// Accesses the state as its reader. It drains first, so that a concurrent `post` is never missed.
-    public func take<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
+    @inlinable public func take<Value: Sendable>(_ body: (inout State) -> Value) -> Value {
         drain()
         return withLock(body)
     }

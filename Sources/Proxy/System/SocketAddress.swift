@@ -9,18 +9,23 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
     /// 16 bytes in network order as two big-endian halves; an IPv4 address sits in the top 32 bits of `high`.
     public let high: UInt64
     public let low: UInt64
-    public internal(set) var port: UInt16
+    public var port: UInt16
     public let isIPv6: Bool
 
-    public init(high: UInt64, low: UInt64, port: UInt16, isIPv6: Bool) {
+    @inlinable public init(high: UInt64, low: UInt64, port: UInt16, isIPv6: Bool) {
         self.high = high
         self.low = low
         self.port = port
         self.isIPv6 = isIPv6
     }
 
+    // WHY by hand: other modules can't inline a synthesized operator.
+    @inlinable public static func == (left: Self, right: Self) -> Bool {
+        left.port == right.port && left.hasSameHost(as: right)
+    }
+
     /// Whether both have the same IP address, ignoring ports.
-    public func hasSameHost(as other: SocketAddress) -> Bool {
+    @inlinable public func hasSameHost(as other: SocketAddress) -> Bool {
         isIPv6 == other.isIPv6 && high == other.high && low == other.low
     }
 
@@ -43,7 +48,9 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
     }
 
     /// The same host with another port.
-    public func at(_ port: UInt16) -> SocketAddress { SocketAddress(high: high, low: low, port: port, isIPv6: isIPv6) }
+    @inlinable public func at(_ port: UInt16) -> SocketAddress {
+        SocketAddress(high: high, low: low, port: port, isIPv6: isIPv6)
+    }
 
     /// Parses `ADDRESS:PORT` or `[ADDRESS]:PORT`.
     public init?(_ text: String) {
@@ -78,7 +85,7 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
     }
 
     /// The address family for socket().
-    public var family: Int32 { isIPv6 ? AF_INET6 : AF_INET }
+    @inlinable public var family: Int32 { isIPv6 ? AF_INET6 : AF_INET }
 
     /// Calls `body` with the C form.
     public func withSockaddr<Result>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> Result) -> Result {

@@ -4,8 +4,8 @@
 // it. There is no policy here: callers interpret the results.
 // Unsafe code is allowed in this file (see TidyTests).
 
-import CLinux
-import Glibc
+public import CLinux
+public import Glibc
 
 /// The result of a read or write on a non-blocking descriptor.
 public enum Transfer: Equatable, Sendable {
@@ -40,33 +40,35 @@ public enum System {
     }
 
     /// Sleeps, a little longer than asked.
-    static func rest(microseconds: UInt32) { usleep(microseconds) }
+    public static func rest(microseconds: UInt32) { usleep(microseconds) }
 
     /// CLOCK_BOOTTIME, nanoseconds.
-    public static func bootNanoseconds() -> UInt64 { clinux_boot_nanoseconds() }
+    @inlinable public static func bootNanoseconds() -> UInt64 { clinux_boot_nanoseconds() }
 
     /// CLOCK_REALTIME, milliseconds since 1970. For timestamps; never use it for a deadline.
-    public static func wallMilliseconds() -> Int64 { clinux_wall_milliseconds() }
+    @inlinable public static func wallMilliseconds() -> Int64 { clinux_wall_milliseconds() }
 
     /// This machine's host name.
-    static var hostName: String {
+    public static var hostName: String {
         var name = utsname()
         uname(&name)
         return withUnsafeBytes(of: name.nodename) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    public static func read(_ descriptor: Int32, into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
+    @inlinable public static func read(_ descriptor: Int32, into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         transfer(clinux_receive(descriptor, buffer.baseAddress, buffer.count))
     }
 
     /// - Parameter more: MSG_MORE: another send follows at once, so don't push a short segment.
-    public static func write(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer, more: Bool = false) -> Transfer {
+    @inlinable public static func write(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer, more: Bool = false)
+        -> Transfer
+    {
         let flags = Int32(MSG_NOSIGNAL) | (more ? Int32(MSG_MORE) : 0)
         return transfer(clinux_send(descriptor, bytes.baseAddress, bytes.count, flags))
     }
 
     /// - Parameter count: the bytes transferred, or a negated errno.
-    private static func transfer(_ count: Int) -> Transfer {
+    @inlinable static func transfer(_ count: Int) -> Transfer {
         if count > 0 { return .moved(count) }
         if count == 0 { return .ended }
         let code = Int32(truncatingIfNeeded: -count)
@@ -118,7 +120,7 @@ public enum System {
 
     /// Attaches a filter that drops SYN packets for a listening socket. Handshakes that have begun can complete. The
     /// filter sees packets from their TCP header on (RFC 9293, 3.1), where SYN is a bit of byte 13.
-    static func dropOpenings(_ listener: Int32) throws(SystemError) {
+    public static func dropOpenings(_ listener: Int32) throws(SystemError) {
         let loadByte = UInt16(BPF_LD | BPF_B | BPF_ABS)
         let jumpIfSet = UInt16(BPF_JMP | BPF_JSET | BPF_K)
         let finish = UInt16(BPF_RET | BPF_K)
@@ -134,7 +136,7 @@ public enum System {
     }
 
     /// Undoes `dropOpenings`.
-    static func admitOpenings(_ listener: Int32) throws(SystemError) {
+    public static func admitOpenings(_ listener: Int32) throws(SystemError) {
         try setOption(listener, SOL_SOCKET, SO_DETACH_FILTER, 0)
     }
 
@@ -162,7 +164,7 @@ public enum System {
     }
 
     /// Disables delayed ACKs until the socket next sends (TCP_QUICKACK, tcp(7)).
-    static func acknowledgeAtOnce(_ descriptor: Int32) {
+    public static func acknowledgeAtOnce(_ descriptor: Int32) {
         var value: Int32 = 1
         _ = setsockopt(
             descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, &value, socklen_t(MemoryLayout<Int32>.size))
@@ -174,11 +176,11 @@ public enum System {
     }
 
     /// Bytes that were sent and that the peer hasn't acknowledged.
-    static func unsentBytes(_ descriptor: Int32) -> Int32 { clinux_unsent_bytes(descriptor) }
+    public static func unsentBytes(_ descriptor: Int32) -> Int32 { clinux_unsent_bytes(descriptor) }
 
     /// Resets a socket that was shut down or destroyed (SOCK_DESTROY), so that it can listen again on the same port.
     /// Otherwise every connection that it accepts would inherit the shutdown state.
-    static func disconnect(_ descriptor: Int32) throws(SystemError) {
+    public static func disconnect(_ descriptor: Int32) throws(SystemError) {
         var nowhere = sockaddr()
         nowhere.sa_family = sa_family_t(AF_UNSPEC)
         if Glibc.connect(descriptor, &nowhere, socklen_t(MemoryLayout<sockaddr>.size)) < 0 {
@@ -187,13 +189,13 @@ public enum System {
     }
 
     /// Connections that wait at a listening socket to be accepted; nil when it doesn't listen any more.
-    static func waitingClients(_ listener: Int32) -> Int? {
+    public static func waitingClients(_ listener: Int32) -> Int? {
         let count = clinux_waiting_clients(listener)
         return count < 0 ? nil : Int(count)
     }
 
     /// Blocks SIGPIPE for this thread, so that writing to a pipe without a reader fails instead of killing the process.
-    static func blockBrokenPipes() {
+    public static func blockBrokenPipes() {
         var mask = sigset_t()
         sigemptyset(&mask)
         sigaddset(&mask, SIGPIPE)
@@ -202,33 +204,33 @@ public enum System {
 
     /// Delays the final ACK of the next connect until data is sent or the delayed-ACK timer expires (200 ms;
     /// TCP_QUICKACK, tcp(7)).
-    static func delayHandshake(_ descriptor: Int32) throws(SystemError) {
+    public static func delayHandshake(_ descriptor: Int32) throws(SystemError) {
         try setOption(descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, 0)
     }
 
     /// Whether the peer has acknowledged the data sent to it.
-    enum Acknowledgement {
+    public enum Acknowledgement: Sendable {
         /// The peer has acknowledged everything.
         case complete
         case pending
-        /// The peer has acknowledged nothing for `ProxyLimits.unansweredMs`, despite at least three retransmissions or
+        /// The peer has acknowledged nothing for `unansweredMs`, despite at least three retransmissions or
         /// probes.
         case missing
     }
 
-    static func acknowledgement(_ descriptor: Int32) -> Acknowledgement {
+    public static func acknowledgement(_ descriptor: Int32, unansweredMs: UInt32) -> Acknowledgement {
         var info = tcp_info()
         var size = socklen_t(MemoryLayout<tcp_info>.size)
         guard getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &size) == 0 else { return .complete }
         // Retransmissions after a timeout, or unanswered zero-window probes.
         let isAsked = info.tcpi_unacked > 0 && info.tcpi_retransmits >= 3 || info.tcpi_probes >= 3
-        if isAsked, info.tcpi_last_ack_recv >= ProxyLimits.unansweredMs { return .missing }
+        if isAsked, info.tcpi_last_ack_recv >= unansweredMs { return .missing }
         return info.tcpi_unacked > 0 || unsentBytes(descriptor) > 0 ? .pending : .complete
     }
 
     /// Enables TCP keepalive. The kernel breaks an idle connection after three unanswered probes in 12 seconds
     /// (tcp(7)).
-    static func probeWhenIdle(_ descriptor: Int32) {
+    public static func probeWhenIdle(_ descriptor: Int32) {
         try? setOption(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 10)
         try? setOption(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 4)
         try? setOption(descriptor, Int32(IPPROTO_TCP), TCP_KEEPCNT, 3)
@@ -252,7 +254,7 @@ public enum System {
     }
 
     /// The address that a socket is connected to; nil if it is not connected.
-    static func peerAddress(_ descriptor: Int32) -> SocketAddress? {
+    public static func peerAddress(_ descriptor: Int32) -> SocketAddress? {
         var storage = sockaddr_storage()
         var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
         let outcome = withUnsafeMutablePointer(to: &storage) {
@@ -263,7 +265,7 @@ public enum System {
 
     /// Creates a non-blocking pipe with a capacity of `bytes`, or less if the process has reached its pipe memory
     /// limit.
-    static func pipe(bytes: Int32) throws(SystemError) -> (reading: Int32, writing: Int32, bytes: Int32) {
+    public static func pipe(bytes: Int32) throws(SystemError) -> (reading: Int32, writing: Int32, bytes: Int32) {
         var ends: (Int32, Int32) = (-1, -1)
         let outcome = withUnsafeMutablePointer(to: &ends) {
             $0.withMemoryRebound(to: Int32.self, capacity: 2) { clinux_pipe_nonblocking($0) }
@@ -273,7 +275,7 @@ public enum System {
     }
 
     /// Moves bytes between a pipe and a socket without copying them.
-    static func splice(_ from: Int32, to: Int32, atMost count: Int, more: Bool = false) -> Transfer {
+    @inlinable public static func splice(_ from: Int32, to: Int32, atMost count: Int, more: Bool = false) -> Transfer {
         transfer(clinux_splice(from, to, count, more ? 1 : 0))
     }
 

@@ -48,15 +48,3 @@ public struct IncomingBytes: Sendable {
         return line.last == Bytes.cr ? line.dropLast() : line
     }
 }
-
-extension RandomAccessCollection where Element == UInt8, Index == Int {
-    /// Reads a big-endian number of `count` bytes at `offset`; nil if there are too few.
-    /// - Parameter count: at most 7.
-    public func number(_ offset: Int, count: Int) -> Int? {
-        let bytes = part(offset, count: count)
-        return bytes.count == count ? bytes.reduce(0) { $0 << 8 | Int(truncatingIfNeeded: $1) } : nil
-    }
-
-    /// Untrusted bytes as one short line that is safe to log.
-    public var printable: String { Printable.text(String(decoding: prefix(200), as: UTF8.self)) }
-}

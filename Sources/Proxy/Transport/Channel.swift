@@ -170,7 +170,9 @@ public struct Channel: BitwiseCopyable {
     var unsentBytes: Int32 { System.unsentBytes(descriptor) }
 
     /// Whether the peer has acknowledged the data sent to it.
-    var acknowledgement: System.Acknowledgement { System.acknowledgement(descriptor) }
+    var acknowledgement: System.Acknowledgement {
+        System.acknowledgement(descriptor, unansweredMs: ProxyLimits.unansweredMs)
+    }
 
     /// Disables delayed ACKs until the socket next sends.
     func acknowledgeAtOnce() { System.acknowledgeAtOnce(descriptor) }

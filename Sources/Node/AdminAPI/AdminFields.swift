@@ -1,0 +1,70 @@
+// AdminFields: reads the JSON body of an admin request strictly. A field of the wrong type and an unknown field are errors, because
+// ignoring one would carry out another change than the operator meant. A null counts as a missing field.
+
+package import NodeSupport
+
+package struct AdminFields {
+    private var members: [JSON5.Member]
+
+    /// An empty body counts as `{}`.
+    package init(_ body: [UInt8]) throws(AdminRequest.Problem) {
+        let parsed = JSON5.parse(body.isEmpty ? Array("{}".utf8) : body, bytesMax: ChangeRequest.bytesMax)
+        if let problem = parsed.problems.first { throw AdminRequest.Problem(text: "body: \(problem.text)") }
+        try self.init(object: parsed.value, "the body")
+    }
+
+    package init(object: JSON5?, _ name: String) throws(AdminRequest.Problem) {
+        guard case .object(let members) = object?.content else {
+            throw AdminRequest.Problem(text: "\(name) must be a JSON object")
+        }
+        self.members = members
+    }
+
+    package mutating func text(_ key: String) throws(AdminRequest.Problem) -> String? {
+        guard let value = remove(key) else { return nil }
+        guard case .string(let text) = value else { throw Self.mistyped(key, "a string") }
+        return text
+    }
+
+    package mutating func requiredText(_ key: String) throws(AdminRequest.Problem) -> String {
+        guard let text = try text(key) else { throw AdminRequest.Problem(text: "\"\(key)\" is missing") }
+        return text
+    }
+
+    package mutating func flag(_ key: String) throws(AdminRequest.Problem) -> Bool {
+        guard case .boolean(let flag) = remove(key) ?? .boolean(false) else {
+            throw Self.mistyped(key, "true or false")
+        }
+        return flag
+    }
+
+    package mutating func integer(_ key: String, in range: ClosedRange<Int>) throws(AdminRequest.Problem) -> Int? {
+        switch remove(key) {
+        case nil: return nil
+        case .integer(let number) where range.contains(number): return number
+        case .number(let real): if let number = Int(exactly: real), range.contains(number) { return number }
+        default: break
+        }
+        throw Self.mistyped(key, "a whole number from \(range.lowerBound) to \(range.upperBound)")
+    }
+
+    package mutating func list(_ key: String) throws(AdminRequest.Problem) -> [JSON5] {
+        guard case .array(let elements) = remove(key) ?? .array([]) else { throw Self.mistyped(key, "a list") }
+        return elements
+    }
+
+    /// - Throws: if the body has a field that nobody has read.
+    package func finish() throws(AdminRequest.Problem) {
+        if let extra = members.first { throw AdminRequest.Problem(text: "unknown key \"\(extra.key.printable)\"") }
+    }
+
+    private mutating func remove(_ key: String) -> JSON5.Content? {
+        guard let index = members.firstIndex(where: { $0.key == key }) else { return nil }
+        let content = members.remove(at: index).value.content
+        return content == .null ? nil : content
+    }
+
+    private static func mistyped(_ key: String, _ expected: String) -> AdminRequest.Problem {
+        AdminRequest.Problem(text: "\"\(key)\" must be \(expected)")
+    }
+}

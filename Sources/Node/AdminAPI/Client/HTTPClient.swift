@@ -1,0 +1,90 @@
+// HTTPClient: one request to a status port, for the commands.
+
+import Gossip
+package import NodeHTTPClient
+import NodeSupport
+import Proxy
+import Synchronization
+
+package struct HTTPClient {
+    package var url: StatusURL
+    package var timeoutMs: Int
+    /// The admin token. It replaces the URL's user and password.
+    package var token: String?
+    /// Called once when there is no answer yet after so many milliseconds.
+    package var onSilence: (afterMs: Int, tell: () -> Void)?
+    /// Called with the socket once the request has been sent.
+    package var onSent: ((Int32) -> Void)?
+
+    package init(url: StatusURL, timeoutMs: Int = 5000, token: String? = nil) {
+        (self.url, self.timeoutMs, self.token) = (url, timeoutMs, token)
+    }
+
+    private static let hasWarned = Atomic(false)
+
+    /// Without TLS, the request carries a proof of the token (`TokenProof`) if the node understands one.
+    /// - Parameter body: nil sends a GET, else a POST of this JSON.
+    package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPProblem) -> HTTPAnswer {
+        guard let token else { return try send(path, body, authorization: url.authorization) }
+        if url.isSecure { return try send(path, body, authorization: "Bearer \(token)") }
+        let response: HTTPAnswer
+        do {
+            response = try HTTPClient(url: url, timeoutMs: min(timeoutMs, 20_000)).send(TokenProof.challengePath)
+        } catch {
+            var problem = error
+            problem.wasSent = false
+            throw problem
+        }
+        if response.isUnknownAdminRoute {
+            if !url.isPrivate, !Self.hasWarned.exchange(true, ordering: .relaxed) {
+                Console.error(
+                    "warning: \(url.text) runs an earlier version of Triad, so the admin token is sent in clear text")
+            }
+            return try send(path, body, authorization: "Bearer \(token)")
+        }
+        guard response.status == 200 else { return response }
+        let proof = TokenProof(
+            token: token, challenge: StatusText.firstLine(response.text), method: body == nil ? "GET" : "POST",
+            path: path, bodyDigest: SHA256.digest(body ?? []).hexadecimal())
+        return try send(path, body, authorization: proof.authorization)
+    }
+
+    private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPProblem) -> HTTPAnswer {
+        let deadline = System.deadline(afterMs: max(1, timeoutMs))
+        var problem = HTTPProblem(description: "no address")
+        let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
+        var call = HTTPCall(timeoutMs: timeoutMs, bodyBytesMax: HTTPAnswer.statusBytesMax, onSilence: onSilence)
+        call.onSent = onSent
+        let (target, fields) = ("\(url.prefix)\(path)", [("User-Agent", "triad"), ("Authorization", authorization)])
+        let request = clientRequest(target, host: url.authority, fields, body: body, type: "application/json")
+        for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
+            do throws(HTTPProblem) {
+                let tls = try trust.map(Self.client)
+                return try call.send(request, to: address, over: tls, deadline: deadline) { peer in
+                    trust?.accepts(peer) == false ? "its certificate isn't one of this machine's configuration" : nil
+                }
+            } catch {
+                problem = error
+                // A change must not be sent twice.
+                if body != nil, error.wasSent { break }
+            }
+        }
+        if problem.isRefused {
+            problem.description +=
+                " (does a node run there? `journalctl -u triad -n 20` says why not; --url names another)"
+        }
+        if problem.isTrust { problem.description += "; \(NodeTrust.remedy)" }
+        var failure = HTTPProblem(description: "no answer from \(url.text): \(problem)")
+        failure.wasSent = problem.wasSent
+        throw failure
+    }
+
+    private static func client(_ trust: NodeTrust) throws(HTTPProblem) -> TLSClient {
+        do { return try TLSClient(trust.settings) } catch { throw HTTPProblem(description: error.description) }
+    }
+}
+
+extension HTTPAnswer {
+    /// The node runs an earlier version that lacks the route.
+    package var isUnknownAdminRoute: Bool { status == 404 && text.contains("no such change") }
+}

@@ -1,0 +1,43 @@
+// NodeTrust: how a command authenticates a node whose status port uses HTTPS.
+//
+// A node presents the certificates of the sites that it serves, which don't cover the node's address. On a machine with
+// the cluster's configuration, a command therefore pins those certificates. Elsewhere the certificate must match the
+// URL.
+
+import NodeSupport
+import Proxy
+
+struct NodeTrust {
+    static let remedy = "to trust it, set TRIAD_CA=FILE to its CA or to the certificate itself"
+
+    let settings: TLSClientSettings
+    /// The pinned fingerprints; nil: any certificate that `settings` accept.
+    private var expected: [String]?
+
+    /// The verification methods to try, in order.
+    static func known(for url: StatusURL) -> [NodeTrust?] {
+        var verified = TLSClientSettings(name: url.host)
+        if let file = Environment.variable("TRIAD_CA"), !file.isEmpty {
+            guard let authorities = try? CABundle(file: file) else { return [NodeTrust(settings: verified)] }
+            verified.trust = .authorities(authorities)
+            return [NodeTrust(expecting: authorities.fingerprints), NodeTrust(settings: verified)]
+        }
+        let own = LocalNode.certificates
+        return (own.isEmpty ? [] : [NodeTrust(expecting: own)]) + [NodeTrust(settings: verified)]
+    }
+
+    private init(settings: TLSClientSettings) { self.settings = settings }
+
+    private init(expecting fingerprints: [String]) {
+        var settings = TLSClientSettings()
+        settings.trust = .anyone
+        self.settings = settings
+        expected = fingerprints
+    }
+
+    /// Checks the pin. Call it after the handshake and before sending anything.
+    func accepts(_ peer: TLSPeer?) -> Bool {
+        guard let expected else { return true }
+        return peer.map { expected.contains($0.fingerprint) } ?? false
+    }
+}

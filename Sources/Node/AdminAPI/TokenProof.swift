@@ -1,0 +1,77 @@
+// TokenProof: lets a command prove that it has the admin token without sending it.
+//
+//     GET /admin/challenge     the node returns a challenge, which is valid once, on that node, for a minute
+//     Authorization: Triad-HMAC CHALLENGE BODY TAG
+//
+// BODY is the SHA-256 of the request's body. TAG is an HMAC, keyed by the token, of the method, the path, CHALLENGE and BODY. So a
+// recorded request can't be replayed or altered, and the node can authenticate an upload before it reads the body.
+
+import Gossip
+package import NodeConfiguration
+import NodeSupport
+import Proxy
+
+package struct TokenProof: Sendable, Equatable {
+    package static let challengePath = "/admin/challenge"
+    private static let scheme = "Triad-HMAC"
+
+    let challenge: String
+    /// Hexadecimal, like the tag.
+    package let bodyDigest: String
+    private let tag: String
+
+    init(token: String, challenge: String, method: String, path: String, bodyDigest: String) {
+        let message = ["triad admin 1", method, path, challenge, bodyDigest].joined(separator: "\n")
+        (self.challenge, self.bodyDigest) = (challenge, bodyDigest)
+        tag = HMAC(key: Array(token.utf8)).tag(Array(message.utf8)).hexadecimal()
+    }
+
+    /// nil if the Authorization field has another scheme.
+    package init?(authorization: String?) {
+        let words = (authorization ?? "").split(separator: " ").map(String.init)
+        guard words.count == 4, words[0].lowercased() == Self.scheme.lowercased() else { return nil }
+        (challenge, bodyDigest, tag) = (words[1], words[2], words[3])
+    }
+
+    package var authorization: String { "\(Self.scheme) \(challenge) \(bodyDigest) \(tag)" }
+
+    func isValid(for request: StatusRequest, token: String) -> Bool {
+        let expected = TokenProof(
+            token: token, challenge: challenge, method: request.method, path: request.path, bodyDigest: bodyDigest)
+        return equalInConstantTime(Array(expected.tag.utf8), Array(tag.utf8))
+    }
+}
+
+/// The node's side. A challenge is its time of issue and a MAC, so anonymous clients can't fill a table with them.
+package struct Challenges {
+    private static let lifetimeNs: UInt64 = 60_000_000_000
+
+    private let secret = HMAC(key: RandomKey.bytes())
+    private var lastNs: UInt64 = 0
+    private var used = ReplayWindow(capacity: 4_096)
+
+    package init() {}
+
+    package mutating func issue(now: UInt64) -> String {
+        lastNs = max(now, lastNs +| 1)
+        return challenge(issuedAt: lastNs)
+    }
+
+    /// Authenticates a request's head. A valid proof uses up its challenge; the caller still has to compare the body's digest.
+    package mutating func authenticate(_ request: StatusRequest, _ access: StatusAccess, now: UInt64)
+        -> StatusAccess.Caller
+    {
+        guard let token = access.token, let proof = TokenProof(authorization: request.authorization) else {
+            return access.caller(request.authorization)
+        }
+        guard proof.isValid(for: request, token: token) else { return .wrong }
+        guard let issuedNs = UInt64(proof.challenge.prefix { $0 != "." }, radix: 10), now -| issuedNs < Self.lifetimeNs,
+            proof.challenge == challenge(issuedAt: issuedNs), used.accept(issuedNs)
+        else { return .replayed }
+        return .admin
+    }
+
+    private func challenge(issuedAt ns: UInt64) -> String {
+        "\(ns).\(secret.tag(Array("\(ns)".utf8)).hexadecimal().prefix(32))"
+    }
+}

@@ -1,0 +1,75 @@
+// CertificatesCommand: `triad certificates`, which lists served and ordered certificates and changes the shared ones.
+
+import NodeAdminAPI
+import NodeCertificates
+import NodeHTTPClient
+package import NodeSupport
+import Proxy
+
+package enum CertificatesCommand {
+    package static let command = Subcommand(
+        name: "certificates", summary: "list TLS certificates; add, remove or renew those stored in the cluster",
+        positionals: [
+            .init(name: "ACTION", required: false, values: .words(["add", "remove", "renew"])),
+            .init(name: "FILE|NAME", required: false, values: .file),
+        ],
+        options: AdminCommands.options + [
+            .value("key", "FILE", "read the private key for add from this file instead of the certificate's", .file)
+        ],
+        details: [
+            "add FILE     distributes a certificate to all nodes: a PEM file with its chain and private key",
+            "remove NAME  removes the certificate for that host name from all nodes",
+            "renew NAME   makes the leader order a new certificate now",
+            "",
+            "Works through any node. On success, all reachable nodes have the change, which survives a restart of all nodes.",
+        ],
+        run: { (arguments) throws(UsageProblem) in
+            let what = arguments["FILE|NAME"]
+            switch (arguments["ACTION"], what) {
+            case (nil, _): return try list(arguments)
+            case ("add", let file?): return try add(file, arguments)
+            case ("remove", let name?): return try send(.remove(name: name.lowercased()), arguments)
+            case ("renew", let name?): return try send(.renew(name: name.lowercased()), arguments)
+            case (let action, _):
+                throw UsageProblem(
+                    "\(action ?? "") needs \(action == "add" ? "the certificate's FILE" : "a host name")")
+            }
+        })
+
+    private static func send(_ operation: CertificateOperation, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+        try AdminCommands.send(.certificate(operation), "certificates", arguments)
+    }
+
+    private static func list(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
+        let client = try StatusCommand.client(arguments)
+        do throws(HTTPProblem) {
+            let (_, bytes) = try StatusCommand.fetch(client)
+            let status = JSONValue(
+                JSON5.parse(bytes, bytesMax: HTTPAnswer.statusBytesMax, valuesMax: HTTPAnswer.statusBytesMax).value)
+            let table = StatusTable(width: Terminal.size?.columns, usesColour: Terminal.hasColour)
+            Console.out(table.certificates(in: status).joined(separator: "\n"))
+            return 0
+        } catch {
+            Console.error("triad certificates: \(error)")
+            return 1
+        }
+    }
+
+    private static func add(_ file: String, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
+        guard url.isPrivate else {
+            Console.error(
+                "triad certificates: the private key would cross the network in clear text; run this on a node, or set "
+                    + "status: { tls: true }")
+            return 1
+        }
+        let certificate: TLSCertificate
+        do throws(TLSError) {
+            certificate = try TLSCertificate(file: file, keyFile: arguments["key"])
+        } catch {
+            Console.error("triad certificates: \(error)")
+            return 1
+        }
+        return try send(.add(pem: certificate.pem), arguments)
+    }
+}

@@ -1,0 +1,74 @@
+// CheckCommand: `triad check FILE` validates a configuration and prints all of its errors.
+
+import NodeConfiguration
+import NodeFirewall
+package import NodeSupport
+
+package enum CheckCommand {
+    package static let command = Subcommand(
+        name: "check", summary: "validate a configuration file and list its errors",
+        positionals: [.init(name: "FILE", values: .file)],
+        options: [.flag("platform", "also query the cloud API for the node that each VIP is routed to (vip.platform)")],
+        details: [
+            "Each error is one line: FILE:LINE:COLUMN: KEY: problem; remedy. The exit code is 1 if there are errors.",
+            "Warnings about settings that are valid but probably mistakes go to standard error and don't change the exit code.",
+            "The command also reads key and token files, and warns of files that group or others can write.",
+            "Run as root on a node, it lists the ports that the local firewall blocks, with the command that opens them.",
+            "It tests files and scripts as the systemd service will see them, and prints a drop-in for any that the service can't access.",
+            "It starts no node and changes no address.",
+        ],
+        run: { arguments in run(arguments.required("FILE"), asksPlatform: arguments.has("platform")) })
+
+    private static func run(_ file: String, asksPlatform: Bool) -> Int32 {
+        // On a node, a copy of the configuration uses the node's files, as it will after `triad apply`.
+        switch Configuration.loadExplaining(file, fallback: ServiceCheck.configurationFolder) {
+        case .success(let configuration):
+            let place = LocalFirewall.place(in: configuration)
+            let warnings =
+                configuration.warnings + configuration.advice + WritableFiles.problems(of: configuration)
+                + LocalFirewall.problems(of: configuration, at: place) + VIPAdvice.problems(of: configuration)
+                + PlatformCheck.problems(of: configuration, on: place?.node)
+            for warning in warnings { Console.error(warning.asWarning) }
+            let isNode = place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder)
+            // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
+            let service = isNode && !ServiceUnit.isOwn ? ServiceCheck() : nil
+            var needed = configuration
+            if let place, configuration.nodes[place.node].votesOnly {
+                needed.source.namedFiles.removeAll(where: \.isForOwners)
+            }
+            if let service, !passes(needed, as: service) { return 1 }
+            Console.out("\(file): \(summary(configuration))")
+            guard asksPlatform else { return 0 }
+            guard service != nil || ServiceCheck.becomeServiceUser() else { return 1 }
+            return PlatformCheck.ask(configuration, on: place?.node, launcher: service?.launcher) ? 0 : 1
+        case .failure(let problems):
+            Console.error(problems.description)
+            for warning in problems.warnings { Console.error(warning.asWarning) }
+            return 1
+        }
+    }
+
+    /// Prints what the systemd service would find wrong.
+    private static func passes(_ configuration: Configuration, as service: ServiceCheck) -> Bool {
+        let (errors, warnings) = service.problems(of: configuration)
+        let advice = service.advice.map { [ConfigurationProblem(file: configuration.file, path: "", text: $0)] } ?? []
+        for line in (advice + warnings).map(\.asWarning) + errors.map(\.description) { Console.error(line) }
+        return errors.isEmpty
+    }
+
+    /// `ok: cluster web: 3 nodes, 1 VIP, 1 frontend, 1 backend, 5 servers; digest 0123456789abcdef`
+    static func summary(_ configuration: Configuration) -> String {
+        func count(_ number: Int, _ one: String) -> String { "\(number) \(one)\(number == 1 ? "" : "s")" }
+        let servers = configuration.backends.reduce(0) { $0 + $1.servers.count }
+        var parts = [count(configuration.nodes.count, "node"), count(configuration.vips.count, "VIP")]
+        if !configuration.frontends.isEmpty {
+            parts += [
+                count(configuration.frontends.count, "frontend"), count(configuration.backends.count, "backend"),
+                count(servers, "server"),
+            ]
+        }
+        let checks = configuration.leadership.checks.count
+        if checks > 0 { parts.append(count(checks, "leadership check")) }
+        return "ok: cluster \(configuration.cluster): \(parts.joined(separator: ", ")); digest \(configuration.digest)"
+    }
+}

@@ -1,0 +1,40 @@
+// VIPAdvice+Machine: warns in `triad check` of VIPs that conflict with this machine's router or networks.
+
+package import NodeConfiguration
+import NodeFence
+import NodeNetlink
+import Proxy
+
+extension VIPAdvice {
+    /// Warnings for VIPs that are this machine's router, or a network or broadcast address of its networks.
+    package static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
+        let addresses = ownAddresses()
+        return configuration.vips.compactMap { vip -> ConfigurationProblem? in
+            guard let address = SocketAddress(address: vip.host, port: 0) else { return nil }
+            let end = addresses.lazy.filter { Network($0.address, prefix: $0.prefix).contains(address) }
+                .compactMap { Self.edge(of: address, prefix: $0.prefix) }.first
+            guard let what = router(isIPv6: address.isIPv6) == vip.host ? "this machine's router" : end else {
+                return nil
+            }
+            return ConfigurationProblem(
+                file: configuration.file, position: nil, path: "vip", text: "\(vip.host) is \(what); \(remedy)")
+        }
+    }
+
+    private static func ownAddresses() -> [AddressEntry] {
+        do throws(SystemError) {
+            var watch = try AddressWatch()
+            return try watch.look()
+        } catch {
+            return []
+        }
+    }
+
+    /// The gateway of the route to an unassigned address, which is normally the default gateway.
+    private static func router(isIPv6: Bool) -> String? {
+        guard var links = try? LinkCheck(), let far = ConflictWatch.unused.first(where: { $0.isIPv6 == isIPv6 }) else {
+            return nil
+        }
+        return links.route(to: far)?.router?.host
+    }
+}

@@ -1,0 +1,99 @@
+// ChangeCommands: the commands for the cluster-wide configuration. They can be sent to any node.
+
+import Glibc
+import NodeAdminAPI
+import NodeConfiguration
+import NodeRollout
+package import NodeSupport
+import Proxy
+
+package enum ChangeCommands {
+    /// In the order in which help lists them.
+    package static let all = [
+        ApplyCommands.plan, ApplyCommands.apply, ExplainCommand.command, diff, HistoryCommand.command, show,
+        ApplyCommands.rollback, confirm, cancel, RestartCommand.command,
+    ]
+
+    static let confirm = Subcommand(
+        name: "confirm", summary: "keep a configuration that was applied with --confirm",
+        options: AdminCommands.options,
+        run: { (arguments) throws(UsageProblem) in try send(.confirm, arguments) })
+
+    static let cancel = Subcommand(
+        name: "cancel", summary: "stop the pending change of the configuration", options: AdminCommands.options,
+        details: [
+            "Stops a `triad apply` that is running on any node, or undoes a revision that is waiting for confirmation."
+        ],
+        run: { (arguments) throws(UsageProblem) in try send(.cancel, arguments) })
+
+    static let show = Subcommand(
+        name: "show", summary: "print the configuration that a node uses, or an earlier revision",
+        positionals: [.init(name: "N", required: false)], options: AdminCommands.options,
+        run: { (arguments) throws(UsageProblem) in
+            guard let text = try text(of: try arguments.integer("N", in: numbers), "show", arguments) else { return 1 }
+            Console.raw(Terminal.size == nil ? text : Printable.lines(text))
+            return 0
+        })
+
+    static let diff = Subcommand(
+        name: "diff", summary: "show what a configuration file would change",
+        positionals: [.init(name: "FILE", values: .file)], options: AdminCommands.options,
+        details: [
+            "Prints a unified diff (`diff -u`), or nothing if there is no difference. The exit code is 0 in both cases."
+        ],
+        run: { (arguments) throws(UsageProblem) in
+            let file = arguments.required("FILE")
+            do {
+                // The node shows its text without a byte-order mark.
+                let fresh = try SavedText.decode(Array(read(file).utf8))
+                guard let text = try text(of: nil, "diff", arguments) else { return 1 }
+                if text == fresh { return 0 }
+                return try TextComparison.print(text, named: "in use", with: fresh, named: name(file))
+            } catch let problem as UsageProblem {
+                throw problem
+            } catch {
+                Console.error("triad diff: \(error)")
+                return 1
+            }
+        })
+
+    static let numbers = 1...Int(Int32.max)
+
+    /// The author of a change.
+    static var user: String {
+        ["SUDO_USER", "USER", "LOGNAME"].lazy.compactMap(Environment.variable).first
+            ?? (getuid() == 0 ? "root" : "uid \(getuid())")
+    }
+
+    /// Prints an error of the command itself, in the format that was asked for.
+    static func fail(
+        _ command: String, _ text: String, _ arguments: Arguments, _ result: ChangeOutcome.Result = .refused
+    ) {
+        guard arguments.has("json") else { return Console.error("triad \(command): \(text)") }
+        Console.raw(String(decoding: ChangeOutcome(result: result, status: 503, text: text).json, as: UTF8.self))
+    }
+
+    private static func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+        var writer = JSONWriter()
+        writer.object { $0.field("from", user) }
+        return try AdminCommands.send(
+            .configuration(ChangeRequest(verb: verb, body: writer.bytes)), verb.rawValue, arguments)
+    }
+
+    private static func text(
+        of revision: Int?, _ name: String, _ arguments: Arguments
+    ) throws(UsageProblem) -> String? {
+        var writer = JSONWriter()
+        writer.object { writer in if let revision { writer.field("revision", revision) } }
+        let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
+        return AdminCommands.answer(to: request, name, arguments, try StatusURL(arguments["url"] ?? LocalNode.url))
+    }
+
+    static func name(_ file: String) -> String { file == "-" ? "standard input" : file }
+
+    /// A file's text, byte for byte where it is UTF-8.
+    static func read(_ file: String) throws -> String {
+        let bytes = try Disk().read(file == "-" ? "/dev/stdin" : file, limit: JSON5.Limit.bytes)
+        return try String(validating: bytes, as: UTF8.self) ?? SavedText.decode(bytes)
+    }
+}

@@ -1,0 +1,97 @@
+// RestartCommand: `triad restart` restarts the nodes one at a time, the leader last. The command drives the sequence,
+// because the node that it talks to restarts, too.
+
+import Glibc
+import NodeAdminAPI
+import NodeStatus
+import NodeSupport
+import Proxy
+
+enum RestartCommand {
+    static let command = Subcommand(
+        name: "restart", summary: "restart nodes one at a time, for a new binary or settings that need it",
+        positionals: [.init(name: "NODE", required: false, values: .node, isList: true)],
+        options: AdminCommands.options + [
+            .flag("at-once", "skip the canary")
+        ],
+        details: [
+            "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
+            "The first one is a canary: it serves one client in twenty for up to a minute. If it has more errors or is slower than",
+            "the leader, no other node is restarted.",
+            "Connections that outlast timeouts.drain on a restarting node are cut. The command first says how many are open.",
+        ],
+        run: { (arguments) throws(UsageProblem) in try run(arguments) })
+
+    private static func run(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
+        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
+        guard let before = report(url, arguments) else {
+            Console.error("triad restart: can't get the cluster's status from \(url.text); see `triad status`")
+            return 1
+        }
+        let known = before.nodes.map(\.id)
+        let wanted = arguments["NODE"].map { $0.split(separator: " ").map(String.init) } ?? known
+        if let stranger = wanted.first(where: { !known.contains($0) }) {
+            throw UsageProblem("there is no node \(stranger); the nodes are \(known.listed)")
+        }
+        // The node that receives the request waits for the others to return.
+        func turn(_ node: String) -> Int { node == before.leader ? 2 : node == before.node ? 1 : 0 }
+        let order = known.filter(wanted.contains).sorted { (turn($0), $0) < (turn($1), $1) }
+        announceCuts(before.nodes.filter { order.contains($0.id) })
+        for (place, node) in order.enumerated() {
+            let isTried = place == 0 && order.count > 1 && node != before.node && !arguments.has("at-once")
+            var writer = JSONWriter()
+            writer.object { writer in
+                writer.field("node", node)
+                writer.field("tries", isTried)
+                writer.field("from", ChangeCommands.user)
+                writer.field("cancelOnDisconnect", true)
+            }
+            if isTried { Console.error("restarting \(node); its canary takes up to a minute, and Ctrl-C cancels") }
+            let request = AdminRequest.configuration(ChangeRequest(verb: .restart, body: writer.bytes))
+            let begunNs = System.bootNanoseconds()
+            guard let text = AdminCommands.answer(to: request, "restart", arguments, url) else { return 1 }
+            Console.out(Printable.lines(text))
+            if node == before.node, !isBack(url, arguments, since: begunNs) {
+                Console.error(
+                    "triad restart: \(node) isn't back after \(Quantity.text(.milliseconds(Limit.returnMs))); see its journal"
+                )
+                return 1
+            }
+        }
+        return 0
+    }
+
+    private static func announceCuts(_ nodes: [StatusReport.Peer]) {
+        for node in nodes {
+            guard let count = node.vipConnections, count > 0 else { continue }
+            let connections = StatusText.count(count, "connection")
+            Console.error("\(node.id) serves \(connections); its restart will cut those that outlast timeouts.drain")
+        }
+    }
+
+    private enum Limit {
+        static let returnMs: UInt64 = 120_000
+        static let lookUs: UInt32 = 200_000
+        static let settlingUs: UInt32 = 2_000_000
+    }
+
+    private static func report(_ url: StatusURL, _ arguments: Arguments) -> StatusReport? {
+        let token = try? AdminCommands.token(arguments["token-file"])
+        return try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 5_000, token: token)).0
+    }
+
+    /// Waits until the node that received the request has restarted and caught up with the others.
+    private static func isBack(_ url: StatusURL, _ arguments: Arguments, since begunNs: UInt64) -> Bool {
+        let endNs = begunNs +| Limit.returnMs *| 1_000_000
+        while System.bootNanoseconds() < endNs {
+            usleep(Limit.lookUs)
+            let passed = Double(System.bootNanoseconds() -| begunNs) / 1e9
+            guard let now = report(url, arguments), now.uptimeSeconds < passed, now.quorum,
+                now.nodes.allSatisfy({ $0.index <= now.state.index })
+            else { continue }
+            usleep(Limit.settlingUs)
+            return true
+        }
+        return false
+    }
+}

@@ -1,0 +1,161 @@
+// InitCommand: `triad init` sets up the first machine of a cluster. It creates keys and a short configuration, starts
+// the node, and prints the command with which two more machines join.
+
+import Glibc
+import Gossip
+import NodeAdminAPI
+package import NodeConfiguration
+import NodeFence
+package import NodeRollout
+package import NodeSupport
+import Proxy
+
+package enum InitCommand {
+    /// Returns the warnings of `triad check` for a configuration on this machine, such as ports that the firewall
+    /// blocks.
+    package typealias Advice = @Sendable (Configuration) -> [ConfigurationProblem]
+    /// Runs the node in a folder until it stops, and returns the exit code.
+    package typealias RunNode = @Sendable (NodeFolder) -> Int32
+
+    static let runOption = Subcommand.Option.flag(
+        "run", "then run the node in the foreground, even if it already exists (for containers)")
+
+    package static func command(_ advice: @escaping Advice, runNode: @escaping RunNode) -> Subcommand {
+        Subcommand(
+            name: "init", summary: "create a cluster on this machine and print the command that joins others to it",
+            options: [
+                .value(
+                    "vip", "ADDRESS[/N]",
+                    "the virtual IP for clients: an unused address in this machine's network (required; see below)"),
+                .value("servers", "A:P,B:P", "the backend servers; you can also add them to the file later"),
+                .flag("vip-only", "create no frontend: only float the VIP for a service on these machines"),
+                .value("interface", "NAME", "the interface that gets the VIP (default: the one in the VIP's network)"),
+                .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
+                NodeFolder.option, runOption,
+                .flag("example", "only print an example configuration for a manual setup"),
+            ],
+            details: [
+                "  triad init --vip 10.0.0.100/24 --servers 10.0.0.21:8080,10.0.0.22:8080",
+                "  triad init --vip 10.0.0.53/24 --vip-only",
+                "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
+                "configuration is never overwritten. You can omit --vip only with --example, or with --run on an existing node.",
+            ],
+            run: { (arguments) throws(UsageProblem) in
+                if arguments.has("example") {
+                    Console.raw(FirstFile.packaged)
+                    return 0
+                }
+                let folder = NodeFolder(arguments["directory"])
+                if arguments.has("run"), folder.node != nil { return runNode(folder) }
+                guard let vip = arguments["vip"] else {
+                    throw UsageProblem("--vip ADDRESS[/N] is missing, as in --vip 10.0.0.100/24")
+                }
+                guard let host = vip.split(separator: "/").first,
+                    let address = SocketAddress(address: String(host), port: 0)
+                else { throw UsageProblem("--vip \(vip): expected an address, as in 10.0.0.100/24") }
+                let isVIPOnly = arguments.has("vip-only")
+                if isVIPOnly, arguments["servers"] != nil {
+                    throw UsageProblem("--vip-only creates no frontend for --servers; remove one of the two options")
+                }
+                do {
+                    try folder.requireFree()
+                    let place = try MachineAddresses.found().place(
+                        for: address, interface: arguments["interface"], own: arguments["address"])
+                    let servers = (arguments["servers"] ?? "").split(separator: ",").map { String($0.trimmed) }
+                    let file = FirstFile(
+                        nodes: [Newcomer(id: "n1", address: place.address)], vip: vip, interface: place.interface,
+                        servers: isVIPOnly ? nil : servers)
+                    let configuration = try make(folder, file, advice)
+                    Console.error("this machine is node n1 (\(place.address)); \(place.interface) gets the VIP \(vip)")
+                    if servers.isEmpty {
+                        let missing = isVIPOnly ? "a check of your service" : "your servers"
+                        Console.error("add \(missing) to \(folder.file), then run: triad apply \(folder.file)")
+                    }
+                    return try begin(folder, configuration, isRun: arguments.has("run"), runNode)
+                } catch {
+                    Console.error("triad init: \(error)")
+                    return 1
+                }
+            })
+    }
+
+    /// Validates the configuration on this machine, then writes it and the keys.
+    private static func make(_ folder: NodeFolder, _ file: FirstFile, _ advice: Advice) throws -> Configuration {
+        let secrets = ["gossip.key": folder.secret("gossip.key"), "admin.token": folder.secret("admin.token")]
+        let variables = ["TRIAD_GOSSIP_KEY": secrets["gossip.key"], "TRIAD_TOKEN": secrets["admin.token"]]
+        let text = Array(file.text.utf8)
+        var reader = ConfigurationReader(file: folder.file) { variables[$0] ?? nil }
+        let configuration: Configuration
+        switch reader.read(text) {
+        case .success(let read): configuration = read
+        case .failure(let problems):
+            // The operator typed options and never saw the file, so name the option instead of the key.
+            let options = ["backends": "--servers", "vip.address": "--vip"]
+            let lines = problems.all.map { problem in
+                "\(options.first { problem.path.hasPrefix($0.key) }?.value ?? problem.path): \(problem.text)"
+            }
+            throw ChangeProblem(description: lines.joined(separator: "\n"))
+        }
+        let problems = FencePreflight.check(
+            vips: configuration.fenceAddresses(on: MemberID(0)), gate: configuration.gateUse)
+        let fatal = problems.filter(\.isFatal).map(\.text)
+        if !fatal.isEmpty { throw ChangeProblem(description: fatal.joined(separator: "\n")) }
+        var grown = configuration
+        // Get the advice for a cluster of several nodes, since others will join.
+        grown.nodes += configuration.nodes
+        for warning in advice(grown) { Console.error(warning.asWarning) }
+        let files = secrets.sorted { $0.key < $1.key }.map {
+            CarriedFile(path: $0.key, mode: 0o600, bytes: Array($0.value.utf8))
+        }
+        try folder.keep(CarriedFiles(files))
+        try folder.write(text, node: "n1", newcomer: nil)
+        return configuration
+    }
+
+    private static func begin(_ folder: NodeFolder, _ configuration: Configuration, isRun: Bool, _ runNode: RunNode)
+        throws -> Int32
+    {
+        if !isRun, folder.hasService {
+            if let missing = try folder.startService(isAwaited: true) {
+                Console.error("the node is running; \(missing)")
+            }
+        } else if !isRun {
+            Console.error("to start the node: \(folder.command)")
+        }
+        let own = configuration.nodes[0]
+        if let problem = TLSLibrary.problem {
+            Console.error("no other machine can join yet: \(problem); then: triad invite")
+        } else if let address = SocketAddress(address: own.address, port: own.statusPort),
+            let key = configuration.gossip.keys.first
+        {
+            let code = JoinCode(to: address, usesTLS: false, key: key).text
+            InviteCommand.print(code)
+            Console.error("\(JoinCommand.witnessAdvice)\n  triad join --witness \(code)")
+        }
+        return isRun ? runNode(folder) : 0
+    }
+}
+
+/// `triad invite`: prints a new join command for two more machines.
+package enum InviteCommand {
+    package static let command = Subcommand(
+        name: "invite", summary: "print a new `triad join` command that adds two more machines to the cluster",
+        options: AdminCommands.options,
+        details: [
+            "The code is valid for an hour, and a machine may reuse it. Keep it secret: it gives access to the cluster's keys."
+        ],
+        run: { (arguments) throws(UsageProblem) in
+            let request = AdminRequest.configuration(ChangeRequest(verb: .invite))
+            let url = try StatusURL(arguments["url"] ?? LocalNode.url)
+            guard let code = AdminCommands.answer(to: request, "invite", arguments, url) else { return 1 }
+            print(code)
+            return 0
+        })
+
+    /// Only the command goes to standard output, for scripts.
+    static func print(_ code: String) {
+        Console.error(
+            "a cluster needs three machines to survive the loss of one. Run this on two others within an hour:")
+        Console.out("triad join \(Printable.text(code))")
+    }
+}

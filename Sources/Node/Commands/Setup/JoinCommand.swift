@@ -1,0 +1,146 @@
+// JoinCommand: `triad join CODE` makes this machine a node of the cluster that issued the code.
+
+import Glibc
+import NodeConfiguration
+import NodeRollout
+package import NodeSupport
+import Proxy
+
+package enum JoinCommand {
+    /// For the operator of two machines. The command for the witness follows it.
+    static let witnessAdvice = """
+        only two machines? Two alone can't fail over safely: neither can tell a dead peer from a broken link, so both would take the VIP.
+        Make any small machine the third. As a witness it only votes, needs no privileges, and may be in another subnet:
+        """
+
+    package static func command(_ advice: @escaping InitCommand.Advice, runNode: @escaping InitCommand.RunNode)
+        -> Subcommand
+    {
+        Subcommand(
+            name: "join",
+            summary: "add this machine to a cluster, with a code from `triad init` or `triad invite`",
+            positionals: [.init(name: "CODE", required: false)],
+            options: [
+                .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
+                .flag(
+                    "witness", "join as a witness, which only votes: the third machine beside two that serve clients"),
+                NodeFolder.option, InitCommand.runOption,
+            ],
+            details: [
+                "Without CODE, or with -, the code is read from standard input, which hides it from other users of this machine.",
+                "A cluster has 1, 3, 5 or 7 nodes, so the second machine waits for the third.",
+                "A witness may be in another subnet. It needs no capabilities: an ordinary user can run it with --directory.",
+            ],
+            run: { (arguments) throws(UsageProblem) in
+                let folder = NodeFolder(arguments["directory"])
+                if arguments.has("run"), folder.node != nil { return runNode(folder) }
+                do {
+                    let code = try code(arguments["CODE"])
+                    if let node = folder.node, knows(code, folder) {
+                        Console.error("this machine is node \(node) of that cluster already")
+                        return try begin(folder, isAwaited: false)
+                    }
+                    try folder.requireFree()
+                    let waits = try enter(
+                        folder, code, own: arguments["address"], isWitness: arguments.has("witness"), advice)
+                    return arguments.has("run") ? runNode(folder) : try begin(folder, isAwaited: !waits)
+                } catch {
+                    Console.error("triad join: \(error)")
+                    return 1
+                }
+            })
+    }
+
+    /// Parses the last word of the input, since people copy the whole command.
+    private static func code(_ given: String?) throws(ChangeProblem) -> JoinCode {
+        var text = given ?? ""
+        if text.isEmpty || text == "-" {
+            if Console.canAsk { Console.error("paste the code, or the whole `triad join` line:") }
+            text = readLine() ?? ""
+        }
+        guard let word = text.split(whereSeparator: \.isWhitespace).last else {
+            throw ChangeProblem(
+                description: "no code was given: run `triad invite` on a node of the cluster to get one")
+        }
+        if let code = JoinCode(String(word)) { return code }
+        throw ChangeProblem(
+            description:
+                "the code is incomplete or mistyped: copy the whole line that `triad init` or `triad invite` printed")
+    }
+
+    /// Whether the code belongs to this machine's own cluster.
+    private static func knows(_ code: JoinCode, _ folder: NodeFolder) -> Bool {
+        let keys = (try? Configuration.load(folder.file).get())?.gossip.keys ?? []
+        return keys.contains { JoinCode.secret(of: code.id, key: $0) == code.secret }
+    }
+
+    /// - Returns: whether other machines have to join first.
+    private static func enter(
+        _ folder: NodeFolder, _ code: JoinCode, own: String?, isWitness: Bool, _ advice: InitCommand.Advice
+    ) throws -> Bool {
+        let machine = try MachineAddresses.found()
+        let address = try machine.address(towards: code.address, own: own)
+        let admission = try JoinCall.admission(of: address, by: code)
+        let text = admission.file.text
+        try folder.keep(admission.file.others)
+        let configuration: Configuration
+        switch Configuration.read(text, of: folder.file) {
+        case .success(let read): configuration = read
+        case .failure(let problems):
+            throw ChangeProblem(
+                description:
+                    "this machine can't use the cluster's configuration yet; fix these problems and repeat the command:\n\(problems)"
+            )
+        }
+        let listed = configuration.nodes.first { $0.id == admission.node }
+        if isWitness { try requireWitness(admission, listed) }
+        let newcomer = Newcomer(
+            id: admission.node, address: address, interface: machine.interfaces(for: configuration.vips),
+            isWitness: listed?.votesOnly ?? isWitness)
+        try folder.write(text, node: admission.node, newcomer: listed == nil ? newcomer : nil)
+        let role = newcomer.isWitness ? ", a witness: it votes, and never owns the VIP" : ""
+        Console.error("this machine is node \(admission.node) (\(address)) of cluster \(configuration.cluster)\(role)")
+        if admission.waits {
+            let how = isWitness ? "the command there without --witness" : "the same command there"
+            Console.error("it waits for another machine, since a cluster has 1, 3, 5 or 7 nodes: run \(how)")
+            if !isWitness, configuration.nodes.count == 1 {
+                Console.error("\(witnessAdvice)\n  triad join --witness CODE")
+            }
+        }
+        var grown = configuration
+        if listed == nil, var place = grown.nodes.first {
+            (place.id, place.address, place.votesOnly) = (admission.node, address, isWitness)
+            grown.nodes.append(place)
+        }
+        for warning in advice(grown) { Console.error(warning.asWarning) }
+        return admission.waits
+    }
+
+    /// Throws if the machine would become a full node although the operator asked for a witness.
+    /// - Parameter listed: the entry of the machine's former node, if it was reinstalled.
+    private static func requireWitness(_ admission: Admission, _ listed: Configuration.NodeEntry?) throws(ChangeProblem)
+    {
+        if let listed, !listed.votesOnly {
+            throw ChangeProblem(
+                description:
+                    "the cluster lists \(listed.address) as node \(listed.id), which isn't a witness: omit --witness, or first "
+                    + "set `votesOnly: true` for \(listed.id) with `triad apply`")
+        }
+        if listed == nil, !admission.supportsWitnesses {
+            throw ChangeProblem(
+                description:
+                    "the node in the code runs a version of Triad without `join --witness`: upgrade the cluster first")
+        }
+    }
+
+    private static func begin(_ folder: NodeFolder, isAwaited: Bool) throws -> Int32 {
+        guard folder.hasService else {
+            Console.error("to start the node: \(folder.command)")
+            return 0
+        }
+        if let missing = try folder.startService(isAwaited: isAwaited) {
+            Console.error("the node is running; \(missing)")
+        }
+        return 0
+    }
+}

@@ -1,0 +1,66 @@
+// StatusCommand: `triad status`, and the URL option, HTTP client and status request that other commands share.
+
+package import NodeAdminAPI
+package import NodeHTTPClient
+package import NodeStatus
+package import NodeSupport
+import Proxy
+
+package enum StatusCommand {
+    package static let urlOption = Subcommand.Option.value(
+        "url", "URL", "connect to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
+
+    package static let command = Subcommand(
+        name: "status", summary: "show one node's view of the cluster",
+        options: AdminCommands.options + [.flag("json", "print the status as JSON")],
+        details: [
+            "URL is http://ADDRESS[:PORT], or http://USER:PASSWORD@… if the status needs a password. The default port is 8084.",
+            "Lines that begin with `!` are problems, the most severe first. Server metrics are totals over all nodes.",
+            "FAILED is the percentage of the requests in the \(ServerOutcomes.windowName) that got status 500 and above, or no response.",
+            "VIEWS shows each node's own health check result, in node order: + up, - down, ~ drain, ? unknown.",
+        ],
+        run: { (arguments) throws(UsageProblem) in
+            return run(try client(arguments), asJSON: arguments.has("json"))
+        })
+
+    /// A client for reading. It sends the admin token only to a loopback address, or if `--token-file` is given.
+    static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageProblem) -> HTTPClient {
+        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
+        let isOwn = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
+        let file = arguments["token-file"]
+        return HTTPClient(
+            url: url, timeoutMs: timeoutMs, token: isOwn || file != nil ? try? AdminCommands.token(file) : nil)
+    }
+
+    private static func run(_ client: HTTPClient, asJSON: Bool) -> Int32 {
+        do throws(HTTPProblem) {
+            let (report, bytes) = try fetch(client)
+            if asJSON {
+                Console.raw(Printable.lines(String(decoding: bytes, as: UTF8.self)))
+            } else {
+                let table = StatusTable(width: Terminal.size?.columns, usesColour: Terminal.hasColour)
+                Console.out(table.lines(report).joined(separator: "\n"))
+            }
+            return 0
+        } catch {
+            Console.error("triad status: \(error)")
+            return 1
+        }
+    }
+
+    /// The report of a node, and the JSON it came from.
+    package static func fetch(_ client: HTTPClient) throws(HTTPProblem) -> (StatusReport, [UInt8]) {
+        let answer = try client.send("/status")
+        guard answer.status == 200 else {
+            let hint =
+                answer.status == 401 ? " (put the user and password in the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
+            throw HTTPProblem(
+                description: "\(client.url.text) answered \(answer.status): \(StatusText.firstLine(answer.text))\(hint)"
+            )
+        }
+        guard let report = StatusReport(json: answer.body) else {
+            throw HTTPProblem(description: "the response from \(client.url.text) isn't a node's status")
+        }
+        return (report, answer.body)
+    }
+}

@@ -1,0 +1,212 @@
+// Routes: selects a backend (`frontends[].routes`) by host and path or, for TCP connections, by SNI.
+
+import Proxy
+
+extension Configuration {
+    /// Requests for this host and path go to this backend.
+    package struct Route: Sendable, Equatable {
+        /// In lower case; `*.example.com` matches all subdomains. nil matches any host.
+        package var host: String?
+        /// A prefix of whole segments. nil: any.
+        package var path: String?
+        /// The TLS server name, for TCP frontends. Has the same format as `host`.
+        package var sni: String?
+        /// Index into `backends`. It changes with the file's order.
+        package var backend: Int
+        var backendName = ""
+
+        package static func == (left: Route, right: Route) -> Bool {
+            (left.host, left.path, left.sni, left.backendName) == (right.host, right.path, right.sni, right.backendName)
+        }
+
+        var rule: RouteRule { RouteRule(host: sni ?? host, path: path, backend: backend) }
+
+        /// Whether every request that matches `other` also matches this route.
+        func covers(_ other: Route) -> Bool {
+            coversHost(other.sni ?? other.host) && coversPath(other.path)
+        }
+
+        /// Whether the text is a lower-case host name, optionally prefixed with `*.`.
+        package static func isHost(_ text: String) -> Bool {
+            let name = text.hasPrefix("*.") ? text.dropFirst(2) : text[...]
+            let isName = name.utf8.allSatisfy { byte in
+                switch byte {
+                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"): true
+                case UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."): true
+                default: false
+                }
+            }
+            return isName && !name.isEmpty && name.utf8.count <= 253 && !name.hasPrefix(".") && !name.hasSuffix(".")
+        }
+
+        static let pathBytesMax = 1_024
+
+        /// Whether the text is a valid path prefix (RFC 3986, 3.3).
+        package static func isPath(_ text: String) -> Bool {
+            let isPath = text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !"?#\"<>\\^`{|}".utf8.contains($0) }
+            return text.hasPrefix("/") && isPath && text.utf8.count <= pathBytesMax
+        }
+
+        private func coversHost(_ other: String?) -> Bool {
+            guard let host = sni ?? host else { return true }
+            guard let other else { return false }
+            if host == other { return true }
+            guard host.hasPrefix("*") else { return false }
+            let names = other.hasPrefix("*") ? other.dropFirst() : other[...]
+            return names.hasSuffix(host.dropFirst()) && names.count >= host.count
+        }
+
+        private func coversPath(_ other: String?) -> Bool {
+            guard let path, path != "/" else { return true }
+            guard let other else { return false }
+            return other == path || other.hasPrefix(path.hasSuffix("/") ? path : path + "/")
+        }
+    }
+}
+
+/// What a route matches. It finds the routes that cover another without comparing all with all.
+private struct RouteKey: Hashable {
+    let host: String?
+    let path: String?
+
+    /// The keys of all routes that may cover this one.
+    var wider: [RouteKey] {
+        var hosts = [nil, host]
+        var paths = [nil, "/", path]
+        if let host {
+            for dot in host.utf8.indices where host.utf8[dot] == UInt8(ascii: ".") { hosts.append("*\(host[dot...])") }
+        }
+        if let path {
+            for slash in path.utf8.indices where path.utf8[slash] == UInt8(ascii: "/") {
+                paths += [String(path[..<slash]), String(path[...slash])]
+            }
+        }
+        return hosts.flatMap { host in paths.map { RouteKey(host: host, path: $0) } }
+    }
+}
+
+extension Configuration.Route {
+    static let keyTable = KeyTable(
+        "frontends[].routes[]",
+        "A route sends matching traffic to a backend. It needs `host`, `path` or both. In mode `tcp`, it needs `sni`.",
+        Configuration.Route(backend: 0)
+    ) {
+        Key(
+            "host", optional: \.host, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
+            "Matches the requested host. `*.example.com` matches all subdomains.", onChange: .sample)
+        Key(
+            "path", optional: \.path, Form("PATH", digested: { .text($0) }, read: { $1.routePath($0) }),
+            "Matches a path prefix by whole segments: `/v1` matches `/v1` and `/v1/users`, but not `/v10`.",
+            onChange: .sample)
+        Key(
+            "sni", optional: \.sni, Form("NAME", digested: { .text($0) }, read: { $1.routeHost($0) }),
+            "In mode `tcp`: matches the TLS server name (SNI), with TLS termination or passthrough.", onChange: .sample)
+        Key(
+            "backend", \.backendName, Form("NAME", digested: { .text($0) }), "The backend for matching traffic.",
+            onChange: .sample,
+            required: "the name of the route's backend: backend: \"api\"")
+    }
+
+    static func digested(_ routes: [Self]) -> DigestValue {
+        .composed {
+            $0.varint(routes.count)
+            $0.digest(.objects(keyTable, routes))
+        }
+    }
+}
+
+extension ConfigurationReader {
+    mutating func routes(
+        _ setting: Setting?, _ backends: [FileBackend], isTCP: Bool
+    ) -> [Configuration.Route] {
+        guard let setting else { return [] }
+        let example = "a list of routes: routes: [{ host: \"api.example.com\", path: \"/v1\", backend: \"api\" }]"
+        guard let elements = setting.elements(example, &report) else { return [] }
+        var routes: [Configuration.Route] = []
+        var places: [Setting] = []
+        var indices: [RouteKey: Int] = [:]
+        for element in elements {
+            guard let route = route(element, backends, isTCP: isTCP) else { continue }
+            let key = RouteKey(host: route.sni ?? route.host, path: route.path)
+            if let earlier = key.wider.compactMap({ indices[$0] }).filter({ routes[$0].covers(route) }).min() {
+                report.add(
+                    element,
+                    "is unreachable: \(places[earlier].path) comes first and matches the same requests; "
+                        + "put the more specific route first")
+            }
+            indices[key] = indices[key] ?? routes.count
+            routes.append(route)
+            places.append(element)
+        }
+        return routes
+    }
+
+    private mutating func route(
+        _ element: Setting, _ backends: [FileBackend], isTCP: Bool
+    ) -> Configuration.Route? {
+        let before = report.count
+        guard let (found, fields) = object(element, Configuration.Route.keyTable) else { return nil }
+        var route = found
+        if isTCP {
+            for place in ["host", "path"].compactMap(fields.optional) {
+                report.add(
+                    place,
+                    "requires mode \"http\"; mode \"tcp\" routes by the TLS server name: "
+                        + "sni: \"vpn.example.com\"")
+            }
+            if fields.optional("sni") == nil, report.count == before {
+                report.add(element, "has no sni; add the TLS server name to match: sni: \"vpn.example.com\"")
+            }
+        } else if let place = fields.optional("sni") {
+            report.add(place, "requires mode \"tcp\"; mode \"http\" routes by host: host: \(place.shown)")
+        } else if fields.optional("host") == nil, fields.optional("path") == nil {
+            report.add(
+                element, "has neither host nor path; add one, or set the frontend's default `backend` instead")
+        }
+        guard let setting = fields.optional("backend"), let index = backend(setting, backends), report.count == before
+        else {
+            return nil
+        }
+        (route.backend, route.backendName) = (index, backends[index].backend.name)
+        return route
+    }
+
+    mutating func routeHost(_ setting: Setting) -> String? {
+        let expected = "a host name, such as \"api.example.com\" or \"*.example.com\""
+        guard let text = setting.string(expected, &report) else { return nil }
+        let lower = text.lowercased().withoutFinalDot
+        let bare = lower.filter { $0 != "[" && $0 != "]" }
+        if bare.contains(":"), SocketAddress(address: bare, port: 0) != nil { return "[\(bare)]" }
+        guard Configuration.Route.isHost(lower) else {
+            let remedy = lower.allSatisfy(\.isASCII) ? "without scheme and port" : "in Punycode (xn--…)"
+            report.add(setting, "\(setting.shown) isn't \(expected); write it \(remedy)")
+            return nil
+        }
+        return lower
+    }
+
+    mutating func routePath(_ setting: Setting) -> String? {
+        guard let text = setting.string("a path prefix, such as \"/v1\"", &report) else { return nil }
+        guard Configuration.Route.isPath(text) else {
+            report.add(
+                setting,
+                "\(setting.shown) isn't a path prefix: it must start with \"/\", be URL-encoded, "
+                    + "have no query and be at most \(Configuration.Route.pathBytesMax) bytes long")
+            return nil
+        }
+        // Route paths have no wildcards, and real paths don't end a segment with `*`.
+        if text.split(separator: "/").contains(where: { $0.last == "*" }) {
+            let fixed = text.prefix { $0 != "*" }
+            let advice =
+                fixed == "/"
+                ? "remove path, or write a prefix"
+                : "write \"\(fixed.count > 1 && fixed.hasSuffix("/") ? fixed.dropLast() : fixed)\""
+            report.add(
+                setting,
+                "\(setting.shown) matches no request: the path is a prefix, and \"*\" isn't a wildcard here; \(advice)"
+            )
+            return nil
+        }
+        return text
+    }
+}

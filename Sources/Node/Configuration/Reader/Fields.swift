@@ -1,0 +1,293 @@
+// Fields: parses single configuration values and reports their errors.
+//
+// For an invalid value, each function adds the error to the report and returns nil. The caller continues with a
+// default, so that one run finds all errors.
+
+import Gossip
+import NodeSupport
+import Proxy
+
+/// The errors and warnings found so far.
+struct ConfigurationReport {
+    /// A file can have an error on every line, and the first hundred are enough to act on.
+    static let shownMax = 100
+
+    let file: String
+    /// The total number of errors. `problems` holds the first `shownMax`.
+    private(set) var count = 0
+    /// In file order; errors without a position come last.
+    private(set) var problems: [ConfigurationProblem] = []
+    private(set) var warnings: [ConfigurationProblem] = []
+
+    init(file: String) { self.file = file }
+
+    /// - Parameter text: evaluated only if the error will be shown.
+    mutating func add(_ position: JSON5.Position?, _ path: @autoclosure () -> String, _ text: @autoclosure () -> String)
+    {
+        count += 1
+        let file = file
+        insert(into: \.problems, position) {
+            ConfigurationProblem(file: file, position: position, path: path(), text: text())
+        }
+    }
+
+    mutating func add(_ setting: Setting, _ text: @autoclosure () -> String) {
+        add(setting.value.position, setting.path, text())
+    }
+
+    /// Reports a value that is valid but probably a mistake.
+    mutating func warn(_ setting: Setting, _ text: @autoclosure () -> String) {
+        warn(setting.value.position, setting.path, text())
+    }
+
+    mutating func warn(_ position: JSON5.Position, _ path: String, _ text: @autoclosure () -> String) {
+        let file = file
+        insert(into: \.warnings, position) {
+            ConfigurationProblem(file: file, position: position, path: path, text: text())
+        }
+    }
+
+    private mutating func insert(
+        into list: WritableKeyPath<Self, [ConfigurationProblem]>, _ position: JSON5.Position?,
+        _ problem: () -> ConfigurationProblem
+    ) {
+        let end = JSON5.Position(line: .max, column: .max)
+        let index = (self[keyPath: list].lastIndex { $0.position ?? end <= position ?? end } ?? -1) + 1
+        if index == Self.shownMax { return }
+        let problem = problem()
+        self[keyPath: list].insert(problem, at: index)
+        if self[keyPath: list].count > Self.shownMax { self[keyPath: list].removeLast() }
+    }
+}
+
+/// A value and its path, such as `backends[0].name`.
+struct Setting {
+    let value: JSON5
+    let path: String
+
+    private func wrong(_ expected: String, _ report: inout ConfigurationReport) {
+        report.add(self, "expected \(expected), found \(shown)")
+    }
+
+    /// The value as a message shows it.
+    var shown: String {
+        switch value.content {
+        case .string(let text): text.count > 40 ? "\"\(text.prefix(40).printable)…\"" : "\"\(text.printable)\""
+        case .integer(let number): String(number)
+        case .number(let number): String(number)
+        case .boolean(let flag): String(flag)
+        case .null, .array, .object: value.kind
+        }
+    }
+
+    func string(_ expected: String, _ report: inout ConfigurationReport) -> String? {
+        guard case .string(let text) = value.content else {
+            wrong(expected, &report)
+            return nil
+        }
+        if text.isEmpty {
+            report.add(self, "is empty; expected \(expected)")
+            return nil
+        }
+        if text.utf8.contains(where: { $0 < 32 || $0 == 127 }) {
+            report.add(self, "contains a control character")
+            return nil
+        }
+        return text
+    }
+
+    /// Letters, digits, `-`, `_` and `.`.
+    func name(_ what: String, _ report: inout ConfigurationReport) -> String? {
+        guard let text = string("\(what), such as \"web-1\"", &report) else { return nil }
+        if Limits.isName(text) { return text }
+        report.add(
+            self,
+            "\(shown) isn't a valid name for \(what): use 1 to \(Limits.nameBytesMax) letters, digits, \"-\", \"_\" or \".\""
+        )
+        return nil
+    }
+
+    func integer(_ range: ClosedRange<Int>, _ what: String, _ report: inout ConfigurationReport) -> Int? {
+        let expected = "\(what): a whole number from \(range.lowerBound) to \(range.upperBound)"
+        let number: Int
+        switch value.content {
+        case .integer(let whole): number = whole
+        case .number(let real):
+            guard let whole = Int(exactly: real) else {
+                wrong(expected, &report)
+                return nil
+            }
+            number = whole
+        case .string(let text) where Int(text) != nil:
+            report.add(self, "expected \(expected), without quotes, found \(shown)")
+            return nil
+        default:
+            wrong(expected, &report)
+            return nil
+        }
+        if range.contains(number) { return number }
+        wrong(expected, &report)
+        return nil
+    }
+
+    func flag(_ report: inout ConfigurationReport) -> Bool? {
+        if case .boolean(let flag) = value.content { return flag }
+        wrong("true or false", &report)
+        return nil
+    }
+
+    func port(_ report: inout ConfigurationReport) -> UInt16? {
+        integer(1...65535, "a port", &report).map { UInt16(clamping: $0) }
+    }
+
+    func duration(_ range: ClosedRange<Duration>, _ report: inout ConfigurationReport) -> Duration? {
+        var meant: String? { Quantity.meantDuration(value.content, in: range) }
+        var example: String {
+            Quantity.text(range.contains(.milliseconds(250)) ? .milliseconds(250) : range.lowerBound)
+        }
+        guard case .string(let text) = value.content else {
+            report.add(
+                self,
+                "expected a duration, found \(shown); a duration is a string with a unit"
+                    + (meant.map { ": \($0)" } ?? ", such as \"\(example)\""))
+            return nil
+        }
+        guard let span = Quantity.duration(text) else {
+            report.add(
+                self,
+                "\(shown) is not a duration; write "
+                    + (meant ?? "a number and one of the units \(Quantity.durationUnits), such as \"\(example)\""))
+            return nil
+        }
+        if range.contains(span) { return span }
+        report.add(
+            self,
+            "\(shown) is out of range; use \"\(Quantity.text(range.lowerBound))\" to "
+                + "\"\(Quantity.text(range.upperBound))\"")
+        return nil
+    }
+
+    func bytes(_ range: ClosedRange<Int>, _ report: inout ConfigurationReport) -> Int? {
+        let meant = Quantity.meantBytes(value.content, in: range)
+        guard case .string(let text) = value.content else {
+            report.add(
+                self,
+                "expected a size, found \(shown); a size is a string with a unit"
+                    + (meant.map { ": \($0)" } ?? ", such as \"16KiB\""))
+            return nil
+        }
+        guard let size = Quantity.bytes(text) else {
+            report.add(
+                self,
+                "\(shown) is not a size; write "
+                    + (meant ?? "a number and one of the units \(Quantity.sizeUnits), such as \"16KiB\""))
+            return nil
+        }
+        if range.contains(size) { return size }
+        report.add(
+            self,
+            "\(shown) is out of range; use \"\(Quantity.text(bytes: range.lowerBound))\" to "
+                + "\"\(Quantity.text(bytes: range.upperBound))\"")
+        return nil
+    }
+
+    /// Parses a percentage such as `20%`.
+    /// - Parameter word: a keyword that is also accepted, for the error message.
+    func percent(_ range: ClosedRange<Int>, or word: String? = nil, _ report: inout ConfigurationReport) -> Int? {
+        if case .string(let text) = value.content, text.hasSuffix("%"), let number = Int(text.dropLast()),
+            range.contains(number)
+        {
+            return number
+        }
+        if let meant = Quantity.meantPercent(value.content, in: range) {
+            report.add(self, "\(shown) isn't a percentage; write \(meant)")
+            return nil
+        }
+        report.add(
+            self,
+            "\(shown) isn't a percentage; write a whole percentage from \"\(range.lowerBound)%\" to "
+                + "\"\(range.upperBound)%\"" + (word.map { ", or \"\($0)\"" } ?? ""))
+        return nil
+    }
+
+    /// One of the words of an enum.
+    func choice<Choice: RawRepresentable<String> & CaseIterable>(
+        _: Choice.Type, instead: [String: String] = [:], _ what: String, _ report: inout ConfigurationReport
+    ) -> Choice? {
+        word(of: Choice.allCases.map(\.rawValue), instead: instead, what, &report).flatMap { Choice(rawValue: $0) }
+    }
+
+    /// - Parameters:
+    ///   - later: words that this version doesn't support yet.
+    ///   - instead: advice for particular wrong words, where the closest valid word would mislead.
+    func word(
+        of known: [String], later: [String] = [], instead: [String: String] = [:], _ what: String,
+        _ report: inout ConfigurationReport
+    ) -> String? {
+        let list = known.map { "\"\($0)\"" }.joined(separator: " or ")
+        guard case .string(let text) = value.content else {
+            wrong("\(what): \(list)", &report)
+            return nil
+        }
+        if known.contains(text) { return text }
+        if let advice = instead[text.lowercased()] {
+            report.add(self, "there is no \(what) \(shown): \(advice)")
+        } else if later.contains(text) {
+            report.add(self, "\(what) \(shown) isn't supported by this version; use \(list)")
+        } else if let near = Nearest.match(text, in: known) {
+            report.add(self, "unknown \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
+        } else {
+            report.add(self, "unknown \(what) \(shown); expected \(list)")
+        }
+        return nil
+    }
+
+    /// The object's member with this key; nil if it is missing or the value isn't an object.
+    func member(_ key: String) -> Setting? {
+        guard case .object(let members) = value.content, let member = members.first(where: { $0.key == key }) else {
+            return nil
+        }
+        return Setting(value: member.value, path: Fields.join(path, key))
+    }
+
+    /// A list's elements, each with its own path.
+    func elements(_ what: String, _ report: inout ConfigurationReport) -> [Setting]? {
+        guard case .array(let values) = value.content else {
+            wrong(what, &report)
+            return nil
+        }
+        return values.enumerated().map { Setting(value: $1, path: "\(path)[\($0)]") }
+    }
+}
+
+/// The members of one object, whose unknown keys have been reported.
+struct Fields {
+    let setting: Setting
+    private let members: [String: JSON5.Member]
+
+    /// nil (and a problem) when the value isn't an object.
+    init?(_ setting: Setting, known: [String], _ report: inout ConfigurationReport) {
+        guard case .object(let members) = setting.value.content else {
+            report.add(setting, "expected an object: { … }, found \(setting.value.kind)")
+            return nil
+        }
+        self.setting = setting
+        self.members = Dictionary(members.map { ($0.key, $0) }) { first, _ in first }
+        for member in members where !known.contains(member.key) {
+            report.add(
+                member.keyPosition, Self.join(setting.path, member.key.printable),
+                "unknown key; " + Nearest.suggestion(member.key, in: known))
+        }
+    }
+
+    func optional(_ key: String) -> Setting? {
+        members[key].map { Setting(value: $0.value, path: Self.join(setting.path, key)) }
+    }
+
+    /// - Parameter example: what to add.
+    func reportMissing(_ key: String, _ example: String, _ report: inout ConfigurationReport) {
+        report.add(setting.value.position, Self.join(setting.path, key), "is missing; add \(example)")
+    }
+
+    fileprivate static func join(_ path: String, _ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
+}

@@ -1,0 +1,169 @@
+// BackendGuards: warns of a backend's guards that examine a path or header which doesn't arrive as they
+// expect, because of the frontends before them or the order of a login.
+
+import NodeSupport
+package import Proxy
+
+/// A frontend as a way to one backend.
+struct Entrance {
+    let frontend: Configuration.Frontend
+    /// The frontend's rules that change the path or request headers, or have a login.
+    let changing: [RequestRule]
+    /// The rules that choose the backend; nil if requests also reach it without a rule.
+    var choosing: [RequestRule]?
+
+    /// The entrances of the backends that have guards, by their index.
+    static func byBackend(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings]) -> [Int: [Entrance]] {
+        var found: [Int: [Entrance]] = [:]
+        for frontend in frontends {
+            var settings = frontend.settings
+            let rules = settings.requestRules
+            let changing = rules.filter { $0.path != nil || !$0.requestFields.isEmpty || $0.forwardAuth != nil }
+            let choosing = Dictionary(grouping: rules, by: \.backend)
+            settings.requestRules = []
+            let routed = Set(settings.reachedBackends + frontend.routes.map(\.backend))
+            for index in routed.union(rules.compactMap(\.backend))
+            where backends[index].requestRules.contains(where: \.isGuard) {
+                found[index, default: []].append(
+                    Entrance(
+                        frontend: frontend, changing: changing, choosing: routed.contains(index) ? nil : choosing[index]
+                    ))
+            }
+        }
+        return found
+    }
+
+    /// Whether a login or a rule of the frontend may give the header a value.
+    fileprivate func supplies(_ name: String) -> Bool {
+        changing.contains { $0.verifies(name) || $0.requestFields.contains { $0.kind != .remove && $0.covers(name) } }
+    }
+
+    /// Whether the client's own value of the header never arrives.
+    fileprivate func discards(_ name: String) -> Bool {
+        func discards(_ rule: RequestRule) -> Bool {
+            rule.requestFields.contains { $0.kind != .add && $0.covers(name) }
+        }
+        return changing.contains { $0.verifies(name) || $0.conditions.isEmpty && $0.exceptions.isEmpty && discards($0) }
+            || choosing?.allSatisfy(discards) == true
+    }
+
+    /// Whether all requests arrive with one Host header, which the condition doesn't match.
+    fileprivate func replacesHost(for condition: RuleCondition) -> Bool {
+        let hosts = changing.flatMap { rule in
+            rule.requestFields.filter { $0.kind == .set && $0.covers("host") }.map {
+                (rule: rule, text: $0.value.pieces)
+            }
+        }
+        guard hosts.count == 1, let (rule, text) = hosts.first, text.count == 1, case .text(let host) = text[0] else {
+            return false
+        }
+        let name = String(host.lowercased().prefix { $0 != ":" })
+        return (rule.conditions.isEmpty && rule.exceptions.isEmpty || choosing == [rule])
+            && !RuleCondition.text(.host, [TextPattern(name)]).implies(condition)
+    }
+
+    /// Whether requests for these paths arrive with another one.
+    fileprivate func rewrites(_ pattern: TextPattern) -> Bool {
+        func rewrites(_ rule: RequestRule) -> Bool {
+            guard let path = rule.path, path.template == nil, !path.isWhole, ![.end, .within].contains(pattern.fit)
+            else {
+                return false
+            }
+            func isBelow(_ prefix: String) -> Bool { prefix.count > 1 && "\(pattern.text)/".hasPrefix("\(prefix)/") }
+            return isBelow(path.from) && !isBelow(path.to)
+        }
+        return choosing?.allSatisfy(rewrites) == true
+            || changing.contains { rewrites($0) && $0.exceptions.isEmpty && $0.covers([.text(.path, [pattern])]) }
+    }
+}
+
+extension ConfigurationReader {
+    mutating func checkArrival(_ rules: [RequestRule], _ places: [Setting], through entrances: [Entrance]) {
+        guard let first = entrances.first else { return }
+        let logins = rules.indices.filter { rules[$0].forwardAuth != nil }
+        for (index, (rule, place)) in zip(rules, places).enumerated() where rule.isGuard {
+            for name in rule.examinedHeaders {
+                let login = logins.first { rules[$0].verifies(name) }
+                if let login, login < index { continue }
+                let isSupplied = entrances.contains { $0.supplies(name) }
+                if let login {
+                    if isSupplied || ["authorization", "cookie"].contains(RequestRule.folded(name)) { continue }
+                    report.warn(
+                        place,
+                        "never sees \(name), because only a login service may supply it; put the rule after rules[\(login)]"
+                    )
+                } else if !isSupplied, entrances.allSatisfy({ $0.discards(name) }) {
+                    report.warn(
+                        place,
+                        "never sees \(name), because frontend \"\(first.frontend.name)\" removes it; move the removal to this backend's rules"
+                    )
+                } else if RequestRule.isCertificateHeader(name), !isSupplied,
+                    entrances.allSatisfy({ !$0.frontend.asksForCertificates && $0.frontend.trustedProxies.isEmpty })
+                {
+                    report.warn(
+                        place,
+                        "never sees \(name), because no frontend of this backend asks for a client certificate; add tls.clientCA"
+                    )
+                } else if RequestRule.namesUser(name), rule.exceptingHeaders.contains(name),
+                    let open = entrances.first(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
+                {
+                    warnOfUnverified(name, place, frontend: open.frontend.name)
+                } else if RequestRule.namesClient(name), rule.exceptingHeaders.contains(name),
+                    entrances.contains(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
+                {
+                    warnOfForgedClient(name, place)
+                } else {
+                    continue
+                }
+                break
+            }
+            for case .text(.path, let patterns) in rule.conditions
+            where entrances.allSatisfy({ patterns.allSatisfy($0.rewrites) }) {
+                report.warn(
+                    place,
+                    "misses its requests, because frontend \"\(first.frontend.name)\" rewrites their path first; write the path as the server gets it"
+                )
+            }
+            for condition in rule.conditions {
+                guard case .text(.host, _) = condition, entrances.allSatisfy({ $0.replacesHost(for: condition) }) else {
+                    continue
+                }
+                report.warn(
+                    place,
+                    "misses its requests, because frontend \"\(first.frontend.name)\" replaces their Host header first; move that change to this backend's rules"
+                )
+            }
+        }
+    }
+
+    mutating func warnOfUnverified(_ name: String, _ place: Setting, frontend: String) {
+        report.warn(
+            place,
+            "can be bypassed, because no login verifies \(name) for requests through frontend \"\(frontend)\"; "
+                + "add it to copyHeaders of an earlier forwardAuth")
+    }
+}
+
+extension Configuration.Frontend {
+    var asksForCertificates: Bool {
+        guard let asked = self.tls?.clientCertificates else { return false }
+        return asked != .ignored
+    }
+}
+
+extension RequestRule {
+    /// Whether common login services describe the user in this header. Unlike a key's, its value is easy to guess.
+    package static func namesUser(_ header: String) -> Bool {
+        let name = folded(header)
+        let families = [
+            "remote-", "x-remote-", "x-auth-", "x-authentik-", "x-webauth-", "x-forwarded-", "x-user", "x-group",
+            "x-role",
+        ]
+        let ends = ["user", "username", "user-id", "uid", "name", "email", "group", "groups", "role", "roles"]
+        return families.contains { name.hasPrefix($0) } && ends.contains { name.hasSuffix("-\($0)") }
+    }
+
+    fileprivate func verifies(_ name: String) -> Bool {
+        identityHeaders.contains { Self.folded($0) == Self.folded(name) }
+    }
+}

@@ -1,0 +1,357 @@
+// Guards: warns of guards that guard nothing, and of HTTPS that is half set up. These are warnings, because
+// earlier versions accept such files.
+//
+// A guard is a rule with `users`, `forwardAuth` or `rateLimit`, or one that responds with an error.
+
+import NodeSupport
+import Proxy
+
+extension ConfigurationReader {
+    mutating func checkGuards(_ frontends: [FileFrontend], _ backends: [FileBackend]) {
+        // The rules and their positions correspond only if all were read.
+        guard report.count == 0 else { return }
+        let served = frontends.filter { $0.frontend.mode == .http }
+        let settings = backends.map(\.backend.settings)
+        let entrances = Entrance.byBackend(served.map(\.frontend), settings)
+        for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
+            let places = elements(backend.rules)
+            checkArrival(settings[index].requestRules, places, through: entrances[index] ?? [])
+            checkRules(backend.backend.settings.requestRules, places)
+            checkRewrites(backend.backend.settings.requestRules, places)
+        }
+        var search = BypassSearch(served.map(\.frontend), settings)
+        for (index, file) in served.enumerated() {
+            let (frontend, places) = (file.frontend, elements(file.element.member("rules")))
+            let shadowed = checkRules(frontend.settings.requestRules, places)
+            checkHeaders(of: frontend, places, settings)
+            checkRewrites(frontend.settings.requestRules, places, ofFrontend: true)
+            checkHTTPS(file, places, among: frontends.map(\.frontend))
+            for (number, place) in places.enumerated() where !shadowed.contains(number) {
+                guard let bypass = search.bypass(of: number, in: index) else { continue }
+                report.warn(
+                    place,
+                    "can be bypassed: \(bypass.url) reaches the same path of backend \"\(bypass.backend)\" through frontend "
+                        + "\"\(bypass.frontend)\" without it; move the rule to that backend's rules")
+            }
+        }
+    }
+
+    private mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
+
+    /// Returns the indexes of the guards that an earlier rule shadows.
+    @discardableResult private mutating func checkRules(_ rules: [RequestRule], _ places: [Setting]) -> Set<Int> {
+        var shadowed: Set<Int> = []
+        var deciding: [Int] = []
+        for (index, (rule, place)) in zip(rules, places).enumerated() {
+            checkVariables(place)
+            if rule.isGuard {
+                checkSyntax(place)
+                let cases = deciding.isEmpty ? [] : rule.cases
+                if let earlier = deciding.first(where: { earlier in cases.contains { rules[earlier].covers($0) } }) {
+                    let isWhole = cases.allSatisfy(rules[earlier].covers)
+                    shadowed.insert(index)
+                    report.warn(
+                        place,
+                        "\(isWhole ? "never applies" : "doesn't apply to all of its hosts and paths"), because "
+                            + "rules[\(earlier)] handles those requests first; move it before that rule")
+                } else if let earlier = deciding.first(where: { rules[$0].takesEndings(below: rule) }) {
+                    report.warn(
+                        place,
+                        "doesn't apply to all of its paths, because rules[\(earlier)] handles some endings first; move it before that rule"
+                    )
+                }
+            }
+            // A request that an earlier rule denies needs no further guard.
+            if rule.backend != nil || rule.answer != nil && !rule.isGuard, rule.exceptions.isEmpty {
+                deciding.append(index)
+            }
+        }
+        return shadowed
+    }
+
+    /// Warns of a guard whose path another rule of its list produces. The guard sees the path before that.
+    /// - Parameter ofFrontend: `BypassSearch` finds a frontend's rewrites, except those with regular expressions.
+    private mutating func checkRewrites(_ rules: [RequestRule], _ places: [Setting], ofFrontend: Bool = false) {
+        let rewrites = rules.indices.filter {
+            rules[$0].prefixChange != nil
+                && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
+        }.prefix(64)
+        let remedy = ofFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
+        for (rule, place) in zip(rules, places) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
+            if let index = rewrites.first(where: { rule.exemptsSource(of: rules[$0]) }) {
+                report.warn(
+                    place,
+                    "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; \(remedy)"
+                )
+            }
+            for case .text(.path, let patterns) in rule.conditions.prefix(2) {
+                let bypass = rewrites.lazy.flatMap { index in
+                    patterns.compactMap { rules[index].source(of: $0) }.map { (rule: index, path: $0) }
+                }.first { !RuleCondition.text(.path, [$0.path]).implies(.text(.path, patterns)) }
+                guard let bypass else { continue }
+                report.warn(
+                    place,
+                    "can be bypassed, because rules[\(bypass.rule)] rewrites \(bypass.path.text) to its path; "
+                        + "list that path too, or \(remedy)")
+            }
+        }
+    }
+
+    // MARK: syntax
+
+    /// Warns of a condition that is written in the syntax of another key or program, and so matches nothing.
+    private mutating func checkSyntax(_ rule: Setting) {
+        for key in ["path", "pathIs", "pathEnds"] {
+            for (place, text) in texts(rule.member(key)) {
+                let inner = key == "path" ? text.trimmingPrefix("*").dropLast(text.hasSuffix("*") ? 1 : 0) : text[...]
+                if Self.isPattern(text) || inner.contains("*") || inner.contains("/:") || inner.contains("{") {
+                    warnOfLiteral(place, "use pathMatches for a regular expression")
+                } else if inner.contains(",/") || inner.contains(",.") {
+                    warnOfLiteral(place, "write several values as a list")
+                } else if key == "pathEnds" || text.hasPrefix("*"), RequestPath.normalized("/x" + inner) != "/x" + inner
+                {
+                    warnOfLiteral(place, "write it as it stands in the decoded path, without parameters")
+                }
+            }
+        }
+        // `admin.*` is a usual way to match the first label of Host.
+        for (place, text) in namedTexts(rule.member("header"))
+        where Self.isPattern(
+            place.path.lowercased().hasSuffix(".host") && text.hasSuffix("*") ? String(text.dropLast()) : text)
+            || text.dropFirst().dropLast().contains("*") && !text.contains("*/*")
+        {
+            warnOfLiteral(place, "write * only at either end, or use headerMatches")
+        }
+        for (place, text) in namedTexts(rule.member("query"))
+        where text != "*" && (Self.isPattern(text) || text.contains("*")) {
+            warnOfLiteral(place, "list the values, or write true for any value")
+        }
+        for (place, text) in texts(rule.member("pathMatches")) {
+            let start = text.trimmingPrefix("(?i)")
+            if start.hasPrefix("^") && start.dropFirst().first?.isLetter == true && !start.contains("|")
+                || start.hasPrefix("~") && start.count > 2 || start.hasPrefix("/^")
+            {
+                report.warn(place, "matches no path, because a path begins with \"/\"; write it as in \"^/admin\"")
+            } else if text.firstRange(of: "\\?").map({ text[$0.upperBound...].contains("=") }) == true {
+                report.warn(place, "doesn't see the query; use the key query")
+            }
+        }
+        for (place, text) in texts(rule.member("hostMatches")) where text.contains("://") || Self.endsWithPort(text) {
+            report.warn(place, "matches no host, because it sees neither scheme nor port; remove them")
+        }
+    }
+
+    /// Whether a text looks like a regular expression.
+    private static func isPattern(_ text: String) -> Bool {
+        // In `Mozilla/5.*` and `/.*`, the star is the wildcard.
+        let endsWithWildcard = text.hasSuffix(".*") && text.dropLast(2).last.map { $0.isNumber || $0 == "/" } == true
+        let rest = endsWithWildcard ? text.dropLast() : text[...]
+        return text.hasPrefix("^") || text.hasSuffix("$") || text.hasPrefix("~")
+            || [".*", ".+", "|", "(?", "\\", "]+", "[0-9", "[a-z"].contains { rest.contains($0) }
+    }
+
+    private static func endsWithPort(_ pattern: String) -> Bool {
+        let parts = pattern.split(separator: ":")
+        return parts.count == 2 && !pattern.contains("|") && UInt16(parts[1].prefix { $0 != "$" }) != nil
+    }
+
+    private mutating func warnOfLiteral(_ place: Setting, _ remedy: String) {
+        report.warn(place, "\(place.shown) is compared literally, so this guard may never apply; \(remedy)")
+    }
+
+    /// Warns of the variables of nginx and haproxy, which would be sent as they stand.
+    private mutating func checkVariables(_ rule: Setting) {
+        let keys = ["setRequestHeaders", "addRequestHeaders", "setResponseHeaders", "addResponseHeaders"]
+        let known = [
+            "$host": "{host}", "$http_host": "{host}", "$server_name": "{host}", "$request_uri": "{path}",
+            "$uri": "{path}", "$args": "{query}", "$remote_addr": "{client}", "$request_id": "{requestId}",
+            "$proxy_add_x_forwarded_for": "{client}", "$scheme": "the scheme itself", "%[src]": "{client}",
+            "%[hdr(host)]": "{host}", "%[path]": "{path}",
+        ]
+        for (place, text) in texts(rule.member("redirect")) + keys.flatMap({ namedTexts(rule.member($0)) })
+        where text.utf8.contains(where: { $0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "[") }) {
+            guard let (name, remedy) = known.filter({ text.contains($0.key) }).min(by: { $0.key < $1.key }) else {
+                continue
+            }
+            report.warn(place, "\(name) isn't a placeholder, and would be sent as it stands; write \(remedy)")
+        }
+    }
+
+    /// The strings of a value that is one string or a list.
+    private mutating func texts(_ setting: Setting?) -> [(Setting, String)] {
+        guard let setting else { return [] }
+        if case .string(let text) = setting.value.content { return [(setting, text)] }
+        guard case .array = setting.value.content else { return [] }
+        return elements(setting).flatMap { texts($0) }
+    }
+
+    /// The strings of all members of an object.
+    private mutating func namedTexts(_ setting: Setting?) -> [(Setting, String)] {
+        guard let setting, case .object(let members) = setting.value.content else { return [] }
+        return members.flatMap { texts(Setting(value: $0.value, path: "\(setting.path).\($0.key.printable)")) }
+    }
+
+    // MARK: headers
+
+    /// Warns of a frontend's rules that examine a header which is never there, or which any client can write.
+    private mutating func checkHeaders(
+        of frontend: Configuration.Frontend, _ places: [Setting], _ backends: [BackendSettings]
+    ) {
+        let rules = frontend.settings.requestRules
+        guard rules.contains(where: { !$0.examinedHeaders.isEmpty }) else { return }
+        let reached = (frontend.settings.reachedBackends + frontend.routes.map(\.backend)).flatMap {
+            backends[$0].requestRules
+        }
+        var absent = Set((rules + reached).flatMap(\.identityHeaders).map(RequestRule.folded))
+        absent.subtract(["authorization", "cookie"])
+        let verified = Set(rules.flatMap(\.identityHeaders).map(RequestRule.folded))
+        for (rule, place) in zip(rules, places) {
+            let isDirect = frontend.trustedProxies.isEmpty
+            let excepting = rule.isGuard && isDirect ? rule.exceptingHeaders : []
+            if let name = rule.examinedHeaders.first(where: { absent.contains(RequestRule.folded($0)) }) {
+                report.warn(
+                    place,
+                    "never sees \(name), because only a login service may supply it; put the rule after that forwardAuth"
+                )
+            } else if let name = rule.examinedHeaders.first(where: RequestRule.isCertificateHeader),
+                !frontend.asksForCertificates, isDirect
+            {
+                report.warn(
+                    place, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
+            } else if let name = excepting.first(where: RequestRule.namesClient) {
+                warnOfForgedClient(name, place)
+            } else if let name = excepting.first(where: {
+                RequestRule.namesUser($0) && !verified.contains(RequestRule.folded($0))
+            }) {
+                warnOfUnverified(name, place, frontend: frontend.name)
+            }
+            absent.subtract((rule.forwardAuth?.copiedHeaders ?? []).map(RequestRule.folded))
+        }
+    }
+
+    mutating func warnOfForgedClient(_ name: String, _ place: Setting) {
+        report.warn(place, "can be bypassed, because any client can send \(name); use from or notFrom")
+    }
+
+    // MARK: HTTPS
+
+    private mutating func checkHTTPS(_ file: FileFrontend, _ places: [Setting], among all: [Configuration.Frontend]) {
+        let frontend = file.frontend
+        if frontend.tls != nil, frontend.port == 80 {
+            report.warn(file.setting, "is the port of plain HTTP, but the frontend has tls; use port 443")
+        }
+        // A proxy in front may terminate TLS.
+        guard frontend.trustedProxies.isEmpty, frontend.acceptProxy.isEmpty, !frontend.isClientSecure else { return }
+        if frontend.tls == nil, frontend.port == 443 {
+            report.warn(
+                file.setting,
+                "is the port of HTTPS, but the frontend has no TLS, so browsers can't connect; add tls: true")
+        }
+        var redirects = frontend.redirects ? [file.element.member("redirect")] : []
+        for (rule, place) in zip(frontend.requestRules, places)
+        where rule.isCommon && ["https://{host}", "https://{host}{path}"].contains(rule.redirection?.description) {
+            redirects.append(place)
+        }
+        guard case let place?? = redirects.first else { return }
+        if frontend.tls != nil, frontend.port == 443 {
+            report.warn(place, "redirects HTTPS to itself in a loop; move the rule to the frontend of port 80")
+        } else if !all.contains(where: { $0.tls != nil || $0.port == 443 }) {
+            report.warn(place, "redirects to HTTPS, but no frontend serves it; add one with port: 443, tls: true")
+        }
+    }
+}
+
+extension RequestRule {
+    /// The headers that can exempt a request.
+    var exceptingHeaders: [String] {
+        var exceptional = RequestRule()
+        exceptional.exceptions = exceptions
+        return exceptional.examinedHeaders
+    }
+
+    /// Whether proxies and CDNs write the client's address into this header.
+    static func namesClient(_ header: String) -> Bool {
+        let name = folded(header)
+        return name == "x-forwarded-for"
+            || ["-real-ip", "-client-ip", "-connecting-ip"].contains(where: name.hasSuffix)
+    }
+
+    /// The rule's rewrite, if it replaces one prefix with another. That includes `^/old/(.*)` to `/new/{1}`.
+    fileprivate var prefixChange: PathChange? {
+        guard let template = path?.template else { return path }
+        guard template.pieces.count == 2, case .text(let to) = template.pieces[0], template.pieces[1] == .capture("1")
+        else { return nil }
+        for case .expression(.path, let expressions) in conditions {
+            guard let pattern = expressions.first?.text, pattern.hasPrefix("^/") else { continue }
+            let from = pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) }
+            guard ["(.*)", "(.+)", "(/.*)"].contains(where: pattern[from.endIndex...].hasPrefix) else { continue }
+            let prefixes = [from, to[...]].map { String($0.dropLast($0.hasSuffix("/") ? 1 : 0)) }
+            return PathChange(from: prefixes[0], to: prefixes[1])
+        }
+        return nil
+    }
+
+    /// Whether this rule sends paths to a backend by their ending alone, also below the prefix that the guard protects.
+    fileprivate func takesEndings(below guarding: RequestRule) -> Bool {
+        guard backend != nil, guarding.rateLimit == nil, conditions.count == 1,
+            case .text(.path, let endings) = conditions[0]
+        else { return false }
+        return endings.contains { $0.fit == .end }
+            && guarding.conditions.contains {
+                guard case .text(.path, let patterns) = $0 else { return false }
+                return patterns.contains { [.segments, .beginning].contains($0.fit) && $0.text != "/" }
+            }
+    }
+
+    /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.
+    fileprivate func exemptsSource(of rewrite: RequestRule) -> Bool {
+        guard let path = rewrite.prefixChange, !path.isWhole, !path.from.isEmpty, conditions.isEmpty else {
+            return false
+        }
+        func isExempt(_ prefix: String) -> Bool {
+            let below = RuleCondition.text(.path, [TextPattern(prefix.isEmpty ? "/" : prefix, .segments)])
+            return exceptions.contains { $0.allSatisfy(below.implies) }
+        }
+        return isExempt(path.from) && !isExempt(path.to)
+    }
+
+    /// The paths that this rule rewrites to those of the pattern; nil if there are none, or the pattern names them itself.
+    fileprivate func source(of pattern: TextPattern) -> TextPattern? {
+        guard let path = prefixChange, ![.end, .within].contains(pattern.fit), !pattern.text.hasPrefix(path.from),
+            pattern.text != "/",
+            "\(pattern.text)/".hasPrefix("\(path.to)/")
+        else { return nil }
+        let prefix = path.from.hasSuffix("/") ? path.from.dropLast() : path.from[...]
+        return TextPattern("\(prefix)\(pattern.text.dropFirst(path.to.count))", pattern.fit)
+    }
+
+    /// The rule's conditions once for each of its hosts and paths, or only once if there are many.
+    fileprivate var cases: [[RuleCondition]] {
+        conditions.reduce([[]]) { cases, condition in
+            guard case .text(let part, let patterns) = condition, part == .host || part == .path,
+                cases.count * patterns.count <= 64
+            else { return cases.map { $0 + [condition] } }
+            return cases.flatMap { start in patterns.map { start + [.text(part, [$0])] } }
+        }
+    }
+
+    /// Whether the rule's conditions obviously hold for every request that meets these.
+    func covers(_ own: [RuleCondition]) -> Bool {
+        conditions.allSatisfy { wider in own.contains { $0.implies(wider) || $0.isWithin(wider) } }
+    }
+}
+
+extension RuleCondition {
+    /// Like `implies`, for wildcard hosts and exact paths.
+    fileprivate func isWithin(_ other: RuleCondition) -> Bool {
+        guard case .text(let part, let own) = self, case .text(part, let wider) = other, !own.isEmpty else {
+            return false
+        }
+        return own.allSatisfy { pattern in
+            wider.contains {
+                $0.fit == .end && [.whole, .end].contains(pattern.fit) && pattern.text.hasSuffix($0.text)
+                    || $0.fit == .segments && pattern.fit == .whole && pattern.text == $0.text
+            }
+        }
+    }
+}

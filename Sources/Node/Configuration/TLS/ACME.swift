@@ -1,0 +1,228 @@
+// ACME: certificates that the cluster orders by itself: `certificates[].acme` and `acme`.
+
+import Gossip
+import NodeSupport
+package import Proxy
+
+/// The names of one certificate that the cluster orders.
+package struct OrderedSite: Sendable, Equatable {
+    /// In lower case; `*.example.com` is a wildcard.
+    package var names: [String]
+    /// The contact address for the CA.
+    package var email: String?
+
+    package init(names: [String], email: String? = nil) { (self.names, self.email) = (names, email) }
+}
+
+extension Configuration {
+    /// The CA and the challenge settings.
+    package struct ACMESection: Sendable, Equatable {
+        static let production = "https://acme-v02.api.letsencrypt.org/directory"
+        static let staging = "https://acme-staging-v02.api.letsencrypt.org/directory"
+
+        package var directory = production
+        package var isStaging = false
+        /// The trust roots for a CA whose HTTPS certificate the system doesn't trust.
+        package var authorities: CABundle?
+        package var account: ExternalAccount?
+        package var dns: DNSCommand?
+        package var profile: String?
+
+        package init() {}
+
+        static let keyTable = KeyTable(
+            "acme", "The CA that issues the certificates marked with `certificates[].acme`.", ACMESection()
+        ) {
+            Key(
+                "directory", \.directory,
+                Form("URL", written: { "\"\($0)\"" }, digested: { .text($0) }, read: { $1.directory($0) }),
+                "The URL of the CA's ACME directory. By default that of Let's Encrypt.", onChange: .harmless)
+            Key(
+                "staging", \.isStaging, .flag,
+                "Uses the Let's Encrypt staging CA, for tests. Its rate limits are higher, and browsers reject its certificates.",
+                onChange: .harmless.consent(if: .gainsEntry, "replace certificates with ones that browsers reject")
+            ).unless { $0.directory == production ? nil : "applies only to Let's Encrypt; remove staging or directory" }
+            Key(
+                "caFile", optional: \.authorities, .authorities,
+                "A PEM file with the CAs that verify the ACME server's own HTTPS certificate. By default the system's CAs.",
+                onChange: .trial
+            )
+            Key(
+                "account", optionalObject: \.account, ExternalAccount.keyTable,
+                "External account binding (EAB), for CAs that require an existing account.", onChange: .trial,
+                read: { $1.externalAccount($0) })
+            Key(
+                "dns", optionalObject: \.dns, DNSCommand.keyTable,
+                "A command that publishes DNS-01 challenges. Wildcard names require it. When set, it is used for the other names too.",
+                onChange: .trial
+            )
+            Key(
+                "profile", optional: \.profile,
+                Form("NAME", digested: { .text($0) }) { $0.name("a profile", &$1.report) },
+                "The certificate profile, if the CA offers several, such as `shortlived` at Let's Encrypt.",
+                onChange: .harmless)
+        }
+
+        /// The URL of the directory in use.
+        package var url: String { isStaging ? Self.staging : directory }
+    }
+
+    package struct ExternalAccount: Sendable, Equatable {
+        package var id: String
+        /// The HMAC key that the CA issued. Secret.
+        package var key: [UInt8]
+
+        package init(id: String = "", key: [UInt8] = []) { (self.id, self.key) = (id, key) }
+
+        static let keyTable = KeyTable("acme.account", "The EAB credentials that the CA issued.", ExternalAccount()) {
+            Key(
+                "id", \.id, Form("TEXT", digested: { .text($0) }) { $0.string("the key's id", &$1.report) },
+                "The EAB key id.", onChange: .harmless, required: "the key id from the CA: id: \"…\"")
+            Key(
+                "keyFile", elsewhere: "PATH", files: .confidential,
+                "A file with the EAB HMAC key, in base64url as the CA shows it.", onChange: .trial)
+        }
+    }
+
+    package struct DNSCommand: Sendable, Equatable {
+        package var command: [String]
+        package var wait: Duration
+
+        package init(command: [String] = [], wait: Duration = .seconds(30)) {
+            (self.command, self.wait) = (command, wait)
+        }
+
+        static let keyTable = KeyTable(
+            "acme.dns", "The command that creates and deletes TXT records for DNS-01 challenges.", DNSCommand()
+        ) {
+            Key(
+                "command", \.command, .command(commandExample),
+                """
+                The absolute path of the command, and its arguments. Triad appends three arguments: `present` or
+                `cleanup`, the record's name with a trailing dot, and the record's value.
+                """, onChange: .trial, required: commandExample)
+            Key(
+                "wait", \.wait, .duration(.zero...Duration.seconds(3_600)),
+                "How long to wait for a new record to propagate to all of your name servers.", onChange: .harmless)
+        }
+
+        private static let commandExample = "the command and its arguments: command: [\"/usr/local/bin/dns\"]"
+    }
+}
+
+extension Form where Value == OrderedSite {
+    /// The `acme` key of a certificate. The names come from the `names` key beside it.
+    static var acme: Form {
+        Form("true | { email: ADDRESS }", digested: { .list([$0.email ?? ""] + $0.names) }) { setting, reader in
+            guard case .object = setting.value.content else {
+                return setting.flag(&reader.report) == true ? OrderedSite(names: []) : nil
+            }
+            guard let fields = Fields(setting, known: ["email"], &reader.report) else { return nil }
+            let email = fields.optional("email").flatMap { $0.string("an email address", &reader.report) }
+            if let email, !email.contains("@") || email.contains(" ") || email.contains(",") {
+                reader.report.add(fields.optional("email") ?? setting, "\(email.printable) isn't an email address")
+            }
+            return OrderedSite(names: [], email: email)
+        }
+    }
+}
+
+extension Form where Value == [String] {
+    /// Host names that a certificate is ordered for.
+    static var certificateNames: Form {
+        Form("[ NAME… ]", digested: { .list($0) }) { setting, reader in
+            let example = "a list of host names, such as [\"shop.example.com\"]"
+            guard let elements = setting.elements(example, &reader.report) else { return nil }
+            if elements.isEmpty || elements.count > ConfigurationReader.certificateNamesMax {
+                reader.report.add(
+                    setting,
+                    "has \(elements.count) names; a certificate needs 1 to \(ConfigurationReader.certificateNamesMax)"
+                )
+            }
+            return elements.compactMap { element in
+                guard let text = element.string("a host name, such as \"shop.example.com\"", &reader.report) else {
+                    return nil
+                }
+                let name = text.lowercased().withoutFinalDot
+                if ConfigurationReader.isCertificateName(name) { return name }
+                if let address = SocketAddress(address: name, port: 0), address.unusableKind == nil {
+                    return address.host
+                }
+                reader.report.add(
+                    element,
+                    "\(element.shown) isn't a host name that a CA can certify; use a name with a dot, such as "
+                        + "\"shop.example.com\" or \"*.example.com\"")
+                return nil
+            }
+        }
+    }
+}
+
+extension ConfigurationReader {
+    /// Let's Encrypt's limit.
+    static let certificateNamesMax = 100
+
+    /// Stricter than the rule for the host of a route.
+    static func isCertificateName(_ name: String) -> Bool {
+        let host = name.hasPrefix("*.") ? name.dropFirst(2) : name[...]
+        let labels = host.split(separator: ".", omittingEmptySubsequences: false)
+        let areLabels = labels.allSatisfy {
+            (1...63).contains($0.utf8.count) && !$0.hasPrefix("-") && !$0.hasSuffix("-") && !$0.contains("_")
+        }
+        return Configuration.Route.isHost(name) && areLabels && labels.count > 1 && name.utf8.count <= 253
+            && SocketAddress(address: name, port: 0) == nil
+    }
+
+    fileprivate mutating func directory(_ setting: Setting) -> String? {
+        guard let text = setting.string("the URL of an ACME directory", &report) else { return nil }
+        if WebAddress(text) != nil { return text }
+        report.add(
+            setting,
+            "\(setting.shown) isn't an ACME directory URL; expected \"https://HOST/PATH\"")
+        return nil
+    }
+
+    fileprivate mutating func externalAccount(_ setting: Setting) -> Configuration.ExternalAccount? {
+        guard let (found, fields) = object(setting, Configuration.ExternalAccount.keyTable) else { return nil }
+        var account = found
+        guard let file = fields.optional("keyFile") else {
+            fields.reportMissing("keyFile", "the file that has the account's HMAC key", &report)
+            return nil
+        }
+        guard let name = file.string("the path of a key file", &report),
+            let text = secretFile(file, name, remedy: "write the account's HMAC key into it")
+        else { return nil }
+        guard let key = Base64.decodeURL(text.trimmed), !key.isEmpty else {
+            let path = resolve(name)
+            report.add(file, "\(path) must contain the HMAC key as the CA shows it: base64url on one line")
+            return nil
+        }
+        account.key = key
+        return account
+    }
+
+    /// Checks the settings that ACME orders depend on.
+    mutating func checkACME(_ configuration: Configuration, _ fields: Fields) {
+        guard let place = fields.optional("certificates"), !orderedSites.isEmpty else { return }
+        if orderedSites.count > Limits.certificatesMax {
+            report.add(
+                place,
+                "\(orderedSites.count) certificates to be ordered; at most \(Limits.certificatesMax): "
+                    + "list several names in one certificate"
+            )
+        }
+        if configuration.gossip.keys.isEmpty {
+            report.add(
+                place,
+                "ACME needs a gossip key, which encrypts the stored certificates and their keys: run "
+                    + "`triad keygen > gossip.key` and add gossip: { keyFile: \"gossip.key\" }")
+        }
+        if let wildcard = orderedSites.flatMap(\.names).first(where: { $0.hasPrefix("*") }),
+            configuration.acme.dns == nil
+        {
+            report.add(
+                place,
+                "\(wildcard) is a wildcard, which needs the DNS-01 challenge: add acme: { dns: { command: [\"…\"] } }")
+        }
+    }
+}

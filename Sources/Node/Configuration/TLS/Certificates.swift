@@ -1,0 +1,187 @@
+// Certificates: loads certificates (`certificates`) and CAs from files and directories.
+
+import NodeSupport
+package import Proxy
+
+extension Configuration {
+    package struct CertificateFile: Sendable, Equatable {
+        package var file = ""
+        var keyFile: String?
+        /// The names to order through ACME, instead of a file.
+        var names: [String] = []
+        var order: OrderedSite?
+
+        /// The files of the certificate and its key.
+        package var paths: [String] { [file] + (keyFile.map { [$0] } ?? []) }
+
+        static let keyTable = KeyTable(
+            "certificates[]",
+            "A TLS certificate. Each client gets the certificate for the name that it requests (SNI).",
+            CertificateFile()
+        ) {
+            Key(
+                "file", \.file, .file,
+                """
+                A PEM file with the certificate, its chain and, unless `keyFile` is set, its private key. Or a directory
+                of such files (`shop.pem`, with the key inside or in `shop.key`), or of certbot's subdirectories.
+                """, onChange: .sample)
+            Key(
+                "keyFile", optional: \.keyFile, .file, "A PEM file with the private key, if `file` doesn't contain it.",
+                onChange: .trial)
+            Key(
+                "names", \.names, .certificateNames,
+                "The host names of a certificate to order. Use it with `acme`, instead of `file`.", onChange: .sample
+            ).unless {
+                $0.file.isEmpty
+                    ? nil : "can't be combined with file, whose certificate has its own names; remove names or file"
+            }
+            Key(
+                "acme", optional: \.order, .acme,
+                """
+                Orders the certificate automatically. The leader orders and renews it, and replicates it to all nodes.
+                `email` is the contact address for the CA.
+                """, onChange: .sample
+            ).unless { $0.file.isEmpty ? nil : "can't be combined with file; remove acme or file" }
+        }
+    }
+
+    /// All certificates that clients may get, without duplicates.
+    package var servedCertificates: [TLSCertificate] {
+        var seen: Set<String> = []
+        let all = agreedCertificates + certificates + frontends.flatMap { $0.settings.tls?.certificates ?? [] }
+        return all.filter { seen.insert($0.fingerprint).inserted }
+    }
+}
+
+extension Form where Value == String {
+    static var file: Form {
+        Form("PATH", files: .pem, digested: { .text($0) }) { setting, reader in
+            setting.string("the path of a PEM file, such as \"site.pem\"", &reader.report).map { reader.resolve($0) }
+        }
+    }
+}
+
+extension Form where Value == CABundle {
+    static var authorities: Form {
+        Form("PATH", files: .pem, digested: { .list($0.fingerprints) }) { setting, reader in
+            guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
+                return nil
+            }
+            let path = reader.resolve(name)
+            reader.watchedFiles.append(FileState(path))
+            do throws(TLSError) {
+                return try CABundle(file: path)
+            } catch {
+                reader.report.add(setting, error.description)
+                return nil
+            }
+        }
+    }
+}
+
+extension ConfigurationReader {
+    mutating func certificates(_ setting: Setting?) -> [TLSCertificate] {
+        guard let setting, let elements = setting.elements("a list: certificates: [{ file: \"site.pem\" }]", &report)
+        else {
+            return []
+        }
+        return elements.flatMap { element -> [TLSCertificate] in
+            guard let (entry, fields) = object(element, Configuration.CertificateFile.keyTable) else { return [] }
+            if fields.optional("file") == nil {
+                order(entry, fields)
+                return []
+            }
+            guard let place = fields.optional("file"), !entry.file.isEmpty else { return [] }
+            watchedFiles.append(FileState(entry.file))
+            guard entry.keyFile == nil, let names = Disk.names(in: entry.file) else {
+                return certificate(entry, at: place).map { [$0] } ?? []
+            }
+            let found = CertificateFolder.entries(entry.file, names) { Disk.names(in: $0) ?? [] }
+            if found.isEmpty {
+                report.add(
+                    place, "the directory \(entry.file) has no certificates (.pem, .crt or .cer files)")
+            }
+            return found.compactMap { certificate($0, at: place) }
+        }
+    }
+
+    /// Records a certificate that the cluster orders through ACME.
+    private mutating func order(_ entry: Configuration.CertificateFile, _ fields: Fields) {
+        guard let place = fields.optional("names"), fields.optional("acme") != nil else {
+            let missing = fields.optional("acme") != nil ? "names" : fields.optional("names") != nil ? "acme" : "file"
+            let example = [
+                "names": "the host names: names: [\"shop.example.com\"]",
+                "acme": "acme: true, or acme: { email: \"…\" }",
+                "file":
+                    "a certificate file: file: \"site.pem\"; or order one automatically: names: [\"shop.example.com\"], acme: true",
+            ]
+            return fields.reportMissing(missing, example[missing] ?? "", &report)
+        }
+        guard var site = entry.order, !entry.names.isEmpty else { return }
+        site.names = entry.names
+        let isDouble = Set(site.names).count < site.names.count
+        if isDouble { return report.add(place, "lists a name twice") }
+        let double = site.names.first { name in
+            name.firstIndex(of: ".").map { !name.hasPrefix("*") && site.names.contains("*\(name[$0...])") } ?? false
+        }
+        if let double {
+            report.warn(
+                place,
+                "\(double) is already covered by the wildcard, and Let's Encrypt rejects an order with both; remove it"
+            )
+        }
+        // A frontend may repeat a top-level entry.
+        if orderedNames.insert(site.names).inserted { orderedSites.append(site) }
+    }
+
+    /// Loads a certificate, and reports errors at `setting`.
+    /// - Parameter isServer: false for a client certificate that is presented to servers.
+    mutating func certificate(
+        _ entry: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
+    ) -> TLSCertificate? {
+        watchedFiles += entry.paths.map { FileState($0) }
+        do throws(TLSError) {
+            let certificate = try TLSCertificate(file: entry.file, keyFile: entry.keyFile)
+            if let concern = certificate.concern(now: Int(System.wallMilliseconds() / 1_000), isServer: isServer) {
+                report.warn(setting, concern)
+            }
+            return certificate
+        } catch {
+            if isServer, let certificatesInUse {
+                skipped.add(setting, error.description)
+                return certificatesInUse.first { $0.file == entry.file }
+            }
+            report.add(setting, error.description)
+            return nil
+        }
+    }
+}
+
+/// Finds the certificates in a directory and pairs them with their keys. Does no I/O itself.
+package enum CertificateFolder {
+    /// - Parameters:
+    ///   - names: the directory's entries.
+    ///   - list: returns the entries of a subdirectory; empty for a file.
+    package static func entries(
+        _ folder: String, _ names: [String], list: (String) -> [String]
+    ) -> [Configuration.CertificateFile] {
+        let path = folder.hasSuffix("/") ? folder : folder + "/"
+        if let own = certbot(path, names) { return [own] }
+        return names.sorted().flatMap { name -> [Configuration.CertificateFile] in
+            if name.hasPrefix(".") { return [] }
+            if let inner = certbot("\(path)\(name)/", list(path + name)) { return [inner] }
+            let stem = endings.first { name.hasSuffix($0) }.map { name.dropLast($0.count) }
+            guard let stem else { return [] }
+            let key = ["\(name).key", "\(stem).key"].first { names.contains($0) }
+            return [Configuration.CertificateFile(file: path + name, keyFile: key.map { path + $0 })]
+        }
+    }
+
+    /// Includes haproxy's suffixes for RSA and ECDSA certificates with the same names.
+    private static let endings = [".pem", ".crt", ".cer", ".pem.rsa", ".pem.ecdsa"]
+
+    private static func certbot(_ path: String, _ names: [String]) -> Configuration.CertificateFile? {
+        guard names.contains("fullchain.pem"), names.contains("privkey.pem") else { return nil }
+        return Configuration.CertificateFile(file: path + "fullchain.pem", keyFile: path + "privkey.pem")
+    }
+}

@@ -1,0 +1,105 @@
+// TicketSharing: shares TLS session ticket keys among the nodes, so that clients can resume their sessions after a
+// failover.
+//
+// The leader generates the keys and sends them to each node, encrypted for that node's process (`KeyExchange`). They
+// exist only in memory, and a new leader keeps those it has. There are three keys, because nodes don't rotate at the
+// same moment and clients return with tickets of the previous key. After a restart of the whole cluster, clients need
+// full handshakes.
+
+import Gossip
+import NodeConfiguration
+import NodeStatus
+import Proxy
+
+struct TicketSharing {
+    /// Equal to a ticket's lifetime (`TLSLimits.ticketSeconds`), so that no key is dropped before its tickets expire.
+    static let rotation = Duration.seconds(7_200)
+
+    /// nil until `begin`, and without OpenSSL.
+    private var exchange: KeyExchange?
+    /// The previous key, the one that seals, and the next; at first only the second.
+    private var keys: [TLSTicketKey]
+    private var changedAt: Instant
+    /// The public keys of the other nodes' processes, by member id.
+    private var peers: [[UInt8]]
+
+    /// - Parameter ring: what frontends take the keys from.
+    init(nodeCount: Int, ring: TLSTicketRing, now: Instant) {
+        keys = [.random(), ring.current, .random()]
+        changedAt = now
+        peers = Array(repeating: [], count: nodeCount)
+    }
+
+    /// Generates this process's keys. Call it only where TLS is in use, because OpenSSL takes a megabyte of memory.
+    mutating func begin() { exchange = exchange ?? (try? KeyExchange()) }
+
+    /// As leader: replaces the oldest key when its time has come. True when it did.
+    mutating func rotate(now: Instant) -> Bool {
+        guard changedAt.duration(to: now) >= Self.rotation else { return false }
+        keys = [keys[1], keys[2], .random()]
+        changedAt = now
+        return true
+    }
+
+    /// Makes the frontends use the current keys.
+    func install(in ring: TLSTicketRing) { ring.replace(previous: keys[0], current: keys[1], next: keys[2]) }
+
+    /// The note for a peer: this node's public key and, on the leader, the ticket keys once the peer's public key is
+    /// known.
+    func note(for member: MemberID, leads: Bool, now: Instant) -> TicketNote? {
+        guard let exchange else { return nil }
+        var note = TicketNote(publicKey: exchange.publicKey(for: peers[member.index]))
+        guard leads, !peers[member.index].isEmpty else { return note }
+        var writer = ByteWriter()
+        writer.varint(UInt64(max(0, changedAt.duration(to: now).milliseconds)))
+        for key in keys { writer.raw(key.bytes) }
+        note.sealed = exchange.seal(writer.bytes, for: peers[member.index]) ?? []
+        return note
+    }
+
+    /// Whether the note comes from a process that this node doesn't know yet.
+    func isNew(_ note: TicketNote, from member: MemberID) -> Bool { peers[member.index] != note.publicKey }
+
+    /// Applies a peer's note. Returns true when the ticket keys changed.
+    /// - Parameter leads: the sender is the leader; only its keys are adopted.
+    mutating func apply(_ note: TicketNote, from member: MemberID, leads: Bool, now: Instant) -> Bool {
+        peers[member.index] = note.publicKey
+        guard leads, !note.sealed.isEmpty, let bytes = exchange?.open(note.sealed, from: note.publicKey) else {
+            return false
+        }
+        var reader = ByteReader(bytes)
+        let ageMs = reader.ordinal()
+        let told = keys.indices.compactMap { _ in TLSTicketKey(reader.raw(TLSTicketKey.byteCount)) }
+        guard reader.finished, told.count == keys.count else { return false }
+        changedAt = now.advanced(by: .zero - .milliseconds(Int64(min(ageMs, 1 << 40))))
+        guard told != keys else { return false }
+        keys = told
+        return true
+    }
+}
+
+extension Runtime {
+    /// Once a second, where clients speak TLS.
+    func shareTickets(now: Instant) {
+        guard configuration.frontends.contains(where: { $0.settings.tls != nil }) else { return }
+        tickets.begin()
+        let leads = core.role == .leader
+        if leads, tickets.rotate(now: now) { tickets.install(in: Configuration.tickets) }
+        for index in configuration.nodes.indices where index != me.index {
+            // A node of an earlier version would count the note as undecodable.
+            guard overview.metrics.whole(of: index)?.metrics[.sharesTickets] == 1,
+                let note = tickets.note(for: MemberID(index), leads: leads, now: now)
+            else { continue }
+            gossip.send(Bulletin.tickets(note).encode(), to: MemberID(index))
+        }
+    }
+
+    func apply(_ note: TicketNote, from member: MemberID, now: Instant) {
+        let leads = core.knownLeader(now: now) == member
+        let isNew = tickets.isNew(note, from: member)
+        if tickets.apply(note, from: member, leads: leads, now: now) { tickets.install(in: Configuration.tickets) }
+        // Answer at once: the sender has just started and may be the next leader.
+        guard isNew, core.role == .leader, let answer = tickets.note(for: member, leads: true, now: now) else { return }
+        gossip.send(Bulletin.tickets(answer).encode(), to: member)
+    }
+}

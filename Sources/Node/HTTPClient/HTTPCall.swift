@@ -1,0 +1,187 @@
+// HTTPCall: one blocking HTTP request on its own connection, for commands and for threads that may block. One deadline
+// covers the whole request. It doesn't follow redirects or reuse connections.
+
+import CLinux
+import Glibc
+import NodeSupport
+package import Proxy
+
+/// Why a request got no response, as a message for users.
+package struct HTTPProblem: Error, Equatable, CustomStringConvertible {
+    package var description: String
+    /// The connection was refused.
+    package var isRefused: Bool
+    /// The other side's certificate isn't accepted, or it refuses TLS.
+    package var isTrust: Bool
+    /// The request was sent, so the other side may have acted on it.
+    package var wasSent = false
+
+    package init(description: String, isRefused: Bool = false, isTrust: Bool = false) {
+        (self.description, self.isRefused, self.isTrust) = (description, isRefused, isTrust)
+    }
+}
+
+package struct HTTPAnswer: Sendable {
+    package var status: Int
+    package var body: [UInt8]
+    /// The parser, which holds the response's headers.
+    let response: ResponseReader
+
+    package var text: String { String(decoding: body, as: UTF8.self) }
+
+    /// - Parameter name: in lower case.
+    package func field(_ name: String) -> String? { response.field(name) }
+
+    /// Enough for the status of the largest site.
+    package static let statusBytesMax = 128 << 20
+}
+
+package struct HTTPCall {
+    package static let bodyBytesMax = 16 << 20
+
+    var timeoutMs: Int
+    /// A longer response body is an error.
+    var bodyBytesMax: Int
+    /// If false, the call returns after the response head.
+    var readsBody: Bool
+    /// Called once if no response has arrived after `afterMs`.
+    var onSilence: (afterMs: Int, tell: () -> Void)?
+    /// Called with the socket once the request has been sent.
+    package var onSent: ((Int32) -> Void)?
+
+    package init(
+        timeoutMs: Int = 5000, bodyBytesMax: Int = Self.bodyBytesMax, readsBody: Bool = true,
+        onSilence: (afterMs: Int, tell: () -> Void)? = nil
+    ) {
+        (self.timeoutMs, self.bodyBytesMax, self.readsBody) = (timeoutMs, bodyBytesMax, readsBody)
+        self.onSilence = onSilence
+    }
+
+    /// - Parameters:
+    ///   - tls: nil for plain HTTP.
+    ///   - accepts: called after the handshake, before anything is sent; returns a reason to reject the peer.
+    ///   - deadline: on the `System.bootNanoseconds` clock.
+    package func send(
+        _ request: [UInt8], to address: SocketAddress, over tls: TLSClient?, deadline: UInt64,
+        accepts: (TLSPeer?) -> String? = { _ in nil }
+    ) throws(HTTPProblem) -> HTTPAnswer {
+        var channel = try connect(address, deadline)
+        defer { channel.close() }
+        if let tls { try secure(&channel, tls, address, deadline, accepts) }
+        try write(&channel, request, deadline)
+        onSent?(channel.descriptor)
+        do { return try read(&channel, deadline) } catch {
+            var problem = error
+            problem.wasSent = true
+            throw problem
+        }
+    }
+
+    private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPProblem) -> Channel {
+        let channel: Channel
+        do { channel = Channel(try System.socket(address.family, SOCK_STREAM.rawValue)) } catch {
+            throw HTTPProblem(description: error.description)
+        }
+        Self.watch(channel.descriptor)
+        var code = System.connect(channel.descriptor, address)
+        if code == 0 {
+            guard wait(channel, POLLOUT, deadline) else {
+                channel.close()
+                throw HTTPProblem(description: "no connection within \(Quantity.text(.milliseconds(timeoutMs)))")
+            }
+            code = channel.pendingError
+        }
+        if code != 0 {
+            channel.close()
+            throw HTTPProblem(description: System.explain(code).lowercased(), isRefused: code == ECONNREFUSED)
+        }
+        return channel
+    }
+
+    private func secure(
+        _ channel: inout Channel, _ client: TLSClient, _ address: SocketAddress, _ deadline: UInt64,
+        _ accepts: (TLSPeer?) -> String?
+    ) throws(HTTPProblem) {
+        guard let session = client.open(channel.descriptor, address: address) else {
+            throw HTTPProblem(description: "no memory for TLS")
+        }
+        channel.secure(by: session)
+        while true {
+            switch channel.shakeHands() {
+            case .pending: guard wait(channel, POLLIN, deadline) else { throw late }
+            case .failed(let failure): throw HTTPProblem(description: "\(failure)", isTrust: true)
+            case .complete:
+                if let problem = accepts(session.peer) { throw HTTPProblem(description: problem, isTrust: true) }
+                return
+            }
+        }
+    }
+
+    /// Enables TCP keepalive, so that a dead peer is noticed after 20s instead of at the deadline.
+    private static func watch(_ descriptor: Int32) {
+        let tcp = Int32(IPPROTO_TCP)
+        let options: [(Int32, Int32, Int32)] = [
+            (SOL_SOCKET, SO_KEEPALIVE, 1), (tcp, TCP_KEEPIDLE, 5), (tcp, TCP_KEEPINTVL, 5), (tcp, TCP_KEEPCNT, 3),
+        ]
+        // If an option fails, the call only waits longer.
+        for (level, name, value) in options { try? System.setOption(descriptor, level, name, value) }
+    }
+
+    private func write(_ channel: inout Channel, _ bytes: [UInt8], _ deadline: UInt64) throws(HTTPProblem) {
+        var sent = 0
+        while sent < bytes.count {
+            switch channel.send(bytes, from: sent) {
+            case .moved(let count): sent &+= count
+            case .wouldBlock:
+                guard wait(channel, POLLOUT, deadline) else { throw late }
+            // The peer may have rejected the request early, and its response can still be read.
+            case .ended, .failed: return
+            }
+        }
+    }
+
+    private func read(_ channel: inout Channel, _ deadline: UInt64) throws(HTTPProblem) -> HTTPAnswer {
+        if let onSilence {
+            let patience = min(System.deadline(afterMs: onSilence.afterMs), deadline)
+            if !wait(channel, POLLIN, patience) { onSilence.tell() }
+        }
+        var response = ResponseReader(
+            readsBodyOf: readsBody ? StatusRanges([200...599]) : nil, bodyBytesMax: bodyBytesMax)
+        while true {
+            var bytes: [UInt8] = []
+            let outcome: ResponseReader.Outcome
+            switch channel.receive(onto: &bytes, atMost: 64 << 10) {
+            case .moved: outcome = response.read(bytes)
+            case .wouldBlock:
+                guard wait(channel, POLLIN, deadline) else { throw late }
+                continue
+            case .ended: outcome = response.end()
+            case .failed(let code): throw HTTPProblem(description: System.explain(code).lowercased())
+            }
+            switch outcome {
+            case .needMore: continue
+            case .refused(let why): throw HTTPProblem(description: why)
+            case .status(let status):
+                if response.isCut {
+                    throw HTTPProblem(description: "the response is larger than \(Quantity.text(bytes: bodyBytesMax))")
+                }
+                return HTTPAnswer(status: status, body: response.body, response: response)
+            }
+        }
+    }
+
+    private var late: HTTPProblem {
+        HTTPProblem(description: "no response within \(Quantity.text(.milliseconds(timeoutMs)))")
+    }
+
+    /// False when the deadline came first.
+    private func wait(_ channel: Channel, _ events: Int32, _ deadline: UInt64) -> Bool {
+        while true {
+            let now = System.bootNanoseconds()
+            guard now < deadline else { return false }
+            var entry = pollfd(fd: channel.descriptor, events: Int16(truncatingIfNeeded: events), revents: 0)
+            let left = Int32(clamping: (deadline &- now +| 999_999) / 1_000_000)
+            if poll(&entry, 1, left) > 0 { return true }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+// LinkCheck: uses the kernel's routes to check whether a host is on an interface's link.
+//
+// The gate forwards packets of existing connections to another node's MAC address, so that node must be reachable
+// through the VIP's interface without a router. Use an instance only on the thread that created it. No call blocks or
+// changes anything.
+
+import Glibc
+import NodeSupport
+package import ProxySystem
+
+package struct LinkCheck: ~Copyable {
+    private let question: Int32
+    private var sequence: UInt32 = 0
+
+    package init() throws(SystemError) { question = try Netlink.socket(Netlink.route) }
+
+    deinit { System.close(question) }
+
+    /// The route that the kernel would use for a destination.
+    package struct Route: Equatable {
+        package var interface: UInt32
+        /// The route has no gateway.
+        var isDirect: Bool
+        /// The address is this machine's own.
+        package var isLocal: Bool
+        /// The source address that the kernel would use.
+        package var source: SocketAddress?
+        package var router: SocketAddress?
+    }
+
+    /// Whether a host is a neighbour on the link of that interface.
+    package mutating func isOnLink(_ host: SocketAddress, interface: UInt32) -> Bool {
+        route(to: host).map { $0.isDirect && $0.interface == interface } ?? false
+    }
+
+    /// Sends RTM_GETROUTE without an interface: given one, the kernel would assume that every host is on its link.
+    /// - Returns: nil if there is no route.
+    package mutating func route(to host: SocketAddress) -> Route? {
+        sequence += 1
+        // rtmsg: family 1, bits of destination 1 and source 1, then tos, table, protocol, scope, type, flags 4; RTA_DST.
+        var body: [UInt8] = [UInt8(host.isIPv6 ? AF_INET6 : AF_INET), UInt8(host.hostBytes.count * 8)]
+        body += [UInt8](repeating: 0, count: 10) + Netlink.attribute(1, host.hostBytes)
+        let request = NetlinkMessage.request(
+            kind: Self.getRoute, flags: NetlinkMessage.flagRequest, sequence: sequence, body: body)
+        _ = Subprocess.write(question, request)
+        guard case .bytes(let bytes) = Subprocess.read(question, max: NetlinkMessage.readBytes),
+            let answer = NetlinkMessage.all(in: bytes).first(where: { $0.sequence == sequence }),
+            answer.kind == Self.newRoute, answer.body.count >= 12
+        else { return nil }
+        let attributes = Netlink.attributes(answer.body.dropFirst(12))
+        func value(_ kind: UInt16) -> ArraySlice<UInt8>? { attributes.first { $0.kind == kind }?.value }
+        // RTA_OIF; RTA_GATEWAY and RTA_VIA; RTA_PREFSRC. The type is RTN_LOCAL.
+        guard let interface = value(4), interface.count == 4 else { return nil }
+        return Route(
+            interface: Netlink.word(interface), isDirect: value(5) == nil && value(18) == nil,
+            isLocal: answer.body[answer.body.startIndex + 7] == 2,
+            source: value(7).flatMap { Netlink.socketAddress($0) },
+            router: value(5).flatMap { Netlink.socketAddress($0) })
+    }
+
+    private static let newRoute: UInt16 = 24
+    private static let getRoute: UInt16 = 26
+}

@@ -1,0 +1,184 @@
+// AddressCourse: decides which call to make next so that a cloud platform routes a VIP to its owner. Pure.
+//
+//   elected ──▶ where ──▶ routed here: `where` again after 1, 2, 4 … seconds, up to a minute for each VIP of the script
+//               ▲   │
+//               │   └───▶ elsewhere, or no response: take, once this node holds the VIP
+//               │           │ accepted: at once; refused: after 1, 2, 4 … seconds
+//               └───────────┘
+//
+// Only the VIP's owner calls `take`. A former owner's call may take effect late, even after its script was killed, so a
+// new owner checks often at first and reclaims the address if needed. A standby node also calls `where` occasionally,
+// so that missing permissions are reported before it is elected.
+
+package import Gossip
+
+/// Where a platform routes an address.
+package enum AddressDestination: Sendable, Equatable {
+    case here
+    /// The platform's name for the other machine.
+    case elsewhere(String)
+    case nowhere
+}
+
+package struct AddressCourse: Sendable {
+    package enum Limit {
+        /// Timeout for the first `where` after an election. After it the node calls `take`, which is harmless.
+        static let firstLook = Duration.seconds(5)
+        /// Timeout for other calls. Cloud APIs can take a minute to respond.
+        package static let call = Duration.seconds(120)
+        static let betweenLooks = Duration.seconds(60)
+        static let betweenAttempts = Duration.seconds(30)
+        /// After `persistence` without success, attempts slow down to stay within hourly limits: Hetzner Robot allows 50.
+        static let persistence = Duration.seconds(300)
+        static let betweenLateAttempts = Duration.seconds(180)
+        static let standby = Duration.seconds(900)
+        /// Checks before an accepted `take` counts as failed. Platforms apply the change after they respond.
+        static let looksAfterTake = 3
+    }
+
+    /// This node's role for the VIP.
+    package enum Stage: Sendable {
+        /// The node only votes, and never owns the VIP.
+        case votes
+        case standsBy
+        /// The node is elected, but doesn't hold the VIP yet.
+        case leads
+        case owns
+    }
+
+    package enum Call: String, Sendable {
+        case look = "where"
+        case take
+    }
+
+    package enum Answer: Sendable, Equatable {
+        /// - Parameter remark: a problem to show to the operator; empty if there is none.
+        case leads(AddressDestination, remark: String)
+        /// The platform accepted a `take`.
+        case accepted
+        case refused(String)
+    }
+
+    package enum News: Sendable, Equatable {
+        /// The platform routes the address here, after this delay.
+        case arrived(Duration)
+        /// The platform no longer routes the address here.
+        case strayed(AddressDestination)
+    }
+
+    /// The number of VIPs that use this script. They share the account's rate limit, so routine calls are that much rarer.
+    package var vipCount = 1
+    package private(set) var stage = Stage.votes
+    /// Incremented when the results of earlier calls become obsolete.
+    package private(set) var tenure = 0
+    /// The last result of `where` in this tenure.
+    package private(set) var place: AddressDestination?
+    /// Since when the address has been routed to `place`. Before it first arrives here, since when this node has
+    /// waited.
+    package private(set) var since = Instant(nanoseconds: 0)
+    /// Why the last call failed, or the script's remark.
+    package private(set) var problem: String?
+    private var news: [News] = []
+    private var due: (call: Call, at: Instant)?
+    /// The backoff exponent.
+    private var pauses = 0
+    private var looksLeft = 0
+
+    package init() {}
+
+    package mutating func enter(_ stage: Stage, now: Instant) {
+        let before = self.stage
+        guard stage != before else { return }
+        self.stage = stage
+        if stage == .owns, before == .leads {
+            // Calls made since the election stay valid.
+            if place != .here { since = now }
+            return
+        }
+        tenure += 1
+        (place, since, problem, news, pauses, looksLeft) = (nil, now, nil, [], 0, 0)
+        switch stage {
+        case .votes: due = nil
+        case .standsBy: plan(.look, at: before == .votes ? now : now.advanced(by: Limit.standby * vipCount))
+        case .leads, .owns: plan(.look, at: now)
+        }
+    }
+
+    package func isDue(now: Instant) -> Bool {
+        due.map { now >= $0.at && ($0.call == .look || stage == .owns) } ?? false
+    }
+
+    /// Returns the call that is due, if any. Pass its result to `hear`, unless the tenure has changed.
+    package mutating func begin(now: Instant) -> (call: Call, timeout: Duration)? {
+        guard isDue(now: now), let call = due?.call else { return nil }
+        due = nil
+        let isFirst = place == nil && pauses == 0 && looksLeft == 0 && stage != .standsBy
+        return (call, call == .look && isFirst ? Limit.firstLook : Limit.call)
+    }
+
+    package mutating func hear(_ answer: Answer, to call: Call, now: Instant) {
+        switch answer {
+        case .accepted:
+            (problem, looksLeft) = (nil, Limit.looksAfterTake)
+            plan(.look, at: now)
+        case .refused(let why):
+            problem = why
+            if call == .take {
+                planRetry(now: now)
+            } else {
+                goOn(now: now)
+            }
+        case .leads(let place, let remark):
+            if place == .here || !remark.isEmpty || stage == .standsBy { problem = remark.isEmpty ? nil : remark }
+            note(place, now: now)
+            goOn(now: now)
+        }
+    }
+
+    /// Returns the events since the last call.
+    package mutating func takeNews() -> [News] {
+        defer { news = [] }
+        return news
+    }
+
+    private mutating func note(_ place: AddressDestination, now: Instant) {
+        defer { self.place = place }
+        guard stage != .standsBy, place != self.place, place == .here || self.place == .here else { return }
+        pauses = 0
+        if place != .here {
+            news.append(.strayed(place))
+        } else if self.place != nil || looksLeft > 0 {
+            news.append(.arrived(since.duration(to: now)))
+        }
+        since = now
+    }
+
+    /// Schedules the next call after a `where`.
+    private mutating func goOn(now: Instant) {
+        if stage == .standsBy {
+            plan(.look, at: now.advanced(by: Limit.standby * vipCount))
+        } else if place == .here {
+            looksLeft = 0
+            plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenLooks * vipCount)))
+        } else if looksLeft > 0 {
+            looksLeft -= 1
+            planRetry(now: now)
+        } else {
+            plan(.take, at: now)
+        }
+    }
+
+    private mutating func planRetry(now: Instant) {
+        let isLate = since.duration(to: now) >= Limit.persistence / vipCount
+        plan(
+            .look,
+            at: now.advanced(by: pause(atMost: isLate ? Limit.betweenLateAttempts * vipCount : Limit.betweenAttempts)))
+    }
+
+    private mutating func plan(_ call: Call, at time: Instant) { due = (call, time) }
+
+    private mutating func pause(atMost limit: Duration) -> Duration {
+        defer { pauses = min(pauses + 1, 16) }
+        return min(limit, .seconds(1 << pauses))
+    }
+}

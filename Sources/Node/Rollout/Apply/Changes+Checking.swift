@@ -1,0 +1,197 @@
+// Changes+Checking: checks the servers that a proposed configuration adds, moves or checks differently, before clients
+// use them. Each node does so, because the agreed health applies only to the current addresses and checks.
+
+package import Gossip
+package import NodeConfiguration
+package import NodeSupport
+package import Proxy
+
+extension Changes {
+    /// Sets the findings' `note` and `leadership`.
+    /// - Parameters:
+    ///   - fresh: the configuration that this node would use.
+    ///   - files: the files that come with it.
+    /// - Returns: what would stop working; empty: nothing.
+    package func check(_ fresh: Configuration, with files: FileChanges, into findings: inout Examination) -> String {
+        let known = checking { [self] () -> (ServerPreview, Examination.Leadership)? in
+            let names = fresh.names.subtracting(snapshot.configuration.names)
+            let snapshot = resolve(names)
+            guard let table = snapshot.table else { return nil }
+            var preview = ServerPreview(
+                from: snapshot.configuration.located(by: snapshot.answers), to: fresh.located(by: snapshot.answers),
+                table)
+            for name in names where snapshot.answers[name]?.latest.isEmpty ?? true {
+                preview.take(unresolved: name, snapshot.answers[name]?.problem ?? "no response", in: fresh)
+            }
+            let trial = LeadershipTrial(from: snapshot.configuration, to: fresh, with: files, on: snapshot.node)
+            let views = views(of: preview.candidates + preview.portChecks, and: trial.checks)
+            preview.take(views)
+            return (preview, trial.result(views, today: snapshot.checks ?? [:]))
+        }
+        guard let (preview, leadership) = known ?? nil else { return "" }
+        let (waiting, closed) = (preview.waiting, preview.closedPorts)
+        findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
+        findings.leadership = leadership
+        findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
+        if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
+        return (preview.losses + closed.filter(\.isServed).map(\.text)).prefix(5).joined(separator: "; ")
+    }
+}
+
+/// Predicts the servers' health under a proposed configuration. Pure.
+package struct ServerPreview {
+    private static let candidatesMax = 300
+
+    private let before: ServerList
+    private let after: ServerList
+    /// Backends whose servers aren't all known yet: their names have to be looked up.
+    private var open: Set<String>
+    /// By backend: new host names that don't resolve, each with the reason.
+    private var unresolved: [String: [String]] = [:]
+    /// The new configuration's backends that serve clients today, possibly under another name.
+    private let served: Set<String>
+    private let targets: [String: ProbeTarget]
+    /// The servers at new addresses whose health check doesn't connect to their own port, and a check that does.
+    private let portTargets: [String: ProbeTarget]
+    private let label: String
+    private var views: Prober.Views = [:]
+
+    /// - Parameter label: keeps the checks of two previews apart.
+    package init(from old: Configuration, to new: Configuration, _ table: BackendTable, label: String = "new") {
+        self.label = label
+        (before, after) = (ServerList(configuration: old, table: table), ServerList(configuration: new, table: table))
+        let known = Dictionary(before.probeTargets(configuration: old).map { ($0.id, $0) }) { first, _ in first }
+        targets = Dictionary(
+            after.probeTargets(configuration: new).filter { known[$0.id] != $0 }.map { ($0.id, $0) }
+        ) { first, _ in first }
+        let datagrams = Set(new.frontends.filter(\.isUDP).flatMap(\.connectionBackends))
+        var portTargets: [String: ProbeTarget] = [:]
+        for server in after.backends.enumerated().filter({ !datagrams.contains($0.offset) }).flatMap(\.element)
+        where known[server.name]?.address != server.address && !server.isSpare {
+            portTargets[server.name] = targets[server.name]?.portCheck(
+                id: "port of \(label) \(server.id.backend) \(server.id.server)")
+        }
+        self.portTargets = portTargets
+        open = Set(
+            zip(new.backends, after.backends).filter { $0.discovery != nil || $1.count < $0.servers.count }
+                .map(\.0.name))
+        let former = new.formerBackends(in: old)
+        let working = Set(before.backends.indices.filter { [before] in before.backends[$0].contains(where: \.isUp) })
+        let indices = Dictionary(grouping: before.names.indices) { [before] in before.names[$0] }
+        served = Set(
+            new.backends.enumerated().filter { index, backend in
+                !working.isDisjoint(with: indices[backend.name, default: []] + former[index, default: []])
+            }.map(\.element.name))
+    }
+
+    /// The servers to check, under ids that no server in use has. On a large site only the first servers of each
+    /// backend are included, so that the regular checks aren't delayed.
+    package var candidates: [ProbeTarget] {
+        first(of: targets)
+            .map { ProbeTarget(id: name(of: $0.id), address: $0.address, settings: $0.settings, names: $0.names) }
+    }
+
+    /// One connection to each new server's own port, unless its health check makes one.
+    var portChecks: [ProbeTarget] { first(of: portTargets) }
+
+    private func first(of targets: [String: ProbeTarget]) -> [ProbeTarget] {
+        after.backends.flatMap { $0.enumerated().filter { targets[$0.element.name] != nil } }
+            .sorted { ($0.offset, $0.element.id) < ($1.offset, $1.element.id) }.prefix(Self.candidatesMax)
+            .compactMap { targets[$0.element.name] }
+    }
+
+    private func name(of id: String) -> String { "\(label) server \(id.replacing("/", with: " "))" }
+
+    package mutating func take(_ views: Prober.Views) { self.views = views }
+
+    /// A host name that the new configuration adds doesn't resolve, so its servers won't appear later.
+    package mutating func take(unresolved name: HostName, _ reason: String, in new: Configuration) {
+        for backend in new.backends
+        where backend.discovery == name || backend.servers.contains(where: { $0.hostName == name }) {
+            open.remove(backend.name)
+            unresolved[backend.name, default: []].append("\(name.name) can't be resolved: \(reason)")
+        }
+    }
+
+    /// nil for an unchanged server.
+    private func view(of server: ActiveServer) -> ProbeView? {
+        targets[server.name] == nil ? nil : views[name(of: server.name)] ?? ProbeView(id: "", address: server.address)
+    }
+
+    private func isUp(_ id: ServerID) -> Bool {
+        before.position(of: id).map { before.backends[$0.backend][$0.number].isUp } ?? false
+    }
+
+    /// All candidates have a result.
+    package var isChecked: Bool { candidates.allSatisfy { views[$0.id].map { $0.verdict != .unknown } ?? false } }
+
+    /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check
+    /// passes.
+    package func table(version: UInt64, selections: SelectionTable, isOutHere: (String) -> Bool) -> ServerTable {
+        var table = after.table(version: version, isOutHere: isOutHere)
+        for (backend, servers) in after.backends.enumerated() {
+            for (number, server) in servers.enumerated() {
+                guard let view = view(of: server) else { continue }
+                table.backends[backend].servers[number].usable = view.verdict == .up && server.admin == .ready
+            }
+        }
+        return after.restrict(table, to: selections, isProposed: true)
+    }
+
+    /// The servers that work today and would fail, and the backends that would have no working server.
+    var losses: [String] {
+        var losses: [String] = []
+        for (name, servers) in zip(after.names, after.backends) {
+            let failing = servers.filter { view(of: $0)?.verdict == .down && $0.admin == .ready }
+            let lost = failing.filter { isUp($0.id) }
+            losses += lost.map(describe)
+            let hasHope =
+                open.contains(name) || servers.contains { view(of: $0).map { $0.verdict != .down } ?? $0.isUp }
+            if served.contains(name), !hasHope, lost.isEmpty {
+                let reasons = (failing.map(describe) + unresolved[name, default: []]).prefix(3)
+                let why = reasons.isEmpty ? "" : ": \(reasons.joined(separator: "; "))"
+                losses.append("backend \(name) would have no server that works\(why)")
+            }
+        }
+        return losses
+    }
+
+    /// The new servers that pass their health check, and would get requests that they can't accept.
+    var closedPorts: [(text: String, isServed: Bool)] {
+        after.backends.joined().compactMap { server in
+            guard let port = portTargets[server.name].flatMap({ views[$0.id] }), port.verdict == .down,
+                view(of: server)?.verdict == .up, server.admin == .ready, server.weight > 0
+            else { return nil }
+            let text = "\(server.name) (\(server.address)) counts as up, but accepts no connection: \(port.reason)"
+            return (text, served.contains(server.id.backend))
+        }
+    }
+
+    /// The servers that fail their check but that no client depends on yet.
+    var waiting: [String] {
+        after.backends.joined().filter { view(of: $0)?.verdict == .down && !isUp($0.id) }
+            .map { "\($0.name) (\($0.address): \(reason($0)))" }
+            + unresolved.sorted { $0.key < $1.key }.map { "a server of \($0) (\($1.joined(separator: "; ")))" }
+    }
+
+    /// `api/api_1 (10.0.0.21:9091) fails its check: connection refused`
+    private func describe(_ server: ActiveServer) -> String {
+        "\(server.name) (\(server.address)) fails its check: \(reason(server))"
+    }
+
+    private func reason(_ server: ActiveServer) -> String { view(of: server)?.reason ?? "" }
+}
+
+extension ProbeTarget {
+    /// A check that connects once to the server's own port; nil if the health check connects to it.
+    fileprivate func portCheck(id: String) -> ProbeTarget? {
+        if connectsToOwnPort { return nil }
+        let once = ProbeSettings(
+            interval: .seconds(3_600), timeout: .seconds(3), rise: 1, fall: 1, greeting: settings.greeting)
+        return ProbeTarget(id: id, address: address, settings: once)
+    }
+}
+
+extension ActiveServer {
+    fileprivate var isUp: Bool { health == .up && admin == .ready && weight > 0 }
+}

@@ -1,0 +1,135 @@
+// Examination: a proposed configuration, and one node's findings about it, as they travel between nodes. Pure.
+
+import Gossip
+import NodeSupport
+import Proxy
+
+/// A configuration that an operator proposes to the cluster.
+package struct Proposal: Sendable, Equatable {
+    /// The hashes of the configuration and of its files.
+    var text: String
+    var files: String?
+    /// The node that has both.
+    var asker: String
+    /// The name of the configuration in messages.
+    var name: String
+    /// Hashes of configurations that the asker has. A node whose file differs from them sends it back.
+    var known: [String]
+    /// The nodes don't check new servers and VIPs first.
+    var isAtOnce = false
+    /// The client may make privileged changes (`AdminClient`).
+    var isPrivileged = false
+
+    private static let rollbackPrefix = "rollback to "
+
+    /// The revision that a rollback returns to; nil for other changes.
+    // WHY an entry of `known`: older nodes reject a request with more fields, but ignore a hash that they don't have.
+    var rollbackTarget: Int? {
+        get {
+            known.first { $0.hasPrefix(Self.rollbackPrefix) }.flatMap { Int($0.trimmingPrefix(Self.rollbackPrefix)) }
+        }
+        set {
+            known.removeAll { $0.hasPrefix(Self.rollbackPrefix) }
+            if let newValue { known.append("\(Self.rollbackPrefix)\(newValue)") }
+        }
+    }
+}
+
+/// One node's findings about a proposal.
+package struct Examination: Sendable, Equatable {
+    /// How the node fares with the proposed leadership checks.
+    package enum Leadership: Sendable, Equatable {
+        /// It passes them, or has none to try.
+        case eligible
+        /// It runs an earlier version, which doesn't try them.
+        case untried
+        /// It is a witness, or fails a check today and would go on failing.
+        case ineligible
+        /// It passes today's checks, and would fail for this reason.
+        case fails(String)
+    }
+
+    static let override = "If that is intended, use --at-once, which also skips the plan and the canary"
+
+    /// Why the node can't use the configuration; empty: it can.
+    var objection = ""
+    /// Servers that don't work yet, and why.
+    var note = ""
+    /// The keys that take effect only after a restart of the node.
+    package var awaitsRestart: [String] = []
+    /// The content of the node's file, if the coordinator doesn't have it.
+    var ownText: [UInt8] = []
+    /// The last revision that it took.
+    var taken = 0
+    /// The hash of the configuration that the node uses.
+    var running = ""
+    /// `Changes.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older
+    /// version.
+    var fileDigest = ""
+    /// The files that the change would replace, add or remove on the node.
+    var changedFiles: [String] = []
+    /// Remarks that don't stop the change, such as a file that a rollback won't restore.
+    var warnings: [String] = []
+    package var leadership = Leadership.eligible
+    /// The hash of the files that the change would replace on the node; empty if there are none, or from an older version.
+    var replacedFiles = ""
+
+    init() {}
+
+    /// The node's version neither tries leadership checks nor counts logins for a canary.
+    var isFromEarlierVersion: Bool { leadership == .untried }
+
+    /// Why no node would pass the proposed leadership checks; nil if one that tried them would, or if none does today.
+    static func leadershipObjection(_ findings: [String: Examination]) -> String? {
+        var failures: [String: [String]] = [:]
+        for (node, found) in findings {
+            if found.leadership == .eligible { return nil }
+            if case .fails(let reason) = found.leadership { failures[reason, default: []].append(node) }
+        }
+        if failures.isEmpty { return nil }
+        let reasons = failures.map { "on \($1.sorted().listed), \($0)" }.sorted().joined(separator: "; ")
+        let untried = findings.filter(\.value.isFromEarlierVersion).keys.sorted()
+        let rest = untried.isEmpty ? "" : "; the earlier version of Triad on \(untried.listed) can't try them"
+        return "no node would pass the leadership checks: \(reasons)\(rest). \(override)"
+    }
+
+    var bytes: [UInt8] {
+        var writer = ByteWriter(reserving: 512)
+        writer.string(objection)
+        writer.string(note)
+        writer.strings(awaitsRestart)
+        writer.block(ownText)
+        writer.varint(taken)
+        writer.string(running)
+        writer.string(fileDigest)
+        writer.strings(changedFiles)
+        writer.strings(warnings)
+        writer.flag(leadership != .eligible)
+        if case .fails(let reason) = leadership { writer.string(reason) } else { writer.string("") }
+        writer.string(replacedFiles)
+        return writer.bytes
+    }
+
+    init?(_ bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        objection = reader.string(limit: 1 << 20)
+        note = reader.string(limit: 1 << 20)
+        awaitsRestart = reader.strings(countMax: 1_024)
+        ownText = reader.block(limit: JSON5.Limit.bytes)
+        taken = reader.count(limit: 1 << 40)
+        running = reader.string(limit: History.hashLength)
+        if reader.remaining > 0 {
+            fileDigest = reader.string(limit: History.hashLength)
+            changedFiles = reader.strings(countMax: 1 << 16)
+            warnings = reader.strings(countMax: 1 << 16)
+        }
+        if reader.remaining > 0 {
+            let (isOut, reason) = (reader.flag(), reader.string(limit: 1 << 16))
+            if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }
+            replacedFiles = reader.string(limit: History.hashLength)
+        } else {
+            leadership = .untried
+        }
+        if reader.failed { return nil }
+    }
+}

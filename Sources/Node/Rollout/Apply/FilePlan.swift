@@ -1,0 +1,157 @@
+// FilePlan: works out what revisions change in one node's files, without writing them. Never on the control thread.
+//
+// Each node records which files a revision changed there (`NodeRecord.fileChanges`), because the nodes' files may have
+// differed before. A rollback reverses those changes, newest first, and skips a file that no longer has the content
+// that the revision gave it. For a revision without a record, the log tells which files it sent and which they
+// replaced. The admin token and the gossip key are never part of a plan, although revisions of older versions contain
+// them.
+
+import Glibc
+import NodeConfiguration
+import NodeSupport
+
+struct FilePlan {
+    /// Returns stored files by their hash. The second argument is the node that most likely has them.
+    typealias Fetch = (_ hash: String, _ node: String) throws -> [CarriedFile]
+
+    /// The difference between the disk and the result of all steps.
+    private(set) var net = FileChanges()
+    /// Files that a rollback doesn't restore, and why.
+    var warnings: [String] = []
+
+    private let file: NodeFile
+    private let text: [UInt8]
+    private let log: RevisionLog
+    private let record: NodeRecord
+    private let secrets: SecretFiles
+    private let fetch: Fetch
+    /// The changes of the revisions that `catchUp` has planned.
+    private var planned: [Int: FileChanges] = [:]
+
+    /// - Parameter text: the configuration that the node will use with the files.
+    init(
+        file: NodeFile, text: [UInt8], inUse: Configuration, log: RevisionLog, record: NodeRecord,
+        fetch: @escaping Fetch
+    ) {
+        (self.file, self.text, self.log, self.record, self.fetch) = (file, text, log, record, fetch)
+        secrets = SecretFiles(NamedFile.all(in: text, file: file.usual), inUse: inUse)
+        if let unfinished = record.unfinished.flatMap({ file.history.changes($0.files) }) { replay([unfinished]) }
+    }
+
+    /// Plans the revisions after `taken`, in order.
+    /// - Returns: the changes of each, by its number.
+    @discardableResult mutating func catchUp(after taken: Int) throws -> [Int: FileChanges] {
+        // The log doesn't know that this node has left a revision by itself, so the later steps start from that
+        // revision.
+        if let left = record.left, let confirmed = log.confirmed(before: left) {
+            replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
+        }
+        for revision in log.revisions where revision.number > taken {
+            let earlier = log.revisions.filter { $0.number < revision.number }
+            let step =
+                if revision.origin > 0 {
+                    undo(after: earlier.last { $0.textNumber == revision.origin }?.number ?? 0, before: revision.number)
+                } else {
+                    try put(revision.ownFiles, from: revision.node)
+                }
+            planned[revision.number] = step
+        }
+        return planned
+    }
+
+    /// Plans to write the files with this hash. Existing files keep their modes.
+    mutating func put(_ hash: String?, from node: String) throws -> FileChanges {
+        var step = FileChanges()
+        for var sent in try hash.map({ try fetch($0, node) }) ?? [] where !secrets.includes(sent, in: file.folder) {
+            let present = try current(sent.path)
+            sent.mode = present?.mode ?? sent.mode
+            step.append(sent.path, from: present, to: sent)
+            net.append(sent.path, from: present, to: sent)
+        }
+        return step
+    }
+
+    /// Plans to reverse what the revisions between `target` and `end` changed.
+    @discardableResult mutating func undo(after target: Int, before end: Int = .max) -> FileChanges {
+        let revisions = log.revisions.filter { $0.number > target && $0.number < end }
+        let steps = revisions.reversed().map { changes(by: $0).reversed }
+        var (step, skipped) = replay(steps)
+        warnings += skipped.sorted().map {
+            "\($0.printable) is not restored, because it was modified after the revision"
+        }
+        // A renewal may keep the key. Restoring the older key alone would then break the pair.
+        if skipped.isEmpty || isLoadable { return step }
+        for (path, change) in step.byPath.sorted(by: { $0.key < $1.key }) where change.before?.isPEM == true {
+            step.append(path, from: change.after, to: change.before)
+            net.append(path, from: change.after, to: change.before)
+            warnings.append("\(path.printable) is not restored, because it may belong to a modified certificate")
+        }
+        return step
+    }
+
+    private var isLoadable: Bool { (try? net.preview(text, of: file) { try $0.get() }) != nil }
+
+    /// Plans each change whose file has the expected content.
+    @discardableResult private mutating func replay(_ steps: [FileChanges]) -> (step: FileChanges, skipped: Set<String>)
+    {
+        var (step, skipped) = (FileChanges(), Set<String>())
+        for (path, change) in steps.flatMap(\.byPath) where !secrets.includes("\(file.folder)/\(path)") {
+            do {
+                let present = try current(path)
+                if present?.bytes == change.before?.bytes {
+                    step.append(path, from: present, to: change.after)
+                    net.append(path, from: present, to: change.after)
+                } else if present?.bytes != change.after?.bytes {
+                    skipped.insert(path)
+                }
+            } catch { skipped.insert(path) }
+        }
+        return (step, skipped.subtracting(step.paths))
+    }
+
+    /// The file after the steps so far.
+    private func current(_ path: String) throws(DiskError) -> CarriedFile? {
+        if let change = net.byPath[path] { return change.after }
+        return try CarriedFile(path, at: "\(file.folder)/\(path)")
+    }
+
+    /// The files that a revision changed on this node.
+    private mutating func changes(by revision: Revision) -> FileChanges {
+        let number = revision.number
+        let known = planned[number] ?? record.fileChanges[number].flatMap(file.history.changes)
+        var changes = known ?? FileChanges()
+        // The log has the former content of files that were changed in place on the coordinator.
+        if known != nil, revision.node != record.node || revision.origin > 0 { return changes }
+        guard let sent = revision.ownFiles, let replaced = log.revisions.last(where: { $0.number < number })?.files
+        else { return changes }
+        guard let before = try? fetch(replaced, revision.node), let after = try? fetch(sent, revision.node) else {
+            if known != nil { return changes }
+            warnings.append(
+                "the files that revision \(number) replaced are not restored, because no reachable node has them")
+            return changes
+        }
+        let logged = FileChanges(before: CarriedFiles(before), after: CarriedFiles(after))
+        for (path, change) in logged.byPath where changes.byPath[path] == nil {
+            // Older versions replaced a symlink with a regular file, so they haven't changed a file that still is one.
+            let mode = Disk.mode(of: "\(file.folder)/\(path)", followsSymlink: false) ?? 0
+            guard let old = change.before, let new = change.after, known != nil || mode & S_IFMT != S_IFLNK,
+                !secrets.includes(new, in: file.folder)
+            else { continue }
+            changes.append(path, from: old, to: new)
+        }
+        return changes
+    }
+}
+
+extension CarriedFile {
+    fileprivate var isPEM: Bool { bytes.contains("-----BEGIN ".utf8) }
+}
+
+extension RevisionLog {
+    /// The revision to return to when revision `number` is not confirmed. Older versions allow several unconfirmed ones
+    /// in a row.
+    func confirmed(before number: Int) -> Revision? {
+        let earlier = revisions.filter { $0.number < number }
+        return earlier.last { !$0.awaitsConfirmation } ?? earlier.first
+    }
+}

@@ -1,0 +1,145 @@
+// CanaryAnalysis: whether the canary node has a regression compared with the VIP's owner, and whether there
+// is enough traffic to tell. Pure.
+
+import NodeSupport
+import Proxy
+
+struct CanaryAnalysis {
+    enum Limit {
+        /// The canary passes after this many requests without a regression, or at the end with at least the minimum.
+        static let requestsMax = 500
+        static let requestsMin = 50
+        static let duration = Duration.seconds(60)
+        /// The canary is skipped if no request has reached it by then.
+        static let firstRequest = Duration.seconds(10)
+        /// Fewer new connections a minute would divert too few clients.
+        static let connectionsMin = 100
+        /// An address with a larger share of all requests is much more than one client in twenty.
+        static let busiestClientShare = 0.1
+        static let regressionsMin = 5.0
+        /// Some requests are always waiting, especially the first ones. They count from this time on, and from this
+        /// share.
+        static let stall = Duration.seconds(5)
+        static let unansweredShareMin = 0.05
+        /// Nobody notices less.
+        static let latencySecondsMin = 0.01
+        /// If half of the owner's requests fail, this many show that the site is already broken.
+        static let brokenRequests = 10
+    }
+
+    /// Both count from the start of the canary.
+    var baseline: TrafficStats
+    var canary: TrafficStats
+    /// Whether redirects and failed TLS handshakes count. The counters don't tell which of these the configuration asks
+    /// for.
+    var judgesRefusals = true
+    /// Whether the denials of login services count. They don't if more requests need a login on purpose.
+    var judgesLogins = true
+    /// Those of the two nodes whose version doesn't count logins.
+    var outdated: [String] = []
+
+    /// Why a canary couldn't tell anything about this traffic; nil: it could.
+    static func obstacle(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
+        if requestsPerMinute < Limit.requestsMin * TrafficSplit.clients {
+            return "there is too little HTTP traffic (\(requestsPerMinute) requests a minute)"
+        }
+        if busiestClientShare > Limit.busiestClientShare {
+            return
+                "\(StatusText.share(busiestClientShare)) of the requests come from one address, so clients can't be split evenly"
+        }
+        let kept =
+            "clients keep their connections (\(connectionsPerMinute) new ones a minute), and only new ones can be diverted"
+        return connectionsPerMinute < Limit.connectionsMin ? kept : nil
+    }
+
+    /// nil: the canary has to go on.
+    func result(on node: String, after elapsed: Duration) -> CanaryResult? {
+        var isStalled = false
+        for (port, seen) in canary.ports.sorted(by: {
+            ($0.key.number, $0.key.address) < ($1.key.number, $1.key.address)
+        }) {
+            guard let usual = baseline.ports[port] else { continue }
+            let stall = stall(from: usual, to: seen)
+            isStalled = isStalled || stall != nil
+            guard let text = regression(from: usual, to: seen) ?? (elapsed >= Limit.stall ? stall : nil) else {
+                continue
+            }
+            return .failed("on port \(port.number) of \(node), \(text)")
+        }
+        if isStalled { return nil }
+        // The change may be the fix for an outage, and mustn't be held up.
+        let (usual, failed) = (baseline.sum(\.requests), baseline.sum(\.failed))
+        if usual >= Limit.brokenRequests, failed *| 2 >= usual, elapsed >= .seconds(2) {
+            return .skipped(because: "most requests already fail without the change")
+        }
+        let requests = canary.sum(\.requests) -| canary.sum(\.configured)
+        let isOver = elapsed >= (requests +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
+        // One busy client can supply the canary node's requests before the owner has served enough for a comparison.
+        guard isOver || (requests >= Limit.requestsMax && usual >= Limit.requestsMin) else { return nil }
+        if judgesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
+            return .skipped(
+                because:
+                    "logins can't be compared: the earlier version of Triad on \(outdated.listed) doesn't count them. "
+                    + "Test a login now; `triad rollback` undoes the change")
+        }
+        if min(requests, usual) < Limit.requestsMin {
+            return .skipped(because: "only \(min(requests, usual)) requests could be compared")
+        }
+        return .passed(node: node, requests: requests)
+    }
+
+    private typealias Count = KeyPath<TrafficStats.Counts, Int>
+
+    /// Describes the cases if their share has at least doubled, or has grown to all requests.
+    private static func increase(
+        of cases: Count, among all: Count, _ text: String, from usual: TrafficStats.Counts, to seen: TrafficStats.Counts
+    ) -> String? {
+        guard usual[keyPath: all] > 0 else { return nil }
+        let share = Double(usual[keyPath: cases]) / Double(usual[keyPath: all])
+        let expected = share * Double(seen[keyPath: all])
+        // Beyond chance: equal rates reach this bound in less than one canary of a hundred.
+        let chance = max(Limit.regressionsMin, 2.5 + 4 * expected.squareRoot())
+        // A share above a half can't double. It is a regression then if no request is spared.
+        let bound = seen[keyPath: cases] >= seen[keyPath: all] ? chance : max(expected, chance)
+        guard Double(seen[keyPath: cases]) - expected >= bound else { return nil }
+        return
+            "\(seen[keyPath: cases]) of \(seen[keyPath: all]) \(text), against \(StatusText.share(share)) without the change"
+    }
+
+    /// A server that hangs causes no error until a timeout expires, which may be after the canary's end.
+    private func stall(from usual: TrafficStats.Counts, to seen: TrafficStats.Counts) -> String? {
+        guard Double(seen.unanswered) >= Limit.unansweredShareMin * Double(seen.received) else { return nil }
+        return Self.increase(of: \.unanswered, among: \.received, "requests got no response", from: usual, to: seen)
+    }
+
+    private func regression(from usual: TrafficStats.Counts, to seen: TrafficStats.Counts) -> String? {
+        var metrics: [(text: String, cases: Count, all: Count)] = [
+            ("requests got status 500 or above", \.failed, \.requests),
+            ("requests got status 400 to 499", \.refused, \.requests),
+        ]
+        if judgesLogins { metrics.append(("requests were denied by a login service", \.deniedLogins, \.logins)) }
+        if judgesRefusals {
+            metrics.append(("requests got status 300 to 399", \.redirected, \.requests))
+            metrics.append(("TLS handshakes failed", \.failedHandshakes, \.handshakes))
+        }
+        for (text, cases, all) in metrics {
+            if let found = Self.increase(of: cases, among: all, text, from: usual, to: seen) { return found }
+        }
+        if judgesLogins, !outdated.isEmpty {
+            // An owner that doesn't count denials has at most as many as it has responses of these kinds.
+            var most = usual
+            most.deniedLogins = usual.configured +| usual.redirected +| usual.refused
+            let text = "requests were denied by a login service"
+            if let found = Self.increase(of: \.deniedLogins, among: \.requests, text, from: most, to: seen) {
+                return found
+            }
+        }
+        // The first requests wait for connections to servers, which the owner already has.
+        guard seen.latency.count >= max(Limit.requestsMin, 3 *| seen.coldConnections),
+            let median = seen.latency.percentile(0.5),
+            let before = usual.latency.percentile(0.5), median >= 2 * before, median - before >= Limit.latencySecondsMin
+        else { return nil }
+        return
+            "the median response time was \(StatusText.latency(median)), against \(StatusText.latency(before)) without the change"
+    }
+}

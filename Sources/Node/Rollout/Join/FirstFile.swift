@@ -1,0 +1,102 @@
+// FirstFile: the initial configuration of a cluster: short, commented, and meant to be edited.
+
+import NodeSupport
+
+package struct FirstFile {
+    package var nodes: [Newcomer]
+    /// The address with its prefix length.
+    var vip: String
+    package var interface: String
+    /// `ADDRESS:PORT`; nil for a cluster without frontends.
+    var servers: [String]?
+
+    package init(nodes: [Newcomer], vip: String, interface: String, servers: [String]? = nil) {
+        (self.nodes, self.vip, self.interface) = (nodes, vip, interface)
+        self.servers = servers
+    }
+
+    /// The placeholder that the package installs. No machine has these addresses (RFC 5737), so it can't start by
+    /// accident.
+    /// WHY it never changes: dpkg would prompt everyone who has edited the file, and fail without a terminal.
+    package static let packaged = """
+        // The cluster's configuration: the same on every node. \
+        /usr/share/doc/triad/cluster/CONFIGURATION.md explains every key.
+        //   triad keygen > /etc/triad/gossip.key      once, then the same file on every node; likewise admin.token
+        //   triad check /etc/triad/triad.json5
+        //   systemctl enable --now triad              after TRIAD_NODE is set in /etc/default/triad
+        {
+          cluster: "web",
+          nodes: [
+            { id: "n1", address: "192.0.2.11" },
+            { id: "n2", address: "192.0.2.12" },
+            { id: "n3", address: "192.0.2.13" },
+          ],
+          vip: { address: "192.0.2.100/32", interface: "eth0" },
+          gossip: { keyFile: "gossip.key" },
+          status: { port: 8084, tokenFile: "admin.token" },
+          frontends: [{ name: "http", port: 80, backend: "api" }],
+          backends: [
+            {
+              name: "api",
+              check: { type: "http", path: "/health", expect: 200 },
+              servers: [
+                { id: "api_1", address: "192.0.2.21:8080" },
+                { id: "api_2", address: "192.0.2.22:8080" },
+              ],
+            },
+          ],
+        }
+
+        """
+
+    /// The placeholder that some earlier packages installed. Its `text` must never change: `NodeFolder` recognizes it
+    /// by its bytes.
+    static let example = FirstFile(
+        nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
+        interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"])
+
+    package var text: String {
+        let nodes = nodes.map { "    \($0.entry),\n" }.joined()
+        return """
+            // The configuration of all nodes of this cluster. `man triad.json5` explains every key.
+            //   triad apply FILE      gives all nodes a changed copy of it
+            //   triad status          says what is wrong, and what helps
+            {
+              cluster: "web",
+              nodes: [
+            \(nodes)  ],
+              vip: { address: "\(vip)", interface: "\(interface)" },
+              gossip: { keyFile: "gossip.key" },
+              status: { tokenFile: "admin.token" },
+            \(servers.map(Self.balancing) ?? Self.checks)
+            }
+
+            """
+    }
+
+    private static let checks = """
+          leadership: {
+            // A node that fails a check doesn't own the VIP while another node passes.
+            checks: [
+              // { name: "nginx", type: "http", address: "127.0.0.1:80", path: "/" },
+              // { name: "dns", command: ["/usr/local/bin/check-dns"] },
+            ],
+          },
+        """
+
+    private static func balancing(_ servers: [String]) -> String {
+        let servers = servers.enumerated().map { "        { id: \"web_\($0 + 1)\", address: \"\($1)\" },\n" }.joined()
+        let missing = "        // The servers go here: { id: \"web_1\", address: \"10.0.0.21:8080\" },\n"
+        return """
+              frontends: [{ name: "http", port: 80, backend: "web" }],
+              backends: [
+                {
+                  name: "web",
+                  // A server is up while it accepts connections. To ask it for a page: check: { type: "http", path: "/health" },
+                  servers: [
+            \(servers.isEmpty ? missing : servers)      ],
+                },
+              ],
+            """
+    }
+}

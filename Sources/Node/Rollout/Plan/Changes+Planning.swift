@@ -1,0 +1,85 @@
+// Changes+Planning: the plan of a proposal, from the nodes' traffic samples and their findings about its files. Blocks.
+
+import Gossip
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+extension Changes {
+    /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
+    func plan(_ proposal: Proposal, _ findings: [String: Examination], _ table: BackendTable) throws -> Plan {
+        var samples: [TrafficSample] = []
+        var missing: [String] = []
+        for node in findings.keys.sorted() {
+            switch request(.sample, of: node) {
+            case .success(.sample(let sample)): samples.append(sample)
+            case .success: break
+            case .failure(let problem): missing.append("the traffic of \(node) is missing from this plan: \(problem)")
+            }
+        }
+        let snapshot = snapshot
+        let (old, unknown) = Self.baseline(snapshot.configuration, on: snapshot.node, findings, replacedFiles)
+        var plan = Plan(
+            from: old, to: try configuration(of: proposal), samples: samples, table: table,
+            replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted(),
+            fileChanges: unknown.map {
+                let text = "file \($0.printable) differs on other nodes, and can't be compared"
+                return Plan.Change(text, can: Impact.altersGuard)
+            } + Self.edits(findings), outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
+        plan.notes += missing
+        return plan
+    }
+
+    /// The configuration in use, with the other nodes' version of each list of addresses or users that was edited in
+    /// place here. This node may use the edit already, and would find no difference.
+    /// - Parameter replacedFiles: fetches a node's version of the files that the change would replace.
+    /// - Returns: also the lists whose other version is unavailable, as it is from an earlier version of Triad, or invalid.
+    static func baseline(
+        _ used: Configuration, on node: String, _ findings: [String: Examination],
+        _ replacedFiles: (String, Examination) -> [CarriedFile]
+    ) -> (Configuration, unknown: [String]) {
+        let file = NodeFile(used)
+        let home = Disk.absolute(file.folder)
+        let lists = used.source.namedFiles.filter { $0.kind == .confidential }
+        let edited = Set(lists.compactMap { Disk.relative($0.path, to: home) })
+            .intersection(findings.values.flatMap(\.changedFiles))
+            .subtracting(findings[node]?.changedFiles ?? [])
+        if edited.isEmpty { return (used, []) }
+        let versions = findings.sorted { $0.key < $1.key }.flatMap { replacedFiles($0, $1) }
+        let former = FileChanges(
+            before: CarriedFiles([]), after: CarriedFiles(versions.filter { edited.contains($0.path) }))
+        guard var old = try? former.preview(used.source.text, of: file, { try $0.get() }) else {
+            return (used, edited.sorted())
+        }
+        old.agreedCertificates = used.agreedCertificates
+        return (old, edited.subtracting(former.paths).sorted())
+    }
+
+    /// The present version of the files that the change would replace on a node; none if it doesn't tell.
+    func replacedFiles(on node: String, _ found: Examination) -> [CarriedFile] {
+        guard History.isHash(found.replacedFiles), let bytes = try? content(found.replacedFiles, .files, from: node)
+        else { return [] }
+        return CarriedFiles(bytes)?.files ?? []
+    }
+
+    private static func edits(_ findings: [String: Examination]) -> [Plan.Change] {
+        Set(findings.values.flatMap(\.edits)).sorted().map { edit in
+            let text = "on \(findings.filter { $0.value.edits.contains(edit) }.keys.sorted().listed), \(edit)"
+            return edit.hasSuffix(Examination.loss)
+                ? Plan.Change(text, can: Impact.locksOut) : Plan.Change(kind: .fileReplaced, text: text)
+        }
+    }
+}
+
+// WHY among the warnings: a coordinator of an earlier version shows them too.
+extension Examination {
+    private static let edit = " was edited without a reload, and the change loads it"
+    fileprivate static let loss = ", which removes a user or password"
+
+    static func warning(ofEdit file: String, locksOut: Bool) -> String {
+        "file \(file.printable)\(edit)\(locksOut ? loss : "")"
+    }
+
+    /// The warnings of files that were edited on the node since it loaded them.
+    var edits: [String] { warnings.filter { $0.hasSuffix(Self.edit) || $0.hasSuffix(Self.edit + Self.loss) } }
+}

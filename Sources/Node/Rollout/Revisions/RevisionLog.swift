@@ -1,0 +1,109 @@
+// RevisionLog: the latest agreed changes of the cluster's configuration, stored as one of the agreed documents.
+// Configurations are too large for a document, so each node stores them itself (`History`), and the log refers to them
+// by hash.
+
+import Gossip
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+package struct RevisionLog: Sendable, Equatable {
+    package static let document = "configuration"
+    static let countMax = 50
+    private static let layout: UInt8 = 1
+    /// Leaves room for the overhead of sealing.
+    private static let bytesMax = Limits.documentBytesMax - 64
+
+    /// The newest last.
+    package private(set) var revisions: [Revision] = []
+    /// The last change that began and wasn't committed. `ChangeView.pending` says whether it is still in progress.
+    package private(set) var pending: PendingChange?
+
+    package init() {}
+
+    package var last: Revision? { revisions.last }
+
+    subscript(number: Int) -> Revision? { revisions.first { $0.number == number } }
+
+    /// - Throws: that the log doesn't have the revision.
+    package func revision(_ number: Int) throws(ChangeProblem) -> Revision {
+        if let found = self[number] { return found }
+        let known = revisions.first.map { "has \($0.number) to \(last?.number ?? 0)" } ?? "is empty"
+        throw ChangeProblem(status: 404, description: "there is no revision \(number); the history \(known)")
+    }
+
+    /// The revision before the last one.
+    var previous: Revision? { revisions.dropLast().last }
+
+    /// The target of a rollback without a number. Repeated rollbacks go further back instead of alternating.
+    package var former: Revision? {
+        guard let last else { return nil }
+        return revisions.last { $0.number < last.textNumber }
+    }
+
+    /// - Parameter files: the hash of the files that the new revision replaces; it is stored in the previous revision.
+    package mutating func add(_ revision: Revision, replacing files: String? = nil) {
+        if let files, !revisions.isEmpty { revisions[revisions.count - 1].files = files }
+        revisions.append(revision)
+        while revisions.count > Self.countMax || bytes.count > Self.bytesMax { revisions.removeFirst() }
+    }
+
+    func with(_ pending: PendingChange?) -> RevisionLog {
+        var log = self
+        log.pending = pending
+        while log.bytes.count > Self.bytesMax { log.revisions.removeFirst() }
+        return log
+    }
+
+    /// Marks the last revision as confirmed.
+    mutating func confirm() {
+        guard !revisions.isEmpty else { return }
+        revisions[revisions.count - 1].isConfirmed = true
+    }
+
+    /// The number of the latest revision with this configuration hash; nil: there is none.
+    package func number(ofText hash: String) -> Int? { revisions.last { $0.text == hash }?.number }
+
+    var bytes: [UInt8] {
+        var writer = ByteWriter(reserving: 4_096)
+        writer.byte(Self.layout)
+        writer.varint(revisions.count)
+        // Each revision is length-prefixed, so that a later version can add fields.
+        for revision in revisions { writer.block(revision.bytes) }
+        // Earlier versions ignore this. When they write the log they drop it, which stops the change.
+        if let pending { writer.block(pending.bytes) }
+        return writer.bytes
+    }
+
+    package init?(_ bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        guard reader.byte() == Self.layout else { return nil }
+        let count = reader.count(limit: Self.countMax)
+        while revisions.count < count, !reader.failed {
+            guard let revision = Revision(reader.block(limit: Limits.documentBytesMax)),
+                revision.number > last?.number ?? 0
+            else { return nil }
+            revisions.append(revision)
+        }
+        if reader.failed { return nil }
+        if !reader.finished { pending = PendingChange(reader.block(limit: PendingChange.bytesMax)) }
+    }
+}
+
+extension ByteWriter {
+    mutating func strings(_ texts: [String]) {
+        varint(texts.count)
+        for text in texts { string(text) }
+    }
+}
+
+extension ByteReader {
+    private static let stringBytesMax = 4 << 20
+
+    mutating func strings(countMax: Int) -> [String] {
+        let count = count(limit: countMax)
+        var texts: [String] = []
+        while texts.count < count, !failed { texts.append(string(limit: Self.stringBytesMax)) }
+        return texts
+    }
+}

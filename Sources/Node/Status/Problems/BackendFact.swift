@@ -1,0 +1,206 @@
+// BackendFact: a backend's problems as clients see them: no usable server, a high error rate, or slow
+// responses.
+
+import Gossip
+package import NodeConfiguration
+import NodeSupport
+import Proxy
+
+package struct BackendFact: Fact {
+    package struct Server: Sendable {
+        package var id: String
+        /// The agreed health is "down", and no operator has drained the server or put it in maintenance.
+        var isDown = false
+        /// The server is down by design: a replica in standby, or a spare.
+        var isIdle = false
+        /// For a server that is down, the result of the last health check.
+        package var reason = ""
+        /// Outcomes on all nodes together: in the last minute, and in the last ten to twenty seconds.
+        package var minute = ServerOutcomes()
+        package var lately = ServerOutcomes()
+    }
+
+    /// The error rates at which a problem is an outage or a warning. The outage threshold is below 50% because the
+    /// rate fluctuates around 50% when one of two servers fails.
+    package static let failedMin = (outage: 0.4, warning: 0.1)
+    /// A server is slow if its median response time exceeds that of the others by both this factor and this margin.
+    private static let slownessMin = (times: 5.0, seconds: 0.05)
+    /// The minimum number of responses for a meaningful median.
+    private static let answersMin: UInt64 = 5
+    private static let namedMax = 3
+
+    package var name: String
+    package var servers: [Server]
+    /// A frontend sends requests to this backend.
+    var isUsed = true
+    /// Why no server is usable; nil if one is.
+    package var outage: String?
+    /// Practically all requests failed in the last second or two.
+    var failsEverything = false
+    package var panic: Panic?
+    var scalingProblem: String?
+    /// Servers from before a reload that still receive the backend's requests.
+    var held: [String] = []
+
+    package var problems: [Problem] { findings.map(\.ofBackend) }
+
+    private var findings: [Problem] {
+        var problems = errors
+        if let panic {
+            problems.append(Problem(.warning, Self.text(of: panic, backend: name), hasEvent: true))
+        }
+        if !held.isEmpty {
+            problems.append(
+                Problem(
+                    .notice,
+                    "backend \(name) has no agreed health for its servers yet (a majority of the nodes must load the new "
+                        + "configuration), so requests go to \(held.joined(separator: ", "))"))
+        }
+        if let scalingProblem {
+            problems.append(
+                Problem(
+                    .notice, "autoscaling of backend \(name) is paused: \(scalingProblem)"))
+        }
+        let down = servers.filter { $0.isDown && !$0.isIdle }
+        if isUsed, outage == nil, panic == nil, let first = down.first {
+            let why = down.count == 1 && !first.reason.isEmpty ? " (\(first.reason))" : ""
+            let are = down.count == 1 ? "is" : "are"
+            let left = servers.count { !$0.isDown }
+            problems.append(
+                Problem(
+                    .warning,
+                    "backend \(name) is degraded: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
+                        + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
+        }
+        return problems
+            + slow.map { server in
+                Problem(
+                    .warning,
+                    "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
+                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service")
+            }
+    }
+
+    // MARK: errors
+
+    private var errors: [Problem] {
+        if let unserved { return [Problem(.outage, unserved)] }
+        let seen = present.asSeenByClients
+        let share = seen.confirmedShare(by: ServerOutcomes(sum: servers.map(\.minute)).asSeenByClients)
+        if share >= Self.failedMin.warning {
+            let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
+            let failed =
+                "\(StatusText.share(seen.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)\(which)"
+            let level: Problem.Level = share >= Self.failedMin.outage ? .outage : .warning
+            return [Problem(level, Self.outage(of: name, "\(failed), \(cause)"))]
+        }
+        return failing.isEmpty
+            ? []
+            : [
+                Problem(
+                    .warning,
+                    "backend \(name) has servers that fail requests: \(shares) in the \(ServerOutcomes.windowName), \(cause)"
+                )
+            ]
+    }
+
+    /// The current outcomes of all servers together.
+    private var present: ServerOutcomes { ServerOutcomes(sum: servers.map(\.lately)) }
+
+    /// Why no server responds at all; nil if one responds, with any status.
+    var unserved: String? {
+        let all =
+            "every request to its servers fails; check the servers' logs, and look for `refusal` and `shortage` in the nodes' logs"
+        let why = outage ?? (failsEverything ? all : nil)
+        return why.map { Self.outage(of: name, $0) }
+    }
+
+    static func outage(of backend: String, _ why: String) -> String {
+        "clients of backend \(backend) get errors: \(why)"
+    }
+
+    private var failing: [Server] { servers.filter { !$0.isDown && $0.lately.isFailing(minute: $0.minute) } }
+
+    /// The failing servers with their error rates: `a 100% and b 93%`.
+    private var shares: String {
+        failing.map { "\($0.id) \(StatusText.share($0.lately.failedShare ?? 0))" }.listed(atMost: Self.namedMax)
+    }
+
+    /// How the requests fail, and the remedy.
+    private var cause: String {
+        let all = present
+        let most = all.responses5 > 0 && all.errors > 0 ? "most " : ""
+        let how = most + (all.responses5 >= all.errors ? "with status 500 and above" : "without a valid response")
+        let bad = failing
+        guard let first = bad.first, servers.count(where: { !$0.isDown }) > bad.count else {
+            return "\(how); \(bad.isEmpty ? "" : "the health checks pass, so ")check the servers' logs"
+        }
+        return "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service"
+    }
+
+    // MARK: response times
+
+    /// Servers that take much longer than the others of the backend, with both medians.
+    var slow: [(id: String, median: String, others: String)] {
+        let medians: [(id: String, seconds: Double)] = servers.compactMap { server in
+            guard server.minute.latency.count >= Self.answersMin, let recent = server.lately.latency.percentile(0.5)
+            else { return nil }
+            // As with errors, the last minute must confirm a few recent responses, and never counts alone.
+            let isTelling = server.lately.latency.count >= ServerOutcomes.tellingMin
+            return (server.id, isTelling ? recent : min(recent, server.minute.latency.percentile(0.5) ?? recent))
+        }
+        let sorted = medians.map(\.seconds).sorted()
+        guard sorted.count > 1 else { return [] }
+        let middle = (sorted.count - 2) / 2
+        return medians.compactMap { own in
+            // The median of the other servers' medians.
+            let usual = sorted[own.seconds > sorted[middle] ? middle : middle + 1]
+            guard own.seconds >= usual * Self.slownessMin.times, own.seconds >= usual + Self.slownessMin.seconds
+            else { return nil }
+            return (own.id, StatusText.latency(own.seconds), StatusText.latency(usual))
+        }
+    }
+
+    /// The text of both the problem and the event.
+    package static func text(of panic: Panic, backend: String) -> String {
+        "health checks are ignored for backend \(backend): \(panic.text), so all of them get requests"
+    }
+}
+
+extension BackendFact {
+    /// Builds the fact of each configured backend.
+    static func all(
+        _ configuration: Configuration, _ servers: ServerList, _ situation: Situation, _ metrics: ClusterMetrics,
+        now: Instant
+    ) -> [BackendFact] {
+        let used = configuration.backendsInUse
+        return configuration.backends.indices.map { index in
+            let backend = configuration.backends[index]
+            let work = servers.backends[index].map { metrics.recent(of: $0.name, now: now) }
+            var fact = BackendFact(
+                name: backend.name,
+                servers: zip(servers.backends[index], work).map { server, work in
+                    let work = server.admin == .ready ? work : nil
+                    let reason = server.health == .down ? server.lastReason(situation.checks) : ""
+                    return Server(
+                        id: server.id.server, isDown: server.health == .down && server.admin == .ready,
+                        isIdle: server.idleness(reason: reason) != nil, reason: reason,
+                        minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
+                })
+            fact.isUsed = used.contains(index)
+            fact.held = situation.held[backend.name] ?? []
+            let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }
+            fact.outage =
+                fact.isUsed && fact.held.isEmpty && isKnown
+                ? servers.whyNobodyServes(index, checks: situation.checks) : nil
+            if work.contains(where: { $0?.now.errors ?? 0 > 0 }) {
+                let totals = servers.backends[index].map { metrics.metrics(of: $0.name, now: now) }
+                let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
+                fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99
+            }
+            fact.panic = servers.panics[index]
+            fact.scalingProblem = situation.scaling[backend.name]
+            return fact
+        }
+    }
+}

@@ -1,0 +1,94 @@
+// CertificateFact: certificates that clients refuse or soon will, and those that the cluster can't order or read.
+
+import Gossip
+import NodeCertificates
+import NodeConfiguration
+import Proxy
+
+package struct CertificateFact: Fact {
+    /// A certificate that is presented to clients.
+    struct Served: Sendable {
+        var names: [String]
+        /// Why clients refuse it, with its file and the remedy.
+        var objection: String?
+        /// Why it is due for renewal, with its file and the remedy.
+        var concern: String?
+    }
+
+    var served: [Served] = []
+    /// Why this node can't use certificates from the agreed state. Each text names the document.
+    var agreed: [String] = []
+    /// Documents that none of the gossip keys can decrypt.
+    var unreadable: [String] = []
+    /// Some documents are encrypted with an old gossip key.
+    var hasAged = false
+    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
+    var late: [String] = []
+    /// Names whose orders fail, and why.
+    var failing: [(name: String, problem: String)] = []
+
+    package let isOwn = true
+
+    package var problems: [Problem] {
+        // An invalid certificate does no harm if a valid one covers the same name: clients get the best match.
+        let good = Set(served.filter { $0.objection == nil }.flatMap(\.names))
+        var problems = served.compactMap { certificate -> Problem? in
+            if let objection = certificate.objection {
+                guard let name = certificate.names.first(where: { !good.contains($0) }) else {
+                    return certificate.names.isEmpty ? Problem(.warning, objection) : nil
+                }
+                return Problem(.outage, "clients refuse the certificate for \(name): \(objection)")
+            }
+            return certificate.concern.map {
+                let name = certificate.names.first ?? "no host"
+                return Problem(.warning, "the certificate for \(name) has to be renewed: \($0)")
+            }
+        }
+        problems += agreed.map { Problem(.warning, $0) }
+        if !late.isEmpty {
+            problems.append(
+                Problem(
+                    .warning,
+                    "certificate orders are on hold until \(late.joined(separator: ", ")) \(late.count == 1 ? "has" : "have") been "
+                        + "seen running a version that shares certificates"))
+        }
+        problems += unreadable.map {
+            Problem(
+                .warning,
+                "\($0): none of this node's gossip keys can decrypt it; restore the old key, or run `triad certificates remove \($0)`"
+            )
+        }
+        if hasAged {
+            problems.append(
+                Problem(
+                    .notice,
+                    "shared certificates are still encrypted with an old gossip key: keep it in the key file"))
+        }
+        return problems
+            + failing.map { Problem(.warning, "no new certificate for \($0.name): \($0.problem)", hasEvent: true) }
+    }
+}
+
+extension CertificateFact {
+    /// - Parameters:
+    ///   - certificates: the certificates that are presented to clients.
+    ///   - state: the certificates and orders in the agreed state.
+    ///   - now: seconds since 1970.
+    init(
+        _ certificates: [TLSCertificate], _ configuration: Configuration, _ state: AgreedState, late: [String], now: Int
+    ) {
+        // A name that no client requests causes no outage. A standby node sees no requests, so it assumes all are used.
+        let asked = Configuration.askedNames.lately
+        served = certificates.map { certificate in
+            guard let concern = certificate.concern(now: now) else { return Served(names: certificate.names) }
+            let names = Set(certificate.names)
+            let isAsked = asked.isEmpty || asked.contains { KeptCertificates.has($0, names) }
+            return Served(
+                names: certificate.names, objection: isAsked ? certificate.objection(now: now) : nil, concern: concern)
+        }
+        (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
+        self.late = late
+        failing = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
+            .filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
+    }
+}

@@ -1,0 +1,59 @@
+// FrontendFact: clients that reach a frontend and still aren't served, in ways that no server's metrics show.
+
+import NodeSupport
+
+struct FrontendFact: Fact {
+    enum Cause: Sendable {
+        /// The frontend is at `maxConnections`.
+        case full
+        /// Rules, passwords or limits per source refuse nearly all requests.
+        case rules
+        /// Login services deny nearly all requests that need a login, or fail.
+        case loginsDenied, loginsFailed
+        /// Nearly all requests still wait for a server, or ended without a response.
+        case unanswered
+        /// Nearly all requests to this node are malformed or over a limit. Not counted per frontend.
+        case malformed
+        /// Limits per source close nearly all new connections to this node. Not counted per frontend.
+        case sources
+    }
+
+    /// The minimum number of requests, and the share of them that must fail.
+    static let requestsMin = 20
+    static let shareMin = 0.9
+
+    var frontend: String
+    var cause: Cause
+    var failed = 0
+    var requests = 0
+
+    let isOwn = true
+
+    var problems: [Problem] {
+        let part = "\(StatusText.part(failed, of: requests)) requests"
+        let text =
+            switch cause {
+            case .full:
+                "new clients of frontend \(frontend) must wait: it is at its maxConnections; raise the limit, or look for "
+                    + "clients that hold many connections"
+            case .rules:
+                "frontend \(frontend) refuses nearly all requests: its rules, passwords or perSource limits answered \(part) "
+                    + "with an error; `triad explain URL` shows which rule matches"
+            case .loginsDenied:
+                "nearly nobody can log in at frontend \(frontend): the login service denied \(part); check `forwardAuth.path` "
+                    + "and the service's log"
+            case .loginsFailed:
+                "the login service of frontend \(frontend) fails: it gave no decision on \(part); check `forwardAuth` and "
+                    + "the service's log"
+            case .unanswered:
+                "clients of frontend \(frontend) get no response: no server has responded to \(part); check the servers, "
+                    + "and use an `http` health check to detect those that hang"
+            case .sources:
+                "nearly all new connections are closed at once: perSource limits refused \(StatusText.part(failed, of: requests)); "
+                    + "if clients come through a proxy or a CDN, add it to exemptSources"
+            case .malformed:
+                "nearly all requests are refused as malformed or too large: \(part); the `refusal` events give the reasons"
+            }
+        return [Problem([.full, .loginsFailed].contains(cause) ? .outage : .warning, text)]
+    }
+}

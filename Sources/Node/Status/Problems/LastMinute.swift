@@ -1,0 +1,161 @@
+// LastMinute: samples of this node's data plane counters over the last minute, and the problems that they show. Pure.
+
+import Gossip
+import Proxy
+
+package struct LastMinute: Sendable {
+    private static let span = Duration.seconds(60)
+    /// The shortest window. Rates are taken from the shortest one that has enough events, so a problem appears within
+    /// seconds, and old failures never outweigh newer successes.
+    private static let spanMin = Duration.milliseconds(1900)
+    /// The longest window for refused requests. Slower ones come from monitors and scanners.
+    private static let nearSpan = Duration.seconds(10)
+
+    private struct Sample {
+        let at: Instant
+        let frontends: [String: Tally<FrontendMetric>]
+        let backends: [String: BackendMetrics]
+        let totals: Tally<WorkerMetric>
+
+        func count(_ frontend: String, _ metrics: [FrontendMetric]) -> Int {
+            frontends[frontend].map { tally in metrics.reduce(0) { $0 + tally[$1] } } ?? 0
+        }
+    }
+    /// Oldest first, about a second apart.
+    private var samples: [Sample] = []
+    /// Host names that clients requested, and that no certificate covers any more.
+    var lostNames: [String] = []
+
+    mutating func take(
+        _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics],
+        _ totals: Tally<WorkerMetric> = Tally(), now: Instant
+    ) {
+        samples.append(Sample(at: now, frontends: frontends, backends: backends, totals: totals))
+        samples.removeAll { $0.at.duration(to: now) > Self.span }
+    }
+
+    package var facts: [any Fact] { (handshakes as [any Fact]) + (queues as [any Fact]) + (refusals as [any Fact]) }
+
+    /// The first frontend that most clients can't connect to.
+    var shutOut: String? { handshakes.first { !$0.problems.isEmpty }?.frontend }
+
+    /// The frontends that accepted clients since the previous sample, or are at a connection limit.
+    var busy: Set<String> {
+        guard let last = samples.last, let before = samples.dropLast().last else { return [] }
+        return Set(
+            last.frontends.keys.filter {
+                last.count($0, [.accepted]) > before.count($0, [.accepted]) || last.count($0, [.paused]) > 0
+                    || last.totals[.acceptPaused] > 0
+            })
+    }
+
+    /// The start of the shortest window in which `all` grew by `needed`; nil if there is none, or if `failed` didn't
+    /// grow.
+    private func window(
+        within span: Duration, needed: Int, failed: (Sample) -> Int, all: (Sample) -> Int
+    ) -> Sample? {
+        guard let first = samples.first, let last = samples.last, failed(last) > failed(first) else { return nil }
+        let total = all(last)
+        return samples.last {
+            let age = $0.at.duration(to: last.at)
+            return age >= Self.spanMin && age <= span && total - all($0) >= needed
+        }
+    }
+
+    private var handshakes: [HandshakeFact] {
+        guard let last = samples.last else { return [] }
+        let bad = HandshakeFact.reasons.map(\.metric)
+        let good: [FrontendMetric] = [.newTLS12, .resumedTLS12, .newTLS13, .resumedTLS13]
+        return last.frontends.keys.sorted().compactMap { name in
+            window(
+                within: Self.span, needed: HandshakeFact.failuresMin, failed: { $0.count(name, bad) },
+                all: { $0.count(name, bad + good) }
+            ).map { first in
+                func grown(_ metrics: [FrontendMetric]) -> Int {
+                    max(0, last.count(name, metrics) - first.count(name, metrics))
+                }
+                return HandshakeFact(
+                    frontend: name, good: grown(good), failed: bad.map { grown([$0]) }, lost: lostNames)
+            }
+        }
+    }
+
+    private var queues: [QueueFact] {
+        guard let first = samples.first, let last = samples.last else { return [] }
+        let near = samples.last { $0.at.duration(to: last.at) >= Self.nearSpan } ?? first
+        func refused(_ backend: BackendMetrics?) -> Int { backend.map { $0[.queueFull] + $0[.queueTimeouts] } ?? 0 }
+        return last.backends.filter { refused($0.value) > refused(near.backends[$0.key]) }.sorted { $0.key < $1.key }
+            .map { QueueFact(backend: $0, refused: max(0, refused($1) - refused(first.backends[$0]))) }
+    }
+
+    private var refusals: [FrontendFact] {
+        guard let last = samples.last else { return [] }
+        let responses: [FrontendMetric] = [.responses1, .responses2, .responses3, .responses4, .responses5]
+        let ruled: [FrontendMetric] = [.ruleResponses4, .ruleResponses5]
+        func limited(_ sample: Sample) -> Int {
+            sample.totals[.sourceConnections] + sample.totals[.sourceConnectionRate]
+        }
+        var facts = [
+            nearlyAll(
+                "", .malformed, failed: { $0.totals[.refused] }, all: { $0.totals[.refused] + $0.totals[.requests] }),
+            nearlyAll("", .sources, failed: limited, all: { limited($0) + $0.totals[.accepted] }),
+        ]
+        for name in last.frontends.keys.sorted() {
+            if samples.count > 1, samples.suffix(2).allSatisfy({ $0.count(name, [.paused]) > 0 }) {
+                facts.append(FrontendFact(frontend: name, cause: .full))
+            }
+            let logins: [FrontendMetric] = [.loginsAllowed, .loginsDenied, .loginsFailed]
+            let login = [
+                (FrontendFact.Cause.loginsFailed, FrontendMetric.loginsFailed), (.loginsDenied, .loginsDenied),
+            ]
+            .lazy.compactMap { cause, metric in
+                nearlyAll(name, cause, failed: { $0.count(name, [metric]) }, all: { $0.count(name, logins) })
+            }.first
+            facts.append(login)
+            // A frontend that has never served a request may exist only to refuse them.
+            if login == nil, last.count(name, responses) > last.count(name, [.ruleResponses4]) {
+                facts.append(
+                    nearlyAll(name, .rules, failed: { $0.count(name, ruled) }, all: { $0.count(name, responses) }))
+            }
+            facts.append(
+                nearlyAll(
+                    name, .unanswered, failed: { $0.count(name, [.waiting, .abandoned]) },
+                    all: { $0.count(name, responses + [.waiting, .abandoned]) }))
+        }
+        return facts.compactMap(\.self)
+    }
+
+    /// The fact, if nearly all recent requests failed.
+    private func nearlyAll(
+        _ frontend: String, _ cause: FrontendFact.Cause, failed: (Sample) -> Int, all: (Sample) -> Int
+    ) -> FrontendFact? {
+        guard let last = samples.last,
+            let first = window(within: Self.nearSpan, needed: FrontendFact.requestsMin, failed: failed, all: all)
+        else { return nil }
+        let (bad, requests) = (failed(last) - failed(first), all(last) - all(first))
+        guard Double(bad) >= Double(requests) * FrontendFact.shareMin else { return nil }
+        return FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests)
+    }
+}
+
+/// Requests that were rejected because all servers were at `maxConnections`. No server's metrics include them.
+struct QueueFact: Fact {
+    private static let refusedMin = 20
+
+    var backend: String
+    /// The number rejected by this node in the last minute.
+    var refused: Int
+
+    let isOwn = true
+
+    var problems: [Problem] {
+        guard refused >= Self.refusedMin else { return [] }
+        return [
+            Problem(
+                .outage,
+                "clients of backend \(backend) get 503: \(refused) requests were rejected in the last minute because all servers "
+                    + "were at maxConnections; add servers, or raise the limit if they have spare capacity"
+            ).ofBackend
+        ]
+    }
+}

@@ -1,0 +1,103 @@
+// NodeFact: problems of this node itself: its disk, fence, sockets and access log.
+
+import NodeSupport
+package import Proxy
+
+package struct NodeFact: Fact {
+    /// Why the node's state can't be written.
+    package var storageProblem: String?
+    /// The duration of a recent write to the directory `data`, if it was too slow.
+    package var slowWriteMs: Int?
+    package var data = ""
+    /// The node's stored state is empty or older than its last run, and the cluster is already running.
+    package var isRecovering = false
+    /// Set when this machine has lost the node's configured address.
+    package var addressProblem: String?
+    /// Ongoing problems that the fence reports.
+    package var fenceProblems: [String] = []
+    /// One message for each other machine that uses the VIP.
+    package var contests: [String] = []
+    /// Why gossip from a member's address is rejected, if no other problem reports it.
+    package var strangeGossip: String?
+    /// Workers accept no connections now.
+    package var isPaused = false
+    package var deafFrontends: [DeafFrontend] = []
+    package var accessLogProblem: String?
+    /// Set when ICMP checks need a permission that this process lacks.
+    package var echoProblem: String?
+    /// One message for each host name that can't be resolved.
+    package var nameProblems: [String] = []
+    /// The event kinds for which the `notify` command failed.
+    package var notifyFailures: [String] = []
+    /// This node serves the clients, so a problem with accepting connections is an outage.
+    package var isOwner = false
+
+    package let isOwn = true
+
+    package init() {}
+
+    package var problems: [Problem] {
+        let level: Problem.Level = isOwner ? .outage : .warning
+        var problems = contests.map { Problem(.outage, $0, hasEvent: true) }
+        problems += deafFrontends.map {
+            Problem(level, "\(Self.text($0)); restart this node", hasEvent: true)
+        }
+        if isPaused {
+            problems.append(
+                Problem(
+                    level,
+                    "new connections aren't being accepted: the node is out of file descriptors, or at limits.connections",
+                    hasEvent: true))
+        }
+        if let addressProblem { problems.append(Problem(.warning, addressProblem, hasEvent: true)) }
+        if let storageProblem {
+            problems.append(
+                Problem(
+                    .warning,
+                    "this node can't write its state (\(storageProblem)): it can't vote until it can write again; free space on "
+                        + "that disk, or repair it", hasEvent: true))
+        }
+        if let slowWriteMs {
+            problems.append(
+                Problem(
+                    .warning,
+                    "this node's disk is slow: a write to \(data) took \(StatusText.age(slowWriteMs)) (fsync); elections and changes "
+                        + "wait until a majority has written them"))
+        }
+        if isRecovering {
+            problems.append(
+                Problem(
+                    .notice,
+                    "this node has no copy of the cluster state yet: it takes no part in elections until a leader has brought it up to date"
+                ))
+        }
+        problems += fenceProblems.map { Problem(.warning, $0) }
+        if let strangeGossip {
+            problems.append(Problem(.warning, "gossip from a node's address is rejected: \(strangeGossip)"))
+        }
+        if let echoProblem { problems.append(Problem(.warning, echoProblem)) }
+        problems += nameProblems.map { Problem(.warning, $0, hasEvent: true) }
+        if let accessLogProblem {
+            problems.append(
+                Problem(.warning, "access log lines are being lost: \(accessLogProblem)", hasEvent: true))
+        }
+        if !notifyFailures.isEmpty {
+            // The command's output may contain secrets, so only the log has it.
+            problems.append(
+                Problem(
+                    .warning,
+                    "this node's notify command failed: it ran for \(notifyFailures.listed(atMost: 3)); look for `notify:` "
+                        + "in its log, fix the command, and run `triad reload` there"))
+        }
+        return problems
+    }
+
+    package static func text(_ frontend: DeafFrontend) -> String {
+        switch frontend.cause {
+        case .closed:
+            "frontend \(frontend.name) accepts no clients: another program closed its listening socket, and it can't be reopened"
+        case .ignored:
+            "frontend \(frontend.name) accepts no clients: connections are waiting, and no worker accepts them"
+        }
+    }
+}

@@ -1,0 +1,83 @@
+// Problem: one thing that is wrong now, as a message with cause and remedy, and the `Fact` protocol that produces it.
+//
+//     no disk has room on n1: 2 MB are left for /var/lib/triad; delete something there
+//     └─ what is wrong ────┘  └─ why ─────────────────────────┘ └─ what to do ───────┘
+//
+// The text before the first colon, semicolon or parenthesis must stay constant while the problem lasts, because the log
+// and the metrics identify the problem by it. Pure. DESIGN.md explains how to add a problem.
+
+import NodeSupport
+
+package struct Problem: Sendable, Equatable {
+    /// Severity, the highest first.
+    package enum Level: String, Sendable, CaseIterable {
+        /// Clients get errors, or no response.
+        case outage
+        /// Some clients get errors, or the next failure may cause an outage.
+        case warning
+        /// Should be fixed, but isn't urgent.
+        case notice
+    }
+
+    package var level: Level
+    package var text: String
+    /// Other code logs the start and end of this problem, so `ProblemWatch` skips it.
+    var hasEvent = false
+    /// The problem concerns one backend, so a large site may have hundreds like it.
+    package var isOfBackend = false
+
+    package init(_ level: Level, _ text: String, hasEvent: Bool = false) {
+        (self.level, self.text, self.hasEvent) = (level, text, hasEvent)
+    }
+
+    var ofBackend: Problem {
+        var problem = self
+        problem.isOfBackend = true
+        return problem
+    }
+
+    /// The constant part of the text, which identifies the problem.
+    package var what: String {
+        let ends = [": ", "; ", " ("].compactMap { text.firstRange(of: $0)?.lowerBound }
+        return String(text[..<(ends.min() ?? text.endIndex)])
+    }
+
+    /// The rest of the text: cause and remedy. May be empty.
+    package var why: String { String(text.dropFirst(what.count).drop { ":; ".contains($0) }) }
+
+    /// The problems of all facts, ordered by severity and then by the order of the facts.
+    static func all(_ facts: [any Fact]) -> [Problem] { ranked(facts.flatMap { $0.problems }) }
+
+    /// Orders problems by severity, and keeps the order within a level.
+    static func ranked(_ problems: [Problem]) -> [Problem] {
+        Level.allCases.flatMap { level in problems.filter { $0.level == level } }
+    }
+}
+
+/// A snapshot of one part of the node, from which problems are derived.
+package protocol Fact: Sendable {
+    /// Empty when all is well.
+    var problems: [Problem] { get }
+    /// Only this node can know the fact.
+    var isOwn: Bool { get }
+    /// The problems that are sent to the other nodes: by default all of an own fact, and none of another.
+    var shared: [Problem] { get }
+}
+
+extension Fact {
+    package var isOwn: Bool { false }
+    package var shared: [Problem] { isOwn ? problems : [] }
+}
+
+extension JSONWriter {
+    /// The fields of `/status` that list problems: all of them, and the subsets that clients can't tell by their text.
+    mutating func lists(of problems: [Problem]) {
+        func list(_ name: String, where isListed: (Problem) -> Bool) {
+            array(name) { for problem in problems where isListed(problem) { $0.element(problem.text) } }
+        }
+        list("problems") { _ in true }
+        list("outages") { $0.level == .outage }
+        list("notices") { $0.level == .notice }
+        list("backendProblems") { $0.isOfBackend }
+    }
+}

@@ -1,0 +1,65 @@
+// ProblemWatch: decides when a problem is logged: once when it starts, again if it becomes an outage, and once when it
+// ends. Pure.
+//
+//          present for `lasting`               absent for `calm`
+//   new ───────────────────────────▶ logged ─────────────────────▶ logged as resolved
+//    │ disappears earlier             │ reappears: nothing is logged
+//    ▼
+//   forgotten
+//
+// Transient problems, such as those during a handover, aren't logged. Called once a second.
+
+package import Gossip
+import NodeSupport
+
+package struct ProblemWatch: Sendable {
+    package init() {}
+
+    static let lasting = Duration.milliseconds(1500)
+    static let calm = Duration.seconds(5)
+    /// Log entries per call. The rest waits for the next call.
+    static let newsMax = 20
+
+    package struct News: Sendable, Equatable {
+        /// nil: the problem is resolved.
+        package var level: Problem.Level?
+        package var text: String
+    }
+
+    private struct Episode {
+        var problem: Problem
+        var since: Instant
+        var seenAt: Instant
+        /// The level at which the problem was logged; nil if it hasn't been logged yet.
+        var loggedLevel: Problem.Level?
+    }
+
+    /// Keyed by `Problem.what`.
+    private var episodes: [String: Episode] = [:]
+
+    /// - Parameter problems: all current problems.
+    package mutating func news(_ problems: [Problem], now: Instant) -> [News] {
+        var news: [News] = []
+        for problem in problems where !problem.hasEvent {
+            var episode = episodes[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
+            (episode.problem, episode.seenAt) = (problem, now)
+            let isNews = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
+            if isNews, news.count < Self.newsMax, episode.since.duration(to: now) >= Self.lasting {
+                episode.loggedLevel = problem.level
+                news.append(News(level: problem.level, text: problem.text))
+            }
+            episodes[problem.what] = episode
+        }
+        let gone = episodes.filter { $0.value.seenAt != now }.sorted { $0.value.since < $1.value.since }
+        for (what, episode) in gone {
+            if episode.loggedLevel == nil {
+                episodes[what] = nil
+            } else if news.count < Self.newsMax, episode.seenAt.duration(to: now) >= Self.calm {
+                episodes[what] = nil
+                let span = episode.since.duration(to: episode.seenAt).milliseconds / 1000
+                news.append(News(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
+            }
+        }
+        return news
+    }
+}

@@ -1,0 +1,30 @@
+// RestartFact: what would happen if this node restarted or reloaded now, with the files that are on its disk.
+
+import NodeSupport
+
+package struct RestartFact: Fact, Equatable {
+    /// Why the node wouldn't start.
+    package var obstacle: String?
+    /// The first error in the configuration file, if the node could still start with its last good configuration.
+    package var fileError: String?
+    /// The version of the installed binary, if it isn't the running one.
+    package var installed: String?
+
+    package let isOwn = true
+
+    package init() {}
+
+    package var problems: [Problem] {
+        let fallback = "a reload fails, and a restart falls back to the last good configuration"
+        return [
+            obstacle.map { Problem(.warning, "this node couldn't restart as it is now: \($0)") },
+            fileError.map { Problem(.warning, "this node's configuration file is invalid: \(fallback); \($0)") },
+            installed.map {
+                Problem(
+                    .notice,
+                    "this node doesn't run the installed binary: Triad \($0) is installed, and \(Version.text) is running; "
+                        + "`triad restart` restarts the nodes one at a time")
+            },
+        ].compactMap(\.self)
+    }
+}

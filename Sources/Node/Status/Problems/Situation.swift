@@ -1,0 +1,67 @@
+// Situation: the input from which problems are derived. The control thread supplies the facts, and the reporter adds
+// those about metrics, servers and certificates. Pure.
+
+import Gossip
+package import Proxy
+import NodeConfiguration
+
+package struct Situation: Sendable {
+    /// Facts about this node, its peers and the VIP.
+    package var facts: [any Fact]
+    /// By backend name: the servers from before a reload that still receive its requests.
+    package var held: [String: [String]] = [:]
+    /// By backend name: why autoscaling is paused.
+    package var scaling: [String: String] = [:]
+    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
+    package var late: [String] = []
+    /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
+    package var isCutOff = false
+    /// This node's latest health checks.
+    package var checks: Prober.Views = [:]
+    /// The problems that other nodes report.
+    package var heard: [HeardFact] = []
+
+    package init(facts: [any Fact] = [], heard: [HeardFact] = []) { (self.facts, self.heard) = (facts, heard) }
+
+    func backends(
+        _ configuration: Configuration, _ servers: ServerList, _ metrics: ClusterMetrics, now: Instant
+    ) -> [BackendFact] {
+        BackendFact.all(
+            configuration, servers, self, metrics, now: now)
+    }
+
+    /// All problems, the most severe first.
+    func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
+        let facts = facts + (backends as [any Fact]) + [certificates]
+        let own = Problem.all(facts)
+        if heard.isEmpty { return own }
+        let same = Set(own.filter { $0.level == .outage }.map(\.what) + facts.flatMap(\.shared).map(\.what))
+        var known: Set<String> = []
+        let heard = heard.flatMap { $0.problems(besides: same) }.filter { known.insert($0.what).inserted }
+        // A node's own report replaces what this node infers about it, because only the report has the cause.
+        return Problem.ranked(own.filter { !known.contains($0.what) } + heard)
+    }
+
+    /// The problems that only this node can see, to be sent to the other nodes. The most severe come first.
+    func shared(_ certificates: CertificateFact) -> [Problem] {
+        Problem.ranked((facts + [certificates]).flatMap(\.shared))
+    }
+}
+
+/// The result of the reporter's evaluation, which runs once a second.
+package struct Findings: Sendable, Equatable {
+    package var problems: [Problem]
+    /// Why no server of some backend responds; nil if every backend in use has a server that does.
+    package var unserved: String?
+    /// The problems that only this node can see, to be sent to the other nodes.
+    package var shared: [Problem] = []
+    /// The frontends that accepted clients in the last second, or are at a connection limit.
+    package var busy: Set<String> = []
+    /// A frontend that most clients can't connect to at this node.
+    package var shutOut: String?
+
+    init(_ problems: [Problem], _ backends: [BackendFact]) {
+        self.problems = problems
+        unserved = backends.lazy.filter(\.isUsed).compactMap(\.unserved).first
+    }
+}

@@ -1,0 +1,102 @@
+// Outage: detects backends that have servers but no usable one, so that their clients get errors.
+
+import Proxy
+package import NodeConfiguration
+
+extension ActiveServer {
+    /// The server gets requests according to the agreed state; see `ServerList.table`.
+    package func canServe(isPanicking: Bool) -> Bool {
+        weight > 0 && (isPanicking ? isJudged : health == .up && admin == .ready)
+    }
+
+    /// The result of this node's last check if that check agrees with the cluster; otherwise the agreed reason.
+    func lastReason(_ checks: Prober.Views) -> String {
+        checks[name].flatMap { $0.verdict.rawValue == health.rawValue && !$0.reason.isEmpty ? $0.reason : nil }
+            ?? reason
+    }
+
+    /// Why the server is down by design; nil if it isn't down, or has failed.
+    func idleness(reason: String) -> StatusReport.Idleness? {
+        health != .down ? nil : ProbeView.isStandby(reason) ? .standby : isSpare ? .spare : nil
+    }
+}
+
+extension StatusReport {
+    /// The ways in which a server can be unused without being a problem.
+    package enum Idleness: String, Sendable {
+        /// The server works, but has another role than the check asks for, or another server is selected.
+        case standby
+        /// The server is started only when it is needed.
+        case spare
+    }
+}
+
+extension StatusReport.Server {
+    /// The health as people see it.
+    package var healthText: String { idle?.rawValue ?? health }
+
+    /// Like `ActiveServer.canServe`, but from a status report.
+    package func canServe(isPanicking: Bool) -> Bool {
+        weight > 0 && admin == "ready" && (health == "up" || isPanicking && health == "down")
+    }
+}
+
+extension StatusReport.Backend {
+    /// How many servers get requests.
+    package var serving: Int { servers.count { $0.canServe(isPanicking: panic) } }
+
+    /// This server gets requests, and no other one does.
+    package func isLast(_ id: String) -> Bool {
+        serving == 1 && servers.contains { $0.id == id && $0.canServe(isPanicking: panic) }
+    }
+}
+
+extension ServerList {
+    /// The outage message of the first backend without a usable server; nil if there is none.
+    /// - Parameters:
+    ///   - used: the indices of the backends that frontends send requests to.
+    ///   - held: the names of the backends whose servers from before a reload still get the requests.
+    package func outage(used: Set<Int>, held: Set<String>) -> String? {
+        for index in names.indices where used.contains(index) && !held.contains(names[index]) {
+            if let why = whyNobodyServes(index) { return BackendFact.outage(of: names[index], why) }
+        }
+        return nil
+    }
+
+    /// Why none of a backend's servers is usable, with a remedy; nil if one is.
+    func whyNobodyServes(_ backend: Int, checks: Prober.Views = [:]) -> String? {
+        let isPanicking = panics[backend] != nil
+        let servers = backends[backend]
+        guard !servers.isEmpty, !servers.contains(where: { $0.canServe(isPanicking: isPanicking) }) else { return nil }
+        var rest = servers
+        func tally(_ word: String, _ isMeant: (ActiveServer) -> Bool) -> String? {
+            let count = rest.count(where: isMeant)
+            rest.removeAll(where: isMeant)
+            return count == 0 ? nil : "\(count) \(word)"
+        }
+        let why = [
+            tally("in maintenance") { $0.admin == .maint },
+            tally("drained") { $0.admin == .drain || $0.health == .drain },
+            tally("standby or spare") { $0.idleness(reason: $0.lastReason(checks)) != nil },
+            tally("down") { $0.health == .down }, tally("not checked yet") { $0.health != .up },
+            tally("with weight 0") { _ in true },
+        ]
+        let said = Set(servers.lazy.filter { $0.health == .down && $0.admin == .ready }.map { $0.lastReason(checks) })
+            .subtracting([""])
+        let reasons = said.isEmpty ? "" : "; health checks report: \(said.sorted().listed(atMost: 2))"
+        let idle = servers.first { $0.admin != .ready && $0.health == .up && $0.weight > 0 }
+        let remedy = idle.map { "; `triad ready \($0.name)` puts one back into service" } ?? ""
+        return "no server can serve (\(why.compactMap(\.self).joined(separator: ", ")))\(reasons)\(remedy)"
+    }
+}
+
+extension StatusReport.VIP {
+    /// The address without its prefix length.
+    package var host: String { String(address.prefix { $0 != "/" }) }
+
+    /// The text to show when no owner is known. Only a node with a quorum can be sure that there is none.
+    package func missingOwner(hasQuorum: Bool) -> String {
+        if hasQuorum { return "none" }
+        return lastOwner.map { "unknown (last seen on \($0))" } ?? "unknown"
+    }
+}

@@ -1,0 +1,180 @@
+// StatusOverview: the cluster-wide parts of a report and their JSON: each node's latest metrics, their sums and their
+// age. Field names are stable (see StatusReport), and counters have the same names as for a single node.
+
+import NodeSupport
+import Proxy
+
+extension StatusReport {
+    /// The latest metrics that a node sent about itself.
+    package struct PeerSample: Sendable, Equatable {
+        package var ageMs: Int
+        package var metrics: NodeRow
+        package var requestsPerSecond: Double
+        var errorsPerSecond: Double
+    }
+
+    /// The latest metrics that a node sent about one server.
+    struct ServerSample: Sendable, Equatable {
+        var node: String
+        var ageMs: Int
+        var metrics: ServerRow
+        var requestsPerSecond: Double
+    }
+
+    /// One server's totals over all nodes. Counters run from each node's start; unreachable nodes add their last
+    /// values.
+    package struct ServerWork: Sendable, Equatable {
+        var metrics = ServerRow()
+        package var requestsPerSecond = 0.0
+        var errorsPerSecond = 0.0
+        /// Response time percentiles for the last ten to twenty seconds; nil without responses.
+        package var p50Seconds: Double?
+        package var p99Seconds: Double?
+        /// In the last ten to twenty seconds, and in the last minute.
+        package var lately = ServerOutcomes()
+        package var minute = ServerOutcomes()
+        /// For the page's graph.
+        package var trace = Trace()
+        var byNode: [ServerSample] = []
+
+        package subscript(place: ServerPlace) -> UInt64 { metrics[place] }
+    }
+
+    /// Traffic totals over all nodes.
+    package struct ClusterWork: Sendable, Equatable {
+        var metrics = NodeRow()
+        package var requestsPerSecond = 0.0
+        package var errorsPerSecond = 0.0
+        /// The age of the oldest row in the totals; nil if a reachable node hasn't sent one yet.
+        package var ageMs: Int?
+        package var trace = Trace()
+
+        package subscript(place: NodePlace) -> UInt64 { metrics[place] }
+
+        /// The error rate that clients saw in the last `seconds`; nil without requests.
+        package func failedShare(seconds: Double) -> Double? {
+            let samples = Int(seconds * 1000 / ClusterMetrics.samplePeriod.milliseconds)
+            let requests = trace.requests.suffix(samples).reduce(0, +)
+            return requests > 0 ? min(1, Double(trace.errors.suffix(samples).reduce(0, +) / requests)) : nil
+        }
+    }
+}
+
+extension StatusReport {
+    /// The error rate of all recent requests. It is the sum of the backends' rates, so that one incident has one
+    /// number.
+    /// Older nodes count requests that reached no server only in their totals, which are used if there are no other errors.
+    package var failedShare: Double? {
+        let sum = ServerOutcomes(sum: backends.map(\.lately))
+        let isWhole = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
+        return isWhole ? sum.failedShare : work.failedShare(seconds: 10)
+    }
+
+    /// The cluster has no second node that could take over.
+    package var lacksRedundancy: Bool { nodes.count { !$0.votesOnly } == 1 }
+}
+
+extension StatusReport.PeerSample {
+    /// The fields, named as in `traffic`. Each rate follows its counter.
+    private static let counted: [Metric<Self>] =
+        NodeRow.metrics(MetricTables.traffic, named: \.json).flatMap { told -> [Metric<Self>] in
+            let count = Metric<Self>(told.kind, told.json) { told.value($0.metrics) }
+            return [count] + rates.filter { $0.of == told.json }.map { $0.rate }
+        }
+
+    private static let rates: [(of: String, rate: Metric<Self>)] = [
+        ("requests", Metric(.gauge, "requestsPerSecond") { .number($0.requestsPerSecond, decimals: 1) }),
+        ("errors", Metric(.gauge, "errorsPerSecond") { .number($0.errorsPerSecond, decimals: 1) }),
+    ]
+
+    func write(to writer: inout JSONWriter) {
+        writer.object("figures") { writer in
+            writer.field("ageMs", ageMs)
+            writer.field("uptimeSeconds", Double(metrics[.uptimeMs]) / 1000, decimals: 1)
+            writer.field("leaseLowMs", metrics[.leaseLowMs])
+            writer.fields(Self.counted, of: self)
+            writer.field("stateIndex", metrics[.stateIndex])
+            writer.field("cpuLimit", metrics.processor.limit, decimals: 3)
+            writer.field("cpuStandstills", metrics.processor.standstills)
+            writer.field("cpuStolen", metrics.processor.stolen, decimals: 3)
+        }
+    }
+}
+
+extension StatusReport.ServerWork {
+    private static let counted = ServerRow.metrics(MetricTables.server, named: \.total)
+
+    func write(to writer: inout JSONWriter) {
+        writer.object("cluster") { writer in
+            writer.fields(Self.counted, of: metrics)
+            writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
+            writer.field("errorsPerSecond", errorsPerSecond, decimals: 1)
+            for (name, value) in [("p50Ms", p50Seconds), ("p99Ms", p99Seconds)] {
+                writer.field(name, value.map { $0 * 1000 }, decimals: 3)
+            }
+            minute.write("lastMinute", to: &writer)
+            lately.write("recent", to: &writer)
+        }
+        writer.object("byNode") { writer in
+            for word in byNode { writer.object(word.node) { word.write(to: &$0) } }
+        }
+    }
+}
+
+extension ServerOutcomes {
+    fileprivate func write(_ name: String, to writer: inout JSONWriter) {
+        writer.object(name) { writer in
+            writer.field("requests", requests)
+            writer.field("retries", retries)
+            writer.field("errors", errors)
+            writer.field("responses5xx", responses5)
+        }
+    }
+
+    init(_ json: JSONValue) {
+        (requests, retries) = (json["requests"].count, json["retries"].count)
+        (errors, responses5) = (json["errors"].count, json["responses5xx"].count)
+    }
+}
+
+extension StatusReport.Backend {
+    package mutating func note(slow ids: [String]) {
+        for id in ids { if let place = servers.firstIndex(where: { $0.id == id }) { servers[place].isSlow = true } }
+    }
+
+    /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.
+    package var lately: ServerOutcomes { outcomes(\.work.lately, unserved: unservedLately) }
+
+    /// The backend's outcomes in the last minute, as clients saw them.
+    package var minute: ServerOutcomes { outcomes(\.work.minute, unserved: unservedInMinute) }
+
+    private func outcomes(_ window: (StatusReport.Server) -> ServerOutcomes, unserved: UInt64) -> ServerOutcomes {
+        var sum = ServerOutcomes(sum: servers.map(window)).asSeenByClients
+        (sum.requests, sum.errors) = (sum.requests +| unserved, sum.errors +| unserved)
+        return sum
+    }
+}
+
+extension StatusReport.ServerSample {
+    private static let counted = ServerRow.metrics(MetricTables.server, named: \.json)
+
+    fileprivate func write(to writer: inout JSONWriter) {
+        writer.field("ageMs", ageMs)
+        writer.fields(Self.counted, of: metrics)
+        writer.field("errorsInRow", metrics[.errorsInRow])
+        writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
+    }
+}
+
+extension StatusReport.ClusterWork {
+    private static let counted = NodeRow.metrics(MetricTables.traffic, named: \.total)
+
+    func write(to writer: inout JSONWriter) {
+        writer.object("clusterTraffic") { writer in
+            writer.fields(Self.counted, of: metrics)
+            writer.field("requestsPerSecond", requestsPerSecond, decimals: 1)
+            writer.field("errorsPerSecond", errorsPerSecond, decimals: 1)
+            writer.field("ageMs", ageMs)
+        }
+    }
+}

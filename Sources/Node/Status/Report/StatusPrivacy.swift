@@ -1,0 +1,103 @@
+// StatusPrivacy: redacts a report. Anonymous readers see no client addresses, no request paths and no values from a rejected
+// configuration. No reader gets control characters or the passwords of URLs.
+//
+// Events are plain text, and may come from nodes of other versions, so this file knows where each kind has such data.
+
+import Proxy
+import NodeConfiguration
+
+extension StatusReport {
+    package func shown(withClients seesClients: Bool) -> StatusReport {
+        func shown(_ events: [StatusEvent]) -> [StatusEvent] { events.map { $0.shown(withClients: seesClients) } }
+        var report = self
+        (report.events, report.eventsElsewhere) = (shown(events), shown(eventsElsewhere))
+        report.refusals = shown(refusals)
+        report.problems = problems.map {
+            Problem($0.level, Printable.lines(seesClients ? $0.text : $0.text.withoutConfigurationValues))
+        }
+        report.unserved = unserved.map(Printable.lines)
+        report.denials.bans.showsAddresses = seesClients
+        if !seesClients {
+            for index in revisions.indices { (report.revisions[index].from, report.revisions[index].note) = ("", "") }
+            for index in revisions.indices { report.revisions[index].files = [] }
+            report.change?.from = ""
+            report.change?.note = ""
+        }
+        return report
+    }
+}
+
+extension StatusEvent {
+    /// What stands between the frontend or server and the client's request in the texts of `ProxyNotice`.
+    private static let beforeRequest = [
+        "refused", "ended", "its response to", "got no connection for", "can't be connected to for",
+        "no TLS connection for",
+        "no TLS connection",
+    ]
+
+    package func shown(withClients seesClients: Bool) -> StatusEvent {
+        var event = seesClients ? self : withoutClients
+        event.text = Printable.lines(event.text)
+        return event
+    }
+
+    /// `frontend web refused GET /a from 10.0.0.9: a header …` becomes `frontend web refused …: a header …`.
+    var withoutClients: StatusEvent {
+        var event = self
+        switch EventKind(rawValue: kind) {
+        case .refusal, .shortage: event.text = Self.withoutRequest(text)
+        case .denied: event.text = text.firstRange(of: " from ").map { String(text[..<$0.lowerBound]) } ?? "…"
+        case .ban: event.text = "\(text.prefix { $0 != " " }) …"
+        case .restarted:
+            event.text = text.firstRange(of: "; it worked on ").map { String(text[..<$0.lowerBound]) } ?? text
+        default: event.text = text.withoutConfigurationValues
+        }
+        return event
+    }
+
+    private static func withoutRequest(_ text: String) -> String {
+        let parts = text.split(separator: " ", maxSplits: 2)
+        guard parts.count == 3, let before = beforeRequest.first(where: { parts[2].hasPrefix("\($0) ") }) else {
+            return "…"
+        }
+        let words = parts[2].dropFirst(before.count + 1).split(separator: " ", omittingEmptySubsequences: false)
+        // A request is a method and a target, or less. Where the client's address is told, it stands behind that.
+        let address = words.indices.prefix(4).dropFirst().first {
+            ["from", "with"].contains(words[$0 - 1])
+                && SocketAddress(address: String(words[$0].dropLast()), port: 0) != nil
+        }
+        let end = address ?? min(1, words.count - 1)
+        let mark = words[end].hasSuffix(":") ? "…:" : "…"
+        return ([parts[0], parts[1], before[...], mark[...]] + words[(end + 1)...]).joined(separator: " ")
+    }
+}
+
+extension String {
+    /// Cuts each configuration error down to its position and key. The rest may quote a secret that was typed in the wrong place.
+    var withoutConfigurationValues: String {
+        split(separator: "\n", omittingEmptySubsequences: false).map { line -> String in
+            let words = line.split(separator: " ", omittingEmptySubsequences: false)
+            guard let position = words.firstIndex(where: \.isFilePosition), position + 1 < words.count else {
+                return String(line)
+            }
+            let (key, detail) = (words[position + 1], words.dropFirst(position + 2).joined(separator: " "))
+            let isKey = key.hasSuffix(":") && !key.contains("\"") && !detail.hasPrefix("unknown key")
+            // Errors about the content of a certificate file quote nothing from the configuration but an existing path.
+            let isCertificate = key.contains("certificates[") || key.hasSuffix(".tls.certificate:")
+            if isKey, isCertificate, !detail.contains("\""), !detail.contains("can't read") { return String(line) }
+            return words.prefix(position + (isKey ? 2 : 1)).joined(separator: " ")
+                + " … (`triad status` on a node shows the details)"
+        }.joined(separator: "\n")
+    }
+}
+
+extension Substring {
+    /// `FILE:LINE:COLUMN:`, but not a time of day.
+    fileprivate var isFilePosition: Bool {
+        guard utf8.last == UInt8(ascii: ":") else { return false }
+        let parts = split(separator: ":", omittingEmptySubsequences: false).map {
+            !$0.isEmpty && $0.allSatisfy(\.isNumber)
+        }
+        return parts == [false, true, true, false]
+    }
+}

@@ -1,0 +1,25 @@
+// Version: the version number, as text and as nodes exchange it.
+
+package import Synchronization
+
+package enum Version {
+    /// The number of commits at build time. It is the patch number, so later builds have higher versions.
+    package static let commits = Atomic(0)
+    package static let text = "0.2.\(commits.load(ordering: .relaxed))"
+
+    /// The version as one number that nodes exchange: 20 bits each for major, minor and patch.
+    package static let number = number(of: text)
+
+    /// 0 unless the text is three dot-separated numbers.
+    static func number(of text: String) -> UInt64 {
+        let parts = text.split(separator: ".", omittingEmptySubsequences: false).map { UInt64($0) ?? .max }
+        guard parts.count == 3, parts.allSatisfy({ $0 < 1 << 20 }) else { return 0 }
+        return parts.reduce(0) { $0 << 20 | $1 }
+    }
+
+    /// nil for 0, which means that the node didn't report a version.
+    package static func text(of number: UInt64) -> String? {
+        if number == 0 { return nil }
+        return [40, 20, 0].map { String(number >> $0 & 0xfffff) }.joined(separator: ".")
+    }
+}

@@ -1,0 +1,75 @@
+// Commands: the table of all commands, and the dispatcher.
+
+import NodeCommands
+import NodeConfiguration
+import NodeDaemon
+import NodeDemo
+import NodeFence
+import NodeFirewall
+import NodeImport
+import NodeScout
+import NodeSupport
+
+enum Commands {
+    /// In the order in which help lists them.
+    static let all: [Subcommand] =
+        [
+            InitCommand.command(advice, runNode: RunCommand.run), JoinCommand.command(advice, runNode: RunCommand.run),
+            InviteCommand.command,
+            RunCommand.command,
+            CheckCommand.command, DataCheck.command,
+            ImportCommand.command,
+            StatusCommand.command,
+            WatchCommand.command,
+        ] + AdminCommands.all + BanCommands.all + ChangeCommands.all + [
+            CertificatesCommand.command,
+            AutoscaleCommand.command,
+            Demo.command, Load.command, API.command,
+            FenceProcess.command, ScoutProcess.command, ServiceCheck.command, Observer.command, Streams.command,
+            KeygenCommand.command,
+            CompletionsCommand.command, ManualCommand.command,
+            VersionCommand.command,
+            HelpCommand.command,
+        ]
+
+    /// The warnings about a configuration that depend on this machine.
+    private static let advice: InitCommand.Advice = {
+        LocalFirewall.problems(of: $0, at: LocalFirewall.place(in: $0)) + VIPAdvice.problems(of: $0)
+    }
+
+    /// Runs the command given by the words after `triad`, and returns the exit code.
+    static func run(_ words: [String]) -> Int32 {
+        guard let first = words.first else {
+            Console.error(HelpCommand.overview)
+            return 2
+        }
+        let name = aliases[first] ?? first
+        let rest = Array(words.dropFirst())
+        // Not in the table, because its arguments are an unfinished command line that the parser would reject.
+        if name == Completion.word {
+            Console.raw(Completion.lines(Completion.candidates(rest)))
+            return 0
+        }
+        guard let command = all.first(where: { $0.name == name }) else {
+            let near = Nearest.match(name, in: listed.map(\.name)).map { "; did you mean \"\($0)\"?" } ?? ""
+            let what = first.hasPrefix("-") ? "option" : "command"
+            Console.error("triad: unknown \(what) \"\(first)\"\(near)\nusage: \(HelpCommand.usage)")
+            return 2
+        }
+        if !command.hidden, rest.contains(where: { $0 == "--help" || $0 == "-h" }) {
+            Console.out(HelpCommand.text(of: command))
+            return 0
+        }
+        do {
+            return try command.run(command.parse(rest))
+        } catch {
+            Console.error("triad \(name): \(error.text)\nusage: \(command.usage)")
+            return 2
+        }
+    }
+
+    /// The commands that help lists.
+    static var listed: [Subcommand] { all.filter { !$0.hidden } }
+
+    static let aliases = ["--help": "help", "-h": "help", "--version": "version", "-V": "version"]
+}

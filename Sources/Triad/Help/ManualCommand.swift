@@ -1,0 +1,141 @@
+// ManualCommand: `triad manual`. Prints the manual pages triad(1) and triad.json5(5) in the man macros (groff_man(7)), and
+// the Markdown reference pages. All are generated from the tables that the binary uses.
+
+import NodeConfiguration
+import NodeSupport
+
+enum ManualCommand {
+    static let command = Subcommand(
+        name: "manual", summary: "print a manual page, or a reference page in Markdown",
+        positionals: [
+            .init(
+                name: "PAGE", required: false,
+                values: .words(["triad", "triad.json5"] + ReferencePage.allCases.map(\.rawValue)))
+        ],
+        details: [
+            "  triad manual | man -l -                read triad(1), or save it as /usr/local/share/man/man1/triad.1",
+            "  triad manual triad.json5 | man -l -    read triad.json5(5), or save it in /usr/local/share/man/man5",
+            "  triad manual keys.md                   print the key reference; also commands.md, metrics.md, events.md",
+        ],
+        run: { arguments in
+            let name = arguments["PAGE"] ?? "triad"
+            let reference = ReferencePage(rawValue: name)?.text
+            Console.raw(reference ?? (name == "triad" ? page : ConfigurationManual.page(date: date)))
+            return 0
+        })
+
+    /// The lines of cluster/docs/reference/commands.md.
+    static var markdown: [String] {
+        let commands = Commands.listed
+        func entry(_ option: Subcommand.Option) -> String { "- `\(option.form)`: \(option.summary)" }
+        // An option that many commands share is explained once.
+        let entries = commands.flatMap(\.options).map(entry)
+        var common: [String] = []
+        for line in entries where !common.contains(line) && entries.count(where: { $0 == line }) > 2 {
+            common.append(line)
+        }
+        var lines = ["# Commands", "", "Options that several commands share:", ""] + common
+        for command in commands {
+            lines += ["", "## triad \(command.name)", "", "`\(command.usage)`", "", command.summary.sentence]
+            var wasVerbatim = false
+            for line in command.details {
+                let isVerbatim = line.hasPrefix("  ")
+                if isVerbatim != wasVerbatim { lines.append("") }
+                wasVerbatim = isVerbatim
+                lines.append(isVerbatim ? "  " + line : line)
+            }
+            let own = command.options.map(entry).filter { !common.contains($0) }
+            if !own.isEmpty { lines += [""] + own }
+        }
+        for (title, rows) in [("Environment", variables), ("Files", files), ("Exit status", codes)] {
+            lines += ["", "## \(title)", ""] + rows.map { "- `\($0)`: \($1)" }
+        }
+        return lines
+    }
+
+    static var page: String {
+        var lines = [
+            ".TH TRIAD 1 \(date) \"triad \(Version.text)\" \"User Commands\"",
+            ".SH NAME", "triad \\- replicated load balancer with automatic failover",
+            ".SH SYNOPSIS", ".B triad", ".I COMMAND", ".RI [ ARGUMENTS ]",
+        ]
+        lines += [".SH DESCRIPTION", description.map { roff($0) }.joined(separator: "\n.PP\n")]
+        lines.append(".SH COMMANDS")
+        for command in Commands.listed { lines += section(command) }
+        lines.append(".SH ENVIRONMENT")
+        for (name, meaning) in variables { lines += [".TP", ".B \(name)", roff(meaning)] }
+        lines.append(".SH FILES")
+        for (name, meaning) in files { lines += [".TP", ".I \(name)", roff(meaning)] }
+        lines += [".SH EXIT STATUS"]
+        for (code, meaning) in codes { lines += [".TP", ".B \(code)", roff(meaning)] }
+        lines += [".SH SEE ALSO", ".BR triad.json5 (5),", ".BR ip (8),", ".BR nft (8),", ".BR systemctl (1)"]
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    /// The day on which the manual pages last changed.
+    static let date = "2026-12-26"
+
+    private static let description = [
+        """
+        Three (or 1, 5, 7) nodes run `triad run`. They elect a leader, and only the leader owns the virtual IP address
+        (VIP) that clients use. Every node forwards HTTP and TCP to the same servers, and the nodes agree on their health.
+        """,
+        "All nodes have the same configuration file; see triad.json5(5). Most commands query the status port of a node.",
+    ]
+
+    /// The environment variables: first the defaults of options, then the others.
+    private static var variables: [(String, String)] {
+        var fromOptions: [(String, String)] = []
+        for option in Commands.listed.flatMap(\.options) {
+            guard let name = option.variable, !fromOptions.contains(where: { $0.0 == name }) else { continue }
+            fromOptions.append((name, "The default for `--\(option.name)`."))
+        }
+        return fromOptions + [
+            (
+                "TRIAD_TOKEN",
+                "The admin token. Overrides `status.tokenFile` for a node. Commands use it without `--token-file`."
+            ),
+            ("TRIAD_CA", "A file of CA certificates with which commands verify a status port that uses TLS."),
+            ("TRIAD_GOSSIP_KEY", "Overrides `gossip.keyFile`."),
+            ("TRIAD_DATA", "Overrides `data`, the directory for the node's votes and the agreed state."),
+            ("TRIAD_WORKERS", "Overrides `workers`, the number of threads that forward traffic."),
+        ]
+    }
+
+    private static let files = [
+        ("/etc/triad/triad.json5", "The configuration of the service, the same on every node."),
+        ("/etc/triad/node", "This machine's node id, written by `triad init` or `triad join`."),
+        ("/etc/default/triad", "The environment of the service. TRIAD_NODE=ID sets the node id."),
+        ("/var/lib/triad", "The node's votes and the agreed state (`data`). Don't edit, copy or share it."),
+    ]
+
+    private static let codes = [
+        ("0", "Success."), ("1", "Failure. Standard error has the reason."), ("2", "Wrong usage."),
+    ]
+
+    private static func roff(_ text: String) -> String { text.roff }
+
+    private static func section(_ command: Subcommand) -> [String] {
+        var lines = [".SS \"\(roff(command.usage))\"", roff(command.summary.sentence)]
+        var isVerbatim = false
+        for line in command.details {
+            let isIndented = line.hasPrefix("  ")
+            if isIndented != isVerbatim { lines.append(isIndented ? ".PP\n.nf" : ".fi") }
+            isVerbatim = isIndented
+            lines.append(line.isEmpty ? ".PP" : roff(line))
+        }
+        if isVerbatim { lines.append(".fi") }
+        for option in command.options {
+            let value = option.value.map { " \\fI\(roff($0))\\fR" } ?? ""
+            let variable = option.variable.map { " (or \($0))" } ?? ""
+            lines += [".TP", "\\fB\(roff("--\(option.name)"))\\fR\(value)", roff(option.summary + variable)]
+        }
+        return lines
+    }
+}
+
+extension String {
+
+    /// This text as a sentence: `run a node` becomes `Run a node.`
+    fileprivate var sentence: String { prefix(1).uppercased() + dropFirst() + "." }
+}
