@@ -178,6 +178,47 @@ def test_certificates_survive_a_rotation_of_the_gossip_key(cluster, ca):
     assert agreed(cluster) == before
 
 
+@pytest.mark.parametrize("reloads", [True, False], ids=["reload", "restart"])
+def test_a_gossip_key_that_is_removed_too_early_loses_nothing(cluster, ca, reloads):
+    def history():
+        return [node.status().get("revisions") for node in cluster.nodes]
+
+    old, new = cluster.key, run(cluster.binary, "keygen").out
+    cluster.nodes[0].apply("--at-once", timeouts={"connect": "1234ms"}).expect()
+    wait("the revisions", lambda: all(history()))
+    before, revisions = agreed(cluster), history()
+    for node in cluster.nodes:
+        node.write("gossip.key", old + new)
+        node.triad("reload").expect()
+    # No two nodes run with the new key first, so nothing can be encrypted again.
+    for node in cluster.nodes:
+        node.freeze()
+    for node in cluster.nodes:
+        node.write("gossip.key", new)
+        if reloads:
+            node.thaw()
+            node.triad("reload").expect()
+        node.kill()
+    for node in cluster.nodes:
+        node.start()
+    assert agreed(cluster) == before and ca.orders() == 1
+    wait("the same revisions", lambda: history() == revisions)
+    wait("the documents to be encrypted again", lambda: not any(node.reports("gossip key") for node in cluster.nodes))
+
+
+def test_the_status_reports_an_old_gossip_key_without_delay(cluster, ca):
+    old, new, n1 = cluster.key, run(cluster.binary, "keygen").out, cluster.nodes[0]
+    for node in cluster.nodes[1:]:
+        node.kill()
+    begun = time.monotonic()
+    for keys in (new + old, old + new) * 2:
+        n1.write("gossip.key", keys)
+        n1.reload().expect()
+        wait("the right status", lambda: n1.reports("encrypted with an old gossip key") == keys.startswith(new))
+    # The certificates' problems are cached for ten seconds. Waiting for that four times takes at least thirty.
+    assert time.monotonic() - begun < 25
+
+
 def test_a_wildcard_by_dns_with_an_external_account(cluster, ca, tmp_path):
     script, secret = tmp_path / "dns", base64.urlsafe_b64encode(b"0123456789abcdef" * 2).decode().rstrip("=")
     record = """'{"host":"'$2'","value":"'$3'"}'"""

@@ -27,6 +27,7 @@ enum Readers {
         "Node/Certificates/ACMEClient": "answers of authorities",
         "Node/Certificates/ACMEOrder": "answers of authorities",
         "Node/Certificates/CertificateDocuments": "agreed documents",
+        "Node/Certificates/KeyringRecord": "the data directory",
         "Node/Certificates/RenewalAdvice": "answers of authorities",
         "Node/Rollout/Apply/CarriedFiles": "files that travel with a configuration",
         "Node/Rollout/Requests/ChangeOrder": "configurations that operators send",

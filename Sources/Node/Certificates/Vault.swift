@@ -1,7 +1,7 @@
 // Vault: encrypts replicated documents, so that neither captured gossip nor a node's disk reveals a private key.
 //
 // The encryption key is derived from the gossip key. During a key rotation, any known key decrypts, and the leader
-// re-encrypts the documents with the first key (`CertificateOrders`) before the old one is removed.
+// re-encrypts the documents with the first key (`CertificateOrders`). `Keyring` keeps a key that is removed before that.
 
 package import Gossip
 import Proxy

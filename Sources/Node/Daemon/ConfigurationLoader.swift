@@ -10,6 +10,7 @@
 // starts from the result of the previous one.
 
 import Glibc
+import NodeCertificates
 import NodeConfiguration
 import NodeRollout
 import NodeSupport
@@ -34,6 +35,8 @@ final class ConfigurationLoader: Sendable {
 
     /// Readable when `take` has something.
     var descriptor: Int32 { state.descriptor }
+    /// Has the gossip keys of each file before the node uses them.
+    let keyring = Keyring()
     private let state: SignaledState<State>
 
     private struct State {
@@ -49,11 +52,12 @@ final class ConfigurationLoader: Sendable {
     /// Rereads the file of the configuration in use.
     /// - Parameter connectionsMax: what `limits.connections` can grow to.
     func read(_ used: Configuration, connectionsMax: Int, workers: Int) throws(SystemError) {
-        try run {
+        try run { [keyring] in
             switch NodeFile(used).load() {
             case .success(let fresh):
                 if let objection = used.objection(toFilesOf: fresh) { return .refused(objection) }
                 let after = used.after(fresh, connectionsMax: connectionsMax)
+                keyring.remember(after.gossip.keys, in: used.data)
                 return .read(fresh, PreparedConfiguration(after, workers: workers))
             case .failure(let problems): return .refused(Self.text(problems))
             }

@@ -8,12 +8,15 @@ import NodeConfiguration
 import Proxy
 
 extension Runtime {
+    var documentKeys: [[UInt8]] { reloading.loader.keyring.documentKeys(configuration.gossip.keys) }
+
     /// Call it when the agreed documents or the keys that decrypt them change.
     func updateDocuments() {
+        if let problem = reloading.loader.keyring.takeProblem() { log.log(.warning, problem) }
         let documents = core.table.documents.published
         if !documents.isEmpty { System.forbidCoreDumps() }
         do {
-            try certificates.update(documents, Vault(gossipKeys: configuration.gossip.keys))
+            try certificates.update(documents, Vault(gossipKeys: documentKeys))
         } catch {
             log.add(.certificate, "agreed certificates can't be read now: \(error)", level: .error)
         }
@@ -70,7 +73,7 @@ extension Runtime {
     }
 
     private func tellDuty(_ duty: CertificateOrders.Duty) {
-        scout.order(duty, core.table.documents.published, gossipKeys: configuration.gossip.keys)
+        scout.order(duty, core.table.documents.published, gossipKeys: documentKeys)
     }
 
     /// The certificates to order, and whether this node orders them.

@@ -54,7 +54,7 @@ extension Runtime {
             NodeSnapshot(
                 configuration: configuration, candidate: canary.candidate?.configuration, node: view.node, me: me,
                 boot: view.boot, peers: view.peers, log: view.log,
-                admissions: core.table.documents[Admissions.document],
+                admissions: core.table.documents[Admissions.document], documentKeys: changeControl.keys,
                 hasQuorum: view.hasQuorum, readings: reloading.count, refusal: reloading.problem,
                 checks: wantsChecks ? scout.views : nil, table: wantsChecks ? core.table : nil,
                 answers: wantsChecks ? names.answers : [:], ports: ownPorts,
@@ -74,7 +74,7 @@ extension Runtime {
         }
         (view.hasQuorum, view.leads) = (core.hasQuorum(now: now), core.role == .leader)
         view.owner = core.owner(now: now).map { configuration.nodes[$0.index].id }
-        let (document, keys) = (core.table.documents[RevisionLog.document], configuration.gossip.keys)
+        let (document, keys) = (core.table.documents[RevisionLog.document], documentKeys)
         if document?.revision ?? 0 != view.version || keys != changeControl.keys {
             (view.log, view.version) = (RevisionLog(document, keys: keys), document?.revision ?? 0)
             (changeControl.keys, page.isStale) = (keys, true)

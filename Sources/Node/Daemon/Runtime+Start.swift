@@ -88,6 +88,7 @@ extension Runtime {
         try reactor.registerForReading(storage.eventDescriptor, Token(kind: ControlToken.storage, slot: 0))
 
         try storage.recovered.requireReadableSnapshot(in: configuration.data)
+        loader.keyring.remember(configuration.gossip.keys, in: configuration.data)
 
         let (roster, me) = seat(node, file, storage.recovered)
         configuration.nodes = file.nodes.seated(roster)

@@ -36,6 +36,8 @@ package struct NodeSnapshot: Sendable {
     package var log: RevisionLog? = RevisionLog()
     /// The agreed list of machines that were admitted.
     var admissions: Document?
+    /// The configured and the retired gossip keys (`Keyring`).
+    var documentKeys: [[UInt8]] = []
     package var hasQuorum = false
     /// How often the file was reloaded, and why the last reload was refused.
     var readings = 0
@@ -54,7 +56,7 @@ package struct NodeSnapshot: Sendable {
 
     package init(
         configuration: Configuration, candidate: Configuration? = nil, node: String = "", me: MemberID = MemberID(0),
-        boot: UInt64 = 0, peers: [Peer] = [], log: RevisionLog? = RevisionLog(), admissions: Document? = nil,
+        boot: UInt64 = 0, peers: [Peer] = [], log: RevisionLog? = RevisionLog(), admissions: Document? = nil, documentKeys: [[UInt8]] = [],
         hasQuorum: Bool = false, readings: Int = 0, refusal: String? = nil, checks: Prober.Views? = nil,
         table: BackendTable? = nil, answers: [HostName: NameAnswer] = [:], ports: OwnPorts = OwnPorts(),
         expiredRevision: Int? = nil, rates: TrafficRates.Counts = TrafficRates.Counts(),

@@ -29,6 +29,8 @@ enum DocumentFuzz {
         case UInt8(ascii: "s"):
             let document = Document(name: "order.x", revision: 1, bytes: bytes)
             try require(vault.open(document) == nil, "bytes that nobody sealed are opened")
+            let records = KeyringRecord.all(in: bytes)
+            try require(records.allSatisfy { $0.open(with: [[7]]) == nil }, "a forged keyring is opened")
         case UInt8(ascii: "r"):
             if let pending = PendingChange(bytes) {
                 try require(PendingChange(pending.bytes) == pending, "a pending change differs after a round trip")

@@ -150,7 +150,7 @@ package struct JoinServer: Sendable {
                         "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
                 )
             }
-            let vault = Vault(gossipKeys: snapshot.configuration.gossip.keys)
+            let vault = Vault(gossipKeys: snapshot.documentKeys)
             let known = snapshot.admissions.map { vault.open($0).flatMap { Admissions($0.bytes) } } ?? Admissions()
             guard var admissions = known else {
                 throw ChangeProblem(

@@ -151,5 +151,7 @@ private struct JudgedCertificates {
         guard let at, at.duration(to: now) < Self.keptFor else { return true }
         return digest != configuration.digest || self.agreed != configuration.agreedCertificates
             || revisions != agreed.revisions || certificates != configuration.certificates
+            // New gossip keys change neither the digest nor a revision.
+            || fact.hasAged == agreed.aged.isEmpty || fact.unreadable != agreed.unreadable
     }
 }
