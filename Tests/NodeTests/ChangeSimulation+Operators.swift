@@ -141,7 +141,7 @@ extension ChangeSimulation {
     }
 
     func applyLastChange() -> ModelRequest {
-        let request = begin(.apply, on: pick(nodes))
+        let request = begin(.apply, on: pick(nodes.filter(\.isUp)))
         var order = order(for: request)
         (order.overwrites, order.isAtOnce, request.text) = (true, chance(80), order.name)
         step(request.node, .start(request.id, ApplyProcedure(id: request.id, order)))

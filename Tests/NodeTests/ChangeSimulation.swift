@@ -87,6 +87,22 @@ final class ChangeSimulation {
         agenda = []
     }
 
+    /// A directed run: a standby crashes, and an operator applies a change before the other nodes have noticed.
+    func applyAfterCrash(peerTimeoutMs: Int, downMs: Int) -> ChangeOutcome? {
+        nodes = (0..<3).map { ModelNode(index: $0) }
+        (leader, blankView.peerTimeout) = (nodes[0], .milliseconds(peerTimeoutMs))
+        for node in nodes { start(node) }
+        advance(toMs: 100)
+        nodes[2].isUp = false
+        after(peerTimeoutMs) { [self] in topologyChanged() }
+        after(downMs) { [self] in start(nodes[2]) }
+        let change = applyLastChange()
+        advance(toMs: downMs + Timing.settleMsMax)
+        checkSettled()
+        checkOutcome(of: change)
+        return change.outcome
+    }
+
     // MARK: - Time and chance
 
     var now: Instant { Instant(nanoseconds: UInt64(nowMs) * 1_000_000) }

@@ -49,6 +49,16 @@ import Testing
         #expect(expected.filter { counts[$0] == nil } == [], "the runs no longer reach these cases")
     }
 
+    @Test(arguments: [1_000, 9_600, 60_000], [500, 100_000])
+    func anApplyRightAfterACrashSucceeds(peerTimeoutMs: Int, downMs: Int) {
+        for seed: UInt64 in 1...10 {
+            let simulation = ChangeSimulation(seed: seed)
+            let outcome = simulation.applyAfterCrash(peerTimeoutMs: peerTimeoutMs, downMs: downMs)
+            #expect(outcome?.result == .applied, "seed \(seed): \(outcome?.text ?? "")")
+            #expect(simulation.violation == nil, "seed \(seed)")
+        }
+    }
+
     @Test func aSeedAlwaysGivesTheSameTrace() {
         for seed: UInt64 in 1...5 { #expect(trace(of: seed) == trace(of: seed), "seed \(seed)") }
         #expect(trace(of: 1) != trace(of: 2))

@@ -6,6 +6,7 @@ import pty
 import signal
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -401,3 +402,23 @@ def test_a_node_is_killed_at_each_step(cluster, site, nodes, chance, scale):
             ]
         assert code != 0 or old == new, command.output
         assert victim is owner or set(outcomes) == {str(GOOD)}
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["stays down", "restarts"])
+def test_an_apply_right_after_a_crash_succeeds(cluster, restarts):
+    # The crashed node counts as reachable for 13 seconds.
+    cluster.lengthen_lease(4)
+    cluster.start_api()
+    cluster.start()
+    owner, crashed = cluster.owner(), cluster.standbys()[0]
+    owner.apply("--at-once", **timeout(1)).expect()
+    crashed.kill()
+    with ThreadPoolExecutor() as pool:
+        change = pool.submit(owner.apply, "--at-once", **timeout(2))
+        if restarts:
+            wait("the change to begin", lambda: change.done() or owner.status().get("change"))
+            crashed.start()
+        change.result().expect("is in use on")
+    if not restarts:
+        crashed.start()
+    wait("the node to take the revision", lambda: crashed.file.read_text() == owner.file.read_text())

@@ -72,6 +72,7 @@ extension Runtime {
                 id: node.id, address: SocketAddress(address: node.address, port: node.statusPort),
                 isAlive: peer.isAlive, boot: boots[peer.member.index])
         }
+        view.peerTimeout = core.configuration.timing.silence
         (view.hasQuorum, view.leads) = (core.hasQuorum(now: now), core.role == .leader)
         view.owner = core.owner(now: now).map { configuration.nodes[$0.index].id }
         let (document, keys) = (core.table.documents[RevisionLog.document], documentKeys)

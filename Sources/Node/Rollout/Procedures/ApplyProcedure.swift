@@ -22,7 +22,7 @@ struct ApplyProcedure: ChangeProcedure {
     enum Timeout {
         /// For the cluster to agree on a write.
         static let write = Duration.seconds(10)
-        /// After a failed write, for the view to show who overtook it. Also for a crashed node to count as unreachable.
+        /// After a failed write, for the view to show who overtook it. Also for the peers in a rollback.
         static let settle = Duration.seconds(3)
         /// For all nodes to examine a configuration, or to start using it.
         static let nodes = Duration.seconds(20)
@@ -39,6 +39,14 @@ struct ApplyProcedure: ChangeProcedure {
         case finished
     }
 
+    /// A request that a node has yet to respond to.
+    private struct OpenRequest: Sendable {
+        /// The incarnation of the peer that it was sent to.
+        let boot: UInt64?
+        var timeout: Instant
+        var problem: NodeProblem?
+    }
+
     private let id: UInt64
     private let order: ChangeOrder
     private var phase = Phase.new
@@ -47,8 +55,8 @@ struct ApplyProcedure: ChangeProcedure {
     private var base: Revision?
     private var proposal = Proposal(text: "", asker: "", name: "", known: [])
     private var findings: [String: Examination] = [:]
-    /// Nodes that have yet to respond in this phase, with the last problem of a request.
-    private var awaited: [String: NodeProblem?] = [:]
+    /// Nodes that have yet to respond in this phase.
+    private var awaited: [String: OpenRequest] = [:]
     private var draft = ChangeDraft()
     private var canaryResult: CanaryResult?
     /// The version of the log that the last write was based on, and why that write failed.
@@ -64,6 +72,7 @@ struct ApplyProcedure: ChangeProcedure {
         case .canary(let run): run.deadline
         case .awaiting(let rollout): rollout.deadline
         case .cancelling(let editor, _): editor.deadline
+        case .examining, .verifying: awaited.values.reduce(timeout) { earlier($0, $1.timeout) }
         default: timeout
         }
     }
@@ -155,8 +164,8 @@ struct ApplyProcedure: ChangeProcedure {
         case (.cancelling(let editor, let problem), _): cancel(editor, problem, event, view, now: now)
         case (.proposing, .proposed(let result)):
             proposal = try result.mapError(Stop.init).get()
-            if order.isPlan { return ask(.examine(proposal), view.reachable, in: .examining, now: now) }
-            enter(.locking, timeout: Timeout.write, now: now)
+            if order.isPlan { return ask(.examine(proposal), view.reachable, in: .examining, view, now: now) }
+            enter(.locking, timeout: writeTimeout(view), now: now)
         case (.locking, _): try lock(log, view, now: now)
         case (.examining, _): try examine(event, log, view, now: now)
         case (.drafting, .drafted(let result)):
@@ -176,7 +185,7 @@ struct ApplyProcedure: ChangeProcedure {
     private mutating func lock(_ log: RevisionLog, _ view: ChangeView, now: Instant) throws(Stop) {
         if log.pending?.id == id {
             displaced?.isStopped = true
-            return ask(.examine(proposal), view.reachable, in: .examining, now: now)
+            return ask(.examine(proposal), view.reachable, in: .examining, view, now: now)
         }
         if hasTimedOut(now), !view.unready.isEmpty {
             let remedy = "Start Triad there, or edit the file on each node and run `triad reload` there"
@@ -240,10 +249,10 @@ struct ApplyProcedure: ChangeProcedure {
         }
         let restricts = draft.plan?.needsConsent ?? false
         if restricts, !order.acceptsPlan { throw Stop("\(ChangeOrder.consentNeeded)\n\(draft.plan?.text ?? "")") }
-        if order.isAtOnce { return verifyFiles(now: now) }
+        if order.isAtOnce { return verifyFiles(view, now: now) }
         if let reason = order.skipsCanary ? "--no-canary was given" : CanaryRun.reasonToSkip(revision, draft.plan) {
             canaryResult = .skipped(because: reason)
-            return verifyFiles(now: now)
+            return verifyFiles(view, now: now)
         }
         let run = CanaryRun(
             CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan,
@@ -260,15 +269,16 @@ struct ApplyProcedure: ChangeProcedure {
         phase = .canary(run)
         canaryResult = run.result
         if case .failed(let reason) = run.result { throw Stop("canary failed: \(reason)") }
-        if run.result != nil { return verifyFiles(now: now) }
+        if run.result != nil { return verifyFiles(view, now: now) }
         guard let node = run.servingNode, var pending = log.pending, pending.canary.isEmpty else { return }
         pending.canary = node
         write(log.with(pending), view)
     }
 
     /// Nodes of an earlier version report no digest.
-    private mutating func verifyFiles(now: Instant) {
-        ask(.fileDigest, findings.filter { !$0.value.fileDigest.isEmpty }.keys.sorted(), in: .verifying, now: now)
+    private mutating func verifyFiles(_ view: ChangeView, now: Instant) {
+        let nodes = findings.filter { !$0.value.fileDigest.isEmpty }.keys.sorted()
+        ask(.fileDigest, nodes, in: .verifying, view, now: now)
     }
 
     private mutating func verify(_ event: ProcedureEvent, _ view: ChangeView, now: Instant) throws(Stop) {
@@ -280,7 +290,7 @@ struct ApplyProcedure: ChangeProcedure {
                 .cancelled)
         }
         guard try haveAllResponded(to: .fileDigest, event, view, now: now) else { return }
-        enter(.committing, timeout: Timeout.write, now: now)
+        enter(.committing, timeout: writeTimeout(view), now: now)
         commit(view, now: now)
     }
 
@@ -290,7 +300,7 @@ struct ApplyProcedure: ChangeProcedure {
             (agreed.text, agreed.node, agreed.atMs) == (revision.text, revision.node, revision.atMs)
         {
             return follow(
-                Rollout(revision, findings, notes: draft.revision?.notes ?? [], now: now), .tick, view, now: now)
+                Rollout(revision, findings, notes: draft.revision?.notes ?? [], view, now: now), .tick, view, now: now)
         }
         if view.pending?.id != id || view.log?.last != base {
             // The log has changed, so the write can't succeed any more.
@@ -355,6 +365,9 @@ struct ApplyProcedure: ChangeProcedure {
 
     private func hasTimedOut(_ now: Instant) -> Bool { timeout.map { now >= $0 } ?? false }
 
+    /// A crashed node delays every write until it counts as unreachable.
+    private func writeTimeout(_ view: ChangeView) -> Duration { max(Timeout.write, view.crashDetection) }
+
     /// Writes once for each version of the log.
     private mutating func write(_ log: RevisionLog, _ view: ChangeView) {
         guard written?.version != view.version else { return }
@@ -362,31 +375,44 @@ struct ApplyProcedure: ChangeProcedure {
         effects.append(.write(log, version: view.version))
     }
 
-    private mutating func ask(_ request: PeerRequest, _ nodes: [String], in next: Phase, now: Instant) {
-        enter(next, timeout: Timeout.nodes, now: now)
-        awaited = Dictionary(uniqueKeysWithValues: nodes.map { ($0, nil) })
-        effects += nodes.map { .request(node: $0, request) }
+    private mutating func ask(
+        _ request: PeerRequest, _ nodes: [String], in next: Phase, _ view: ChangeView, now: Instant
+    ) {
+        // This limit ends the phase even if a node keeps restarting.
+        enter(next, timeout: Timeout.nodes + view.crashDetection, now: now)
+        awaited = [:]
+        for node in nodes { send(request, to: node, view, now: now) }
     }
 
-    /// A node that becomes unreachable isn't waited for: it takes the revision when it is back.
+    private mutating func send(_ request: PeerRequest, to node: String, _ view: ChangeView, now: Instant) {
+        let span = max(Timeout.nodes, view.crashDetection)
+        awaited[node] = OpenRequest(boot: view.boot(of: node), timeout: now.advanced(by: span))
+        effects.append(.request(node: node, request))
+    }
+
+    /// A node whose status port doesn't respond may have crashed. If it becomes unreachable, it isn't waited for, and
+    /// takes the revision when it is back. If it restarts first, the new process gets the request.
     private mutating func haveAllResponded(
         to request: PeerRequest, _ event: ProcedureEvent, _ view: ChangeView, now: Instant
     ) throws(Stop) -> Bool {
-        if case .response(let node, request, let result) = event, awaited[node] != nil {
-            awaited[node] = nil
+        if case .response(let node, request, let result) = event, let open = awaited.removeValue(forKey: node) {
             if order.isRollback, node == view.node { timeout = now.advanced(by: Timeout.settle) }
             if case .failure(let problem) = result {
                 guard problem.isUnreachable else { throw Stop("\(node): \(problem)") }
-                awaited[node] = .some(problem)
-                timeout = timeout.map { min($0, now.advanced(by: Timeout.settle)) }
+                awaited[node] = OpenRequest(
+                    boot: open.boot, timeout: now.advanced(by: view.crashDetection), problem: problem)
             }
         }
         awaited = awaited.filter { view.reachable.contains($0.key) }
-        guard hasTimedOut(now), let late = awaited.keys.min() else { return awaited.isEmpty }
-        // A rollback mustn't depend on a node that may be part of the trouble. That node follows the log by itself.
-        if order.isRollback, awaited[view.node] == nil { return true }
-        let problem =
-            awaited[late]?.map(\.description) ?? "its status port doesn't respond; check the firewall and its log"
-        throw Stop("\(late): \(problem). To go on without that node, stop Triad there", status: 503)
+        let restarted = awaited.filter { $0.value.problem != nil && $0.value.boot != view.boot(of: $0.key) }
+        for node in restarted.keys.sorted() { send(request, to: node, view, now: now) }
+        for late in awaited.filter({ hasTimedOut(now) || now >= $0.value.timeout }).keys.sorted() {
+            let problem = awaited.removeValue(forKey: late)?.problem?.description
+            // A rollback mustn't depend on a node that may be part of the trouble. That node follows the log by itself.
+            if order.isRollback, late != view.node { continue }
+            let cause = problem ?? "its status port doesn't respond; check the firewall and its log"
+            throw Stop("\(late): \(cause). To go on without that node, stop Triad there", status: 503)
+        }
+        return awaited.isEmpty
     }
 }

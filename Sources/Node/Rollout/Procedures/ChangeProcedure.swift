@@ -45,12 +45,14 @@ package struct ChangeDraft: Sendable {
 }
 
 /// The state machines' view of their node and the cluster.
-package struct ChangeView: Sendable {
-    package var node = ""
-    package var boot: UInt64 = 0
-    package var peers: [NodeSnapshot.Peer] = []
-    package var hasQuorum = false
-    package var leads = false
+struct ChangeView: Sendable {
+    var node = ""
+    var boot: UInt64 = 0
+    var peers: [NodeSnapshot.Peer] = []
+    /// A peer counts as unreachable after this long without gossip. It grows with `gossip.electionTimeout`.
+    var peerTimeout = Duration.seconds(1)
+    var hasQuorum = false
+    var leads = false
     /// The node that owns the VIPs.
     package var owner: String?
     /// nil: a later version of Triad wrote it.
@@ -78,6 +80,11 @@ package struct ChangeView: Sendable {
 
     /// This node and its reachable peers.
     var reachable: [String] { (peers.filter(\.isAlive).map(\.id) + [node]).sorted() }
+
+    /// The longest time until `reachable` omits a node that has crashed. The view is refreshed once a second.
+    var crashDetection: Duration { peerTimeout + .seconds(2) }
+
+    func boot(of peer: String) -> UInt64? { peers.first { $0.id == peer }?.boot }
 
     /// The change in progress: not stopped, and with a coordinator that is still running.
     package var pending: PendingChange? {

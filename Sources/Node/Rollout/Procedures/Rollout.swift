@@ -16,9 +16,9 @@ struct Rollout: ChangeProcedure {
     private var effects: [ProcedureEffect] = []
 
     /// - Parameter findings: of the nodes that examined the configuration.
-    init(_ revision: Revision, _ findings: [String: Examination], notes: [String], now: Instant) {
+    init(_ revision: Revision, _ findings: [String: Examination], notes: [String], _ view: ChangeView, now: Instant) {
         (self.revision, self.findings, self.notes) = (revision, findings, notes)
-        (pollAt, timeout) = (now, now.advanced(by: ApplyProcedure.Timeout.nodes))
+        (pollAt, timeout) = (now, now.advanced(by: max(ApplyProcedure.Timeout.nodes, view.crashDetection)))
     }
 
     var deadline: Instant? { min(pollAt, timeout) }
