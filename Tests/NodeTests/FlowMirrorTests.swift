@@ -175,6 +175,32 @@ private struct MirrorWorld {
         #expect(world.nodes[1].mirror.state(now: world.now).isFit && world.nodes[1].kernel.count == 10_000)
     }
 
+    @Test func aResumedStandbyIgnoresTheQueuedDatagramOfAFormerOwner() {
+        var world = MirrorWorld(seed: 1, lossPercent: 0)
+        world.run(milliseconds: 600)
+        let stale = MirrorMessage(state: world.nodes[0].mirror.state(now: world.now), acknowledged: .init(), delta: nil)
+        _ = world.move(by: .freeze)
+        let standby = world.owner == 1 ? 2 : 1
+        world.nodes[standby].runs = false
+        world.run(milliseconds: 6_000)
+        world.nodes[standby].runs = true
+        world.step(standby, .message(stale, from: MemberID(0), boot: 1))
+        #expect(world.nodes[standby].mirror.state(now: world.now).position.term == world.term)
+        world.run(milliseconds: 2_000, isBusy: false)
+        #expect(world.isInSync)
+    }
+
+    @Test(arguments: [0, 20] as [UInt64]) func aStandbyThatStartsAgainWithinARunGetsTheWholeLog(lossPercent: UInt64) {
+        var world = MirrorWorld(seed: 1, lossPercent: lossPercent)
+        world.run(milliseconds: 1_000)
+        world.nodes[1] = .init(mirror: FlowMirror(me: MemberID(1), now: world.now))
+        world.tellOwner(1)
+        world.run(milliseconds: 1_000)
+        world.lossPercent = 0
+        world.run(milliseconds: 1_000, isBusy: false)
+        #expect(world.isInSync)
+    }
+
     @Test func aHandshakeIsReplicatedOnlyInAMove() throws {
         var world = MirrorWorld(seed: 1, lossPercent: 0)
         world.connect(client: 1)

@@ -69,6 +69,29 @@ def test_flows_survive_every_move_in_both_families(cluster, net):
         assert "ESTABLISHED" not in node.run("conntrack", "-L", "--orig-dst", VIP).out
 
 
+def test_a_frozen_standby_catches_up_after_a_former_owners_datagrams(cluster, net):
+    cluster.lengthen_lease(1)
+    net.start()
+    ask(net.connect())
+    net.wait_until_fit(1)
+    former, others = cluster.owner(), cluster.standbys()
+    former.freeze()
+    owner = wait("another owner", lambda: next((node for node in others if node.status()["role"] == "leader"), None))
+    (standby,) = (node for node in others if node is not owner)
+    wait("the VIP", lambda: owner.status()["vips"][0]["heldHere"])
+    ask(net.connect())
+    wait("the copy", lambda: standby.run("conntrack", "-L", "--orig-dst", VIP).out.count("ESTABLISHED") == 2)
+    # Only the former owner's datagrams wait in the standby's socket, for longer than the five seconds of a silent owner.
+    cluster.cut([owner], [standby], one_way=True)
+    standby.freeze()
+    former.thaw()
+    time.sleep(6)
+    cluster.heal()
+    standby.thaw()
+    ask(net.connect())
+    net.wait_until_fit(3)
+
+
 def test_health_weights_rules_and_bans_decide(cluster, net):
     cluster.client.ip(*(f"address add 10.80.0.{number}/24 dev eth0" for number in (60, 61, 62)))
     (listed := cluster.folder / "listed.txt").write_text("10.80.0.61\n")

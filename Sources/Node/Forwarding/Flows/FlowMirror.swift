@@ -64,6 +64,19 @@ struct FlowMirror: Sendable {
         var sender = FlowSender(timeout: Timing.resend)
         /// It reads this node's log.
         var isReading = false
+        /// The highest version that it has acknowledged, and since when it reports only lower ones.
+        var acknowledged: UInt64 = 0
+        var regressedAt: Instant?
+
+        mutating func rewind() { (sender, acknowledged, regressedAt) = (FlowSender(timeout: Timing.resend), 0, nil) }
+
+        /// One lower version is a late datagram. If it stays lower, the peer has begun to read the log again.
+        mutating func acknowledge(upTo version: UInt64, now: Instant) {
+            regressedAt = version < acknowledged ? regressedAt ?? now : nil
+            if let regressedAt, regressedAt.duration(to: now) >= Timing.report { rewind() }
+            acknowledged = max(acknowledged, version)
+            sender.acknowledge(upTo: version)
+        }
     }
 
     private enum Timing {
@@ -191,7 +204,7 @@ struct FlowMirror: Sendable {
     private mutating func follow(_ member: MemberID?, term current: UInt64, now: Instant) {
         if member != owner.member { owner = (member, now) }
         if member == me, !isOwner || term != current {
-            if term != current { for peer in peers.keys { peers[peer]?.sender = FlowSender(timeout: Timing.resend) } }
+            if term != current { for peer in peers.keys { peers[peer]?.rewind() } }
             (role, term, inheritedAt, sweep, nextReport) = (.owner(since: now), current, now, 0..<0, now)
         } else if member != me, isOwner {
             (role, stream) = (.former(since: now), nil)
@@ -222,7 +235,7 @@ struct FlowMirror: Sendable {
             peers[sender].flatMap { $0.boot == boot ? $0 : nil } ?? Peer(boot: boot, state: message.state, heardAt: now)
         (peer.state, peer.heardAt) = (message.state, now)
         peer.isReading = message.acknowledged.term == term
-        if peer.isReading { peer.sender.acknowledge(upTo: message.acknowledged.version) }
+        if peer.isReading { peer.acknowledge(upTo: message.acknowledged.version, now: now) }
         peers[sender] = peer
         endHandover(now: now)
         let end = message.state.position
@@ -251,8 +264,10 @@ struct FlowMirror: Sendable {
         }
         if let stream {
             if (stream.sender, stream.boot, stream.term) == (sender, boot, theirs) { return true }
-            // Terms start again in a cluster that has lost its disks.
-            guard theirs > stream.term || stream.heardAt.duration(to: now) > Timing.resync else { return false }
+            // Terms start again in a cluster that has lost its disks. Silence alone doesn't show that: this node may
+            // have been frozen, with a former owner's datagrams waiting in its socket.
+            let isReplaced = owner.member == sender && stream.heardAt.duration(to: now) > Timing.resync
+            guard theirs > stream.term || isReplaced else { return false }
         } else if role == .standby, theirs < term, owner.member != sender {
             return false
         }
