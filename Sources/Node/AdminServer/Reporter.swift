@@ -69,9 +69,12 @@ package final class Reporter: Sendable {
     }
 
     /// Starts the thread.
-    package func start(nodeCount: Int, dataPlane: DataPlane) throws(SystemError) {
+    package func start(_ metrics: @escaping @Sendable () -> Metrics) throws(SystemError) {
         // WHY the thread is never joined: it has normal priority, and a long report would delay the shutdown.
-        _ = try BackgroundThread(name: "reporter") { [self] in run(ServerLedger(nodeCount: nodeCount), dataPlane) }
+        _ = try BackgroundThread(name: "reporter") { [self] in
+            var ledger = ServerLedger(nodeCount: Limits.seatsMax)
+            while runPending(&ledger, metrics) { work.wait() }
+        }
     }
 
     // MARK: - Control thread. Nothing here blocks.
@@ -121,8 +124,9 @@ package final class Reporter: Sendable {
 
     // MARK: - The thread
 
-    private func run(_ ledger: ServerLedger, _ dataPlane: DataPlane) {
-        var ledger = ledger
+    /// Does all the work that is waiting. A simulation calls it instead of `start`.
+    /// - Returns: false after `stop`.
+    package func runPending(_ ledger: inout ServerLedger, _ metrics: () -> Metrics) -> Bool {
         var open: (round: Round, report: StatusReport)?
         while true {
             work.drain()
@@ -130,12 +134,12 @@ package final class Reporter: Sendable {
                 defer { (state.received, state.second, state.round) = ([], nil, nil) }
                 return (state.received, state.second, state.round, state.isStopping)
             }
-            if isStopping { return }
+            if isStopping { return false }
             for bulletin in received {
                 ledger.take(bulletin.rows, from: bulletin.node, boot: bulletin.boot, at: bulletin.at)
             }
             if let second {
-                let bulletins = ledger.close(second, dataPlane.metrics)
+                let bulletins = ledger.close(second, metrics())
                 let (loads, findings) = (ledger.loads(second), ledger.findings(second))
                 state.post {
                     ($0.results.bulletins, $0.results.loads) = (bulletins, loads)
@@ -147,9 +151,10 @@ package final class Reporter: Sendable {
                 draft.situation.facts += ledger.lastMinute.facts
                 let certificates = ledger.judge(
                     draft.configuration, draft.agreed, late: draft.situation.late, wallMs: draft.wallMs, now: draft.now)
-                open = (round, draft.complete(dataPlane.metrics, ledger.metrics, certificates))
+                open = (round, draft.complete(metrics(), ledger.metrics, certificates))
             }
-            if open == nil { work.wait() } else { makeNext(&open) }
+            if open == nil { return true }
+            makeNext(&open)
         }
     }
 

@@ -26,7 +26,7 @@ package import NodeConfiguration
 package import NodeStatus
 package import Proxy
 
-package struct StatusServer: ~Copyable {
+package final class StatusServer {
     package var access: StatusAccess
     /// nil: clients speak clear text.
     package var tls: TLSServer?
@@ -70,7 +70,7 @@ package struct StatusServer: ~Copyable {
         return nextUpload != nil ? 0 : earliest == .max ? nil : earliest
     }
 
-    package mutating func tick(now: UInt64, reactor: borrowing Reactor) {
+    package func tick(now: UInt64, reactor: borrowing Reactor) {
         handshakes = 0
         for slot in connections.indices where connections[slot].isOpen {
             if connections[slot].deadlineNs <= now {
@@ -83,7 +83,7 @@ package struct StatusServer: ~Copyable {
         listeners.resume(now: now, reactor: reactor)
     }
 
-    private mutating func expire(_ slot: Int, now: UInt64) {
+    private func expire(_ slot: Int, now: UInt64) {
         switch connections[slot].phase {
         case .waitingForAnswer, .waitingForView, .takenView:
             // Closed after this, so that a late answer can't be taken for that of another request.
@@ -106,7 +106,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// An event of the listeners' or the connections' token kind; stale ones are recognised.
-    package mutating func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
+    package func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
         if token.kind == listeners.kind {
             accept(Int32(token.slot), now: now, reactor: reactor)
             return
@@ -123,7 +123,7 @@ package struct StatusServer: ~Copyable {
 
     /// Views that connections wait for, each once; to be made from what is known now, for `respond`. Who asks for one later
     /// gets a later one.
-    package mutating func takeViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
+    package func takeViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
         var views: [StatusView] = []
         for slot in connections.indices {
             guard case .waitingForView(let view) = connections[slot].phase, isWanted(view) else { continue }
@@ -134,7 +134,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Answers those whose view was taken.
-    package mutating func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) {
+    package func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) {
         answers += 1
         makeRoom(for: response.body.count)
         for slot in connections.indices where connections[slot].phase == .takenView(view) {
@@ -147,7 +147,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Cuts off the readers of the oldest answers when more than `Limit.unreadBytes` would wait for slow readers.
-    private mutating func makeRoom(for bytes: Int) {
+    private func makeRoom(for bytes: Int) {
         var unread: [Int: Int] = [:]
         for connection in connections where !connection.body.isEmpty {
             unread[connection.answer] = connection.body.count
@@ -163,7 +163,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Authorized changes since the last call; each wants an `answer`.
-    package mutating func takeAdminRequests() -> [(AdminTicket, AdminRequest)] {
+    package func takeAdminRequests() -> [(AdminTicket, AdminRequest)] {
         defer { adminRequests.removeAll() }
         return adminRequests
     }
@@ -172,11 +172,11 @@ package struct StatusServer: ~Copyable {
     /// - Parameters:
     ///   - status: 200 done, 202 under way, 404 no such server or node, 409 not possible as things are, 503 no leader.
     ///   - text: one line for people.
-    package mutating func answer(_ ticket: AdminTicket, status: Int, text: String, now: UInt64) {
+    package func answer(_ ticket: AdminTicket, status: Int, text: String, now: UInt64) {
         answer(ticket, .admin(status, text), now: now)
     }
 
-    package mutating func answer(_ ticket: AdminTicket, _ response: StatusResponse, now: UInt64) {
+    package func answer(_ ticket: AdminTicket, _ response: StatusResponse, now: UInt64) {
         let slot = ticket.slot
         if upload == ticket { upload = nil }
         guard connections[slot].isOpen, connections[slot].generation == ticket.generation,
@@ -196,7 +196,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Sends events to the open streams, as they happen.
-    package mutating func publish(_ events: [StatusEvent], now: UInt64) {
+    package func publish(_ events: [StatusEvent], now: UInt64) {
         guard !events.isEmpty else { return }
         let (whole, cut) = (
             StatusView.messages(events, seesClients: true), StatusView.messages(events, seesClients: false)
@@ -215,7 +215,7 @@ package struct StatusServer: ~Copyable {
     package var hasViewers: Bool { connections.contains { $0.isOpen && $0.phase == .watching } }
 
     /// Sends the page to those who look at it live. Who hasn't taken the last one yet gets a later one instead.
-    package mutating func show(_ frame: [UInt8], now: UInt64) {
+    package func show(_ frame: [UInt8], now: UInt64) {
         for slot in connections.indices where connections[slot].isOpen && connections[slot].phase == .watching {
             if connections[slot].unsent == 0 { send(slot, frame, now: now) }
         }
@@ -223,7 +223,7 @@ package struct StatusServer: ~Copyable {
 
     // MARK: - Connections
 
-    private mutating func accept(_ listener: Int32, now: UInt64, reactor: borrowing Reactor) {
+    private func accept(_ listener: Int32, now: UInt64, reactor: borrowing Reactor) {
         // A few at a time: the listener is level-triggered, and heartbeats must not wait behind a flood.
         for _ in 0..<8 {
             guard listeners.has(listener) else { return }
@@ -259,7 +259,7 @@ package struct StatusServer: ~Copyable {
     private static var full: StatusResponse { StatusResponse(503, "too many connections to the status port") }
 
     /// A free slot, if need be that of a connection that gives way; nil: none.
-    private mutating func acquireSlot(for origin: RequestOrigin) -> Int? {
+    private func acquireSlot(for origin: RequestOrigin) -> Int? {
         let (source, isMachine) = (origin.client.source, origin.hasMachineAddress)
         let isPeer = !isMachine && access.peers.contains(where: origin.client.hasSameHost)
         for pool in StatusConnection.Pool.allCases where (pool != .machine || isMachine) && (pool != .peers || isPeer) {
@@ -275,14 +275,14 @@ package struct StatusServer: ~Copyable {
         return nil
     }
 
-    private mutating func close(_ slot: Int) {
+    private func close(_ slot: Int) {
         if case .uploading = connections[slot].phase { upload = nil }
         connections[slot].channel.close()
         connections[slot] = StatusConnection(generation: connections[slot].generation &+ 1)
     }
 
     /// Moves bytes both ways until something has to be waited for, or it was its turn for long enough.
-    private mutating func pump(_ slot: Int, now: UInt64) {
+    private func pump(_ slot: Int, now: UInt64) {
         connections[slot].goesOn = false
         guard connections[slot].isOpen, !connections[slot].isShaking || shakeHands(slot) else { return }
         for _ in 0..<Limit.turns {
@@ -302,7 +302,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// False while the handshake isn't complete, or when the connection is gone.
-    private mutating func shakeHands(_ slot: Int) -> Bool {
+    private func shakeHands(_ slot: Int) -> Bool {
         guard handshakes < Limit.handshakesPerTurn else {
             connections[slot].goesOn = true
             return false
@@ -320,7 +320,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Sends what is to be sent; false when it must wait or the connection is gone.
-    private mutating func flush(_ slot: Int, now: UInt64) -> Bool {
+    private func flush(_ slot: Int, now: UInt64) -> Bool {
         while connections[slot].unsent > 0 {
             let rest = connections[slot].sent - connections[slot].output.count
             let bytes = rest < 0 ? connections[slot].output : connections[slot].body
@@ -346,9 +346,9 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Reads once; false when there is nothing, or the connection is gone.
-    private mutating func read(_ slot: Int) -> Bool { handle(connections[slot].receive(), slot) }
+    private func read(_ slot: Int) -> Bool { handle(connections[slot].receive(), slot) }
 
-    private mutating func handle(_ transfer: Transfer, _ slot: Int) -> Bool {
+    private func handle(_ transfer: Transfer, _ slot: Int) -> Bool {
         switch transfer {
         case .moved: return true
         case .wouldBlock: return false
@@ -359,7 +359,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Reads where nothing is expected; false when there is nothing, or the connection is gone.
-    private mutating func forget(_ slot: Int) -> Bool {
+    private func forget(_ slot: Int) -> Bool {
         guard read(slot) else { return false }
         connections[slot].forgotten += connections[slot].input.count
         connections[slot].input.removeAll()
@@ -370,7 +370,7 @@ package struct StatusServer: ~Copyable {
         return true
     }
 
-    private mutating func finishWriting(_ slot: Int, now: UInt64) {
+    private func finishWriting(_ slot: Int, now: UInt64) {
         if connections[slot].refused {
             connections[slot].channel.endSending()
             connections[slot].phase = .lingering
@@ -388,7 +388,7 @@ package struct StatusServer: ~Copyable {
     // MARK: - Requests
 
     /// True when the input held a request, which is now answered, waiting or refused.
-    private mutating func parse(_ slot: Int, now: UInt64) -> Bool {
+    private func parse(_ slot: Int, now: UInt64) -> Bool {
         guard connections[slot].input.count >= connections[slot].neededBytes else { return false }
         switch StatusRequest.parse(connections[slot].input, searched: connections[slot].searched) {
         case .needHead:
@@ -424,7 +424,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Looks at one of the tokens and passwords that wait from a connection's address: the one that came first.
-    private mutating func takeTurn(_ slot: Int, now: UInt64) {
+    private func takeTurn(_ slot: Int, now: UInt64) {
         let source = connections[slot].source
         var waiting: [(slot: Int, since: UInt64, request: StatusRequest)] = []
         for slot in connections.indices where connections[slot].source == source {
@@ -439,7 +439,7 @@ package struct StatusServer: ~Copyable {
         for place in waiting { connections[place.slot].deadlineNs = guesses.turnNs(of: source) }
     }
 
-    private mutating func answer(_ slot: Int, _ request: StatusRequest, now: UInt64) {
+    private func answer(_ slot: Int, _ request: StatusRequest, now: UInt64) {
         let caller = challenges.authenticate(request, access, now: now)
         if caller == .wrong || caller == .replayed { guesses.note(wrongOneFrom: connections[slot].source, now: now) }
         if connections[slot].pool == .checks, !["/health", "/ready"].contains(request.path) {
@@ -458,7 +458,7 @@ package struct StatusServer: ~Copyable {
         connections[slot].deadlineNs = now + Limit.uploadQueueNs
     }
 
-    private mutating func sendContinue(_ slot: Int, now: UInt64) {
+    private func sendContinue(_ slot: Int, now: UInt64) {
         if connections[slot].toldToContinue { return }
         connections[slot].toldToContinue = true
         connections[slot].output = Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)
@@ -479,7 +479,7 @@ package struct StatusServer: ~Copyable {
         }.min { $0.since < $1.since }
     }
 
-    private mutating func startNextUpload(now: UInt64) {
+    private func startNextUpload(now: UInt64) {
         guard let (slot, request, _) = nextUpload else { return }
         upload = AdminTicket(slot: slot, generation: connections[slot].generation)
         (connections[slot].phase, connections[slot].deadlineNs) = (.uploading(request), now + Limit.uploadNs)
@@ -489,7 +489,7 @@ package struct StatusServer: ~Copyable {
     }
 
     /// Reads once; false when there is nothing, or the connection is gone.
-    private mutating func readUpload(_ slot: Int, _ head: StatusRequest, now: UInt64) -> Bool {
+    private func readUpload(_ slot: Int, _ head: StatusRequest, now: UInt64) -> Bool {
         guard handle(connections[slot].receiveUpload(of: head.uploadBytes), slot) else { return false }
         guard connections[slot].input.count == head.uploadBytes else { return true }
         var request = head
@@ -502,9 +502,9 @@ package struct StatusServer: ~Copyable {
     // MARK: - Responses
 
     /// What to log of wrong tokens and passwords, if there is something new.
-    package mutating func takeDenials(now: UInt64) -> String? { guesses.takeNews(now: now) }
+    package func takeDenials(now: UInt64) -> String? { guesses.takeNews(now: now) }
 
-    private mutating func route(
+    private func route(
         _ slot: Int, _ request: StatusRequest, _ caller: StatusAccess.Caller, _ bodyDigest: [UInt8], now: UInt64
     ) {
         if let proof = TokenProof(authorization: request.authorization), proof.bodyDigest != bodyDigest.hexadecimal() {
@@ -523,11 +523,11 @@ package struct StatusServer: ~Copyable {
         }
     }
 
-    private mutating func refuse(_ slot: Int, status: Int, text: String, now: UInt64) {
+    private func refuse(_ slot: Int, status: Int, text: String, now: UInt64) {
         refuse(slot, StatusResponse(status, text), now: now)
     }
 
-    private mutating func refuse(_ slot: Int, _ response: StatusResponse, now: UInt64) {
+    private func refuse(_ slot: Int, _ response: StatusResponse, now: UInt64) {
         if case .uploading = connections[slot].phase { upload = nil }
         connections[slot].keepsAlive = false
         connections[slot].refused = true
@@ -535,7 +535,7 @@ package struct StatusServer: ~Copyable {
         prepare(slot, response, now: now)
     }
 
-    private mutating func prepare(_ slot: Int, _ response: StatusResponse, now: UInt64) {
+    private func prepare(_ slot: Int, _ response: StatusResponse, now: UInt64) {
         requests += 1
         connections[slot].phase = .writing
         connections[slot].output += response.head(keepsAlive: connections[slot].keepsAlive)
@@ -543,13 +543,13 @@ package struct StatusServer: ~Copyable {
         connections[slot].deadlineNs = now + Limit.writeNs
     }
 
-    private mutating func reply(_ slot: Int, _ response: StatusResponse, now: UInt64) {
+    private func reply(_ slot: Int, _ response: StatusResponse, now: UInt64) {
         prepare(slot, response, now: now)
         pump(slot, now: now)
     }
 
     /// What is small goes out with the head; what isn't is shared among its readers.
-    private mutating func append(_ slot: Int, _ body: [UInt8]) {
+    private func append(_ slot: Int, _ body: [UInt8]) {
         if body.count < Limit.streamBacklogBytes / 4 {
             connections[slot].output += body
         } else {
@@ -558,7 +558,7 @@ package struct StatusServer: ~Copyable {
         }
     }
 
-    private mutating func startStream(_ slot: Int, _ view: StatusView, _ response: StatusResponse, now: UInt64) {
+    private func startStream(_ slot: Int, _ view: StatusView, _ response: StatusResponse, now: UInt64) {
         let streams = connections.count { $0.isOpen && ($0.phase == .streaming || $0.phase == .watching) }
         guard streams < Limit.streams else {
             return reply(slot, StatusResponse(503, "too many event streams"), now: now)
@@ -570,7 +570,7 @@ package struct StatusServer: ~Copyable {
         send(slot, response.head(keepsAlive: false, length: false) + response.body, now: now)
     }
 
-    private mutating func send(_ slot: Int, _ bytes: [UInt8], now: UInt64) {
+    private func send(_ slot: Int, _ bytes: [UInt8], now: UInt64) {
         // Whoever took nothing since the last beat is gone.
         if connections[slot].unsent > 0, connections[slot].deadlineNs <= now { return close(slot) }
         if connections[slot].sent > 0 {

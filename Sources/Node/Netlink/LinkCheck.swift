@@ -20,7 +20,7 @@ package struct LinkCheck: ~Copyable {
     package struct Route: Equatable {
         package var interface: UInt32
         /// The route has no gateway.
-        var isDirect: Bool
+        package var isDirect: Bool
         /// The address is this machine's own.
         package var isLocal: Bool
         /// The source address that the kernel would use.

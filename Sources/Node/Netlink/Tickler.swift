@@ -3,53 +3,29 @@
 // A tickle ACK is an empty segment from the VIP whose sequence numbers are 0. The client answers with its true numbers
 // (RFC 9293, 3.10.7.4). The kernel that gets the answer has no such connection, and sends a valid reset. If the
 // connection still exists, the answer is a harmless duplicate ACK.
-//
-// A short-lived thread sends the segments, so that the control thread never waits.
 
 import CLinux
 import Glibc
 import Gossip
 package import ProxySystem
-import Synchronization
 
-package final class Tickler: Sendable {
+package enum Tickler {
     /// One burst per millisecond, so that the answers don't overflow a queue.
     private static let burst = 64
     /// Segments count against the socket's buffer while the kernel resolves a client's MAC address.
     private static let bufferBytes: Int32 = 4 << 20
 
-    private let isRunning = Atomic(false)
-    private let problem = Mutex<String?>(nil)
-
-    package init() {}
-
-    package var isBusy: Bool { isRunning.load(ordering: .acquiring) }
-
-    /// Why the last round could not be sent.
-    package func takeProblem() -> String? { problem.withLock { $0.take() } }
-
-    /// Tickles the remote ends of those flows whose local end is one of the VIPs.
-    /// - Parameter flows: called on the thread.
-    package func start(vips: [SocketAddress], flows: @escaping @Sendable () -> [Flow]) {
-        isRunning.store(true, ordering: .releasing)
-        do {
-            _ = try BackgroundThread(name: "tickles") { [self] in
-                // The reconnecting clients keep the workers busy.
-                clinux_precede_workers()
-                let byVIP = Dictionary(grouping: flows()) { $0.local.at(0) }
-                var failure: (any Error)?
-                for vip in vips {
-                    do { try Self.send(to: byVIP[vip] ?? [], from: vip) } catch { failure = error }
-                }
-                finish(failure)
-            }
-        } catch { finish(error) }
-    }
-
-    private func finish(_ failure: (any Error)?) {
-        let text = failure.map { "\($0)" }
-        problem.withLock { $0 = text }
-        isRunning.store(false, ordering: .releasing)
+    /// Tickles the remote ends of those flows whose local end is one of the VIPs. It blocks, and raises the thread's priority.
+    /// - Returns: why some segments could not be sent.
+    package static func tickle(_ flows: [Flow], from vips: [SocketAddress]) -> String? {
+        // The reconnecting clients keep the workers busy.
+        clinux_precede_workers()
+        let byVIP = Dictionary(grouping: flows) { $0.local.at(0) }
+        var failure: String?
+        for vip in vips {
+            do { try send(to: byVIP[vip] ?? [], from: vip) } catch { failure = "\(error)" }
+        }
+        return failure
     }
 
     private static func send(to flows: [Flow], from vip: SocketAddress) throws(SystemError) {

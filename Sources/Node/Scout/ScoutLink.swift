@@ -12,7 +12,7 @@ import NodeStorage
 package import NodeSupport
 package import Proxy
 
-package struct ScoutLink: ~Copyable {
+package final class ScoutLink {
     /// The scout's name in messages.
     private static let name = "the process that checks servers and looks names up"
 
@@ -110,14 +110,14 @@ package struct ScoutLink: ~Copyable {
     package var process: Int32? { child?.process.process }
 
     /// Descriptions of the scout crashes since the last call.
-    package mutating func takeEnds() -> [String] {
+    package func takeEnds() -> [String] {
         defer { ends = [] }
         return ends
     }
 
     /// Re-enables quarantined work.
     /// - Returns: the re-enabled entries; empty for an unknown name.
-    package mutating func retry(_ name: String) -> [String] {
+    package func retry(_ name: String) -> [String] {
         let found = leftOut.retry(name)
         if !found.isEmpty {
             leftOut.keep()
@@ -130,7 +130,7 @@ package struct ScoutLink: ~Copyable {
     // MARK: checks
 
     /// Run exactly these checks from now on. One that stays (same id and address) keeps its health.
-    package mutating func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
+    package func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
         let wanted = servers + machine.probes
         if wanted == targets, machine == self.machine { return }
         (targets, self.machine) = (wanted, machine)
@@ -149,24 +149,24 @@ package struct ScoutLink: ~Copyable {
     }
 
     /// Check this server at once, because something suggests that it isn't well.
-    package mutating func probeNow(_ id: String) {
+    package func probeNow(_ id: String) {
         // Don't queue the request: it would arrive too late.
         if stale.isEmpty, child?.stream.isIdle == true { put(.suspect(id)) }
     }
 
     /// Run the leadership checks at once.
-    package mutating func recheckMachine() { put(.recheckMachine) }
+    package func recheckMachine() { put(.recheckMachine) }
 
     /// nil for a server that wasn't checked yet.
     package func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
 
     /// Servers whose health changed since the last call, in order.
-    package mutating func takeChanges() -> [ProbeChange] {
+    package func takeChanges() -> [ProbeChange] {
         defer { changes = [] }
         return changes
     }
 
-    private mutating func take(_ view: ProbeView) {
+    private func take(_ view: ProbeView) {
         // Ignore results for a server that was removed or moved meanwhile.
         guard addresses[view.id] == view.address else { return }
         let before = views.updateValue(view, forKey: view.id)
@@ -181,11 +181,9 @@ package struct ScoutLink: ~Copyable {
 
     // MARK: names
 
-    package var hasNames: Bool { !names.isEmpty }
-
     /// Resolve exactly these names from now on.
     /// - Parameter resolvers: as in `NameLookup`.
-    package mutating func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
+    package func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
         if wanted == names, resolvers == self.resolvers { return }
         (names, self.resolvers) = (wanted, resolvers)
         answers = answers.filter { wanted.contains($0.key) }
@@ -194,7 +192,7 @@ package struct ScoutLink: ~Copyable {
     }
 
     /// All DNS answers, if any changed since the last call.
-    package mutating func takeAnswers() -> [HostName: NameAnswer]? {
+    package func takeAnswers() -> [HostName: NameAnswer]? {
         defer { hasNewAnswers = false }
         return hasNewAnswers ? answers : nil
     }
@@ -203,7 +201,7 @@ package struct ScoutLink: ~Copyable {
 
     /// Order certificates, if this node is the leader.
     /// - Parameter documents: all that the cluster has agreed on.
-    package mutating func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
+    package func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
         if duty == self.duty, !duty.leads || documents == self.documents && gossipKeys == self.gossipKeys { return }
         (self.duty, self.documents, self.gossipKeys) = (duty, documents, gossipKeys)
         stale.insert(.orders)
@@ -211,15 +209,15 @@ package struct ScoutLink: ~Copyable {
     }
 
     /// The scout's oldest document change that hasn't been started.
-    package mutating func nextChange() -> DocumentChange? {
+    package func nextChange() -> DocumentChange? {
         documentChanges.isEmpty ? nil : documentChanges.removeFirst()
     }
 
-    package mutating func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
+    package func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
         if change.scout == process { put(.written(change.number, result)) }
     }
 
-    package mutating func takeNews() -> [CertificateOrders.News] {
+    package func takeNews() -> [CertificateOrders.News] {
         defer { news = [] }
         return news
     }
@@ -238,7 +236,7 @@ package struct ScoutLink: ~Copyable {
         !addresses.isEmpty || !names.isEmpty || duty.leads && !(duty.sites.isEmpty && documents.isEmpty)
     }
 
-    package mutating func tick(now: UInt64, reactor: borrowing Reactor) {
+    package func tick(now: UInt64, reactor: borrowing Reactor) {
         guard child != nil else {
             if hasWork, now >= startAt { start(now: now, reactor: reactor) }
             return
@@ -255,7 +253,7 @@ package struct ScoutLink: ~Copyable {
     }
 
     /// Call when the reactor reports `token`.
-    package mutating func hear(now: UInt64) {
+    package func hear(now: UInt64) {
         guard let frames = child?.stream.receive() else { return died(now: now) }
         for frame in frames {
             switch ScoutAnswer.decoded(frame) {
@@ -273,9 +271,9 @@ package struct ScoutLink: ~Copyable {
         (hasSpoken, isDoubted, silentAt) = (true, false, now + Limit.silenceNs)
     }
 
-    private mutating func put(_ command: ScoutCommand) { child?.stream.put(command.encoded()) }
+    private func put(_ command: ScoutCommand) { child?.stream.put(command.encoded()) }
 
-    private mutating func start(now: UInt64, reactor: borrowing Reactor) {
+    private func start(now: UInt64, reactor: borrowing Reactor) {
         (startedAt, hasSpoken, isDoubted, silentAt) = (now, false, false, now + firstWordNs)
         let file = clinux_faults_file()
         mayPing = needsPing
@@ -294,7 +292,7 @@ package struct ScoutLink: ~Copyable {
     }
 
     /// Sends the stale parts, once everything sent before has been written.
-    private mutating func tell() {
+    private func tell() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
         if stale.contains(.targets) {
             let wanted = targets.filter { !leftOut.contains(.check, $0.id) }
@@ -309,7 +307,7 @@ package struct ScoutLink: ~Copyable {
         (stale, isNew) = ([], false)
     }
 
-    private mutating func tellOrders() {
+    private func tellOrders() {
         if duty.leads {
             let fresh = documents.filter { toldRevisions[$0.name] != $0.revision }
             let kept = Set(documents.map(\.name))
@@ -321,7 +319,7 @@ package struct ScoutLink: ~Copyable {
         put(.order(duty))
     }
 
-    private mutating func died(now: UInt64) {
+    private func died(now: UInt64) {
         guard let child else { return }
         guard let fault = Fault(notedIn: child.faultFile) else {
             let how = Subprocess.endSoon(of: child.process.process)
@@ -341,7 +339,7 @@ package struct ScoutLink: ~Copyable {
     /// - Parameters:
     ///   - isKnown: the work that crashed it is known, and is quarantined if that recurs, so no backoff is needed.
     ///   - isGone: the process was reaped, so its pid may have been reused.
-    private mutating func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
+    private func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
         ends.append(text)
         if let child {
             // The process stays a zombie for a second (`clinux_reap_strays`).

@@ -11,7 +11,7 @@ package import Gossip
 import NodeSupport
 package import ProxySystem
 
-package struct FenceLink: ~Copyable {
+package final class FenceLink {
     /// Minimum time between two starts of the fence.
     static let restartPause: Duration = .milliseconds(100)
 
@@ -70,7 +70,7 @@ package struct FenceLink: ~Copyable {
     deinit { if let child { Subprocess.disconnect(child) } }
 
     /// Starts the fence unless one is running. After a failure, `tick` retries at `deadline`.
-    package mutating func start(on reactor: borrowing Reactor, now: Instant) {
+    package func start(on reactor: borrowing Reactor, now: Instant) {
         guard child == nil, !finishing else { return }
         startAt = now.advanced(by: Self.restartPause)
         do throws(SystemError) {
@@ -97,7 +97,7 @@ package struct FenceLink: ~Copyable {
     ///   - order: numbers the orders to hold or drop; grows by one.
     ///   - release: the payload by which the fence tells the peers that `term`'s lease is released, if this
     ///     process is killed.
-    package mutating func hold(until: Instant, term: UInt64, order: UInt64, release: [UInt8]) {
+    package func hold(until: Instant, term: UInt64, order: UInt64, release: [UInt8]) {
         lastOrder = order
         yields = false
         // The order is lost, and the next `ready` reports it as dropped. Before `ready` it is unknown whether the fence
@@ -110,7 +110,7 @@ package struct FenceLink: ~Copyable {
     }
 
     /// Releases the VIPs. The fence replies with `dropped`.
-    package mutating func drop(order: UInt64) {
+    package func drop(order: UInt64) {
         lastOrder = order
         yields = false
         guard child != nil else { return lostOrder = order }
@@ -120,7 +120,7 @@ package struct FenceLink: ~Copyable {
 
     /// Stops answering ARP and NDP for the VIPs, but keeps accepting their packets. The fence replies with `dropped`.
     /// Without a usable gate this equals `drop`. Resent to a restarted fence.
-    package mutating func yield(order: UInt64) {
+    package func yield(order: UInt64) {
         lastOrder = order
         yields = true
         guard child != nil else { return lostOrder = order }
@@ -130,7 +130,7 @@ package struct FenceLink: ~Copyable {
 
     /// Forwards packets of connections that didn't start here along `route`; nil stops forwarding. Call it before the
     /// corresponding `hold`. Resent to a restarted fence.
-    package mutating func forward(to route: FlowRoute?) {
+    package func forward(to route: FlowRoute?) {
         if route == forwardTo { return }
         forwardTo = route
         put(.forward(to: route))
@@ -138,7 +138,7 @@ package struct FenceLink: ~Copyable {
 
     /// Replaces the traffic split. New connections are diverted until `until`. Repeat an order that has targets: it is dropped
     /// when the fence has no room for it, and a new fence doesn't get it.
-    package mutating func split(_ order: SplitOrder, until: Instant) {
+    package func split(_ order: SplitOrder, until: Instant) {
         let command = FenceCommand.split(order, until: until)
         if order.targets.isEmpty { return put(command) }
         if waiting.isEmpty { send(command) }
@@ -146,7 +146,7 @@ package struct FenceLink: ~Copyable {
 
     /// Sets the configured VIPs for this fence and its successors. Only changes are sent.
     /// - Parameter new: indices of the VIPs that the cluster has never owned; see `inquire`.
-    package mutating func use(_ vips: [FenceAddress], new: [Int]) {
+    package func use(_ vips: [FenceAddress], new: [Int]) {
         if vips == settings.vips { return }
         settings.vips = vips
         newVIPs = new
@@ -155,34 +155,34 @@ package struct FenceLink: ~Copyable {
 
     /// Makes the fence probe for address conflicts before it adds these VIPs, which the cluster has never owned. Resent
     /// to a restarted fence.
-    package mutating func inquire(_ vips: [Int]) {
+    package func inquire(_ vips: [Int]) {
         if vips == newVIPs { return }
         newVIPs = vips
         put(.inquire(vips))
     }
 
     /// Sets the members' boot IDs by index, as returned by `Envelope.knownBoots`. Only changes are sent.
-    package mutating func peers(boots: [UInt64]) {
+    package func peers(boots: [UInt64]) {
         if boots == self.boots { return }
         self.boots = boots
         put(.peers(boots: boots))
     }
 
     /// Sets the members' addresses and the gossip keys for this fence and its successors. Only changes are sent.
-    package mutating func reconfigure(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]]) {
+    package func reconfigure(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]]) {
         if members == settings.members, naming == settings.naming, keys == settings.keys { return }
         (settings.members, settings.naming, settings.keys) = (members, naming, keys)
         put(.reconfigured(members: members, naming: naming, keys: keys))
     }
 
     /// Tells the fence to release the VIPs and exit, and disables restarts. Call it on shutdown, after `dropped`.
-    package mutating func finish() {
+    package func finish() {
         finishing = true
         put(.bye)
     }
 
     /// Call when the reactor reports `token`.
-    package mutating func ready(on reactor: borrowing Reactor, now: Instant) {
+    package func ready(on reactor: borrowing Reactor, now: Instant) {
         flush()
         while let descriptor = child?.descriptor {
             switch Subprocess.read(descriptor, max: FenceAnswer.bytesMax) {
@@ -195,7 +195,7 @@ package struct FenceLink: ~Copyable {
     }
 
     /// Call at `deadline`. Extra calls are harmless.
-    package mutating func tick(on reactor: borrowing Reactor, now: Instant) {
+    package func tick(on reactor: borrowing Reactor, now: Instant) {
         endedProcesses.removeAll { Subprocess.reap($0) }
         explainEnd(now)
         if child == nil, now >= startAt { start(on: reactor, now: now) }
@@ -215,7 +215,7 @@ package struct FenceLink: ~Copyable {
     ///
     /// `ready` implies that the previous fence, or the previous run of this process, holds nothing any more. To spare
     /// the caller that rule, `ready` is preceded by a `dropped` that covers all orders given to the previous fence.
-    package mutating func nextAnswer() -> FenceAnswer? {
+    package func nextAnswer() -> FenceAnswer? {
         guard !answers.isEmpty, ending == nil else { return nil }
         let answer = answers.removeFirst()
         if answer == .ready { isReady = child != nil }
@@ -224,7 +224,7 @@ package struct FenceLink: ~Copyable {
 
     // MARK: private
 
-    private mutating func note(_ answer: FenceAnswer) {
+    private func note(_ answer: FenceAnswer) {
         switch answer {
         case .ready:
             // Not `lastOrder`: later orders were sent to the fence that has just become ready.
@@ -254,7 +254,7 @@ package struct FenceLink: ~Copyable {
     private var lostTerm: UInt64?
     private var lostOrder: UInt64? = 0
 
-    private mutating func died(on reactor: borrowing Reactor, _ now: Instant) {
+    private func died(on reactor: borrowing Reactor, _ now: Instant) {
         guard let ended = child, !finishing else { return end() }
         // Stop waiting for the exit status of the fence before this one.
         explainEnd(Instant(nanoseconds: .max))
@@ -273,7 +273,7 @@ package struct FenceLink: ~Copyable {
     }
 
     /// Polls for the exit status, which is available a few milliseconds after the fence closed its socket.
-    private mutating func explainEnd(_ now: Instant) {
+    private func explainEnd(_ now: Instant) {
         guard let last = ending, case .died(let words) = answers[last.index] else { return }
         let end = Subprocess.end(of: last.process)
         guard end != nil || now >= last.by else {
@@ -297,7 +297,7 @@ package struct FenceLink: ~Copyable {
         return how + (words.isEmpty ? "" : "; its last error: \(words)") + "; starting a new fence"
     }
 
-    private mutating func end() {
+    private func end() {
         guard let child else { return }
         Subprocess.destroy(child)
         endedProcesses.append(child.process)
@@ -305,19 +305,19 @@ package struct FenceLink: ~Copyable {
         waiting = []
     }
 
-    private mutating func put(_ command: FenceCommand) {
+    private func put(_ command: FenceCommand) {
         guard child != nil else { return }
         waiting.append(command)
         flush()
     }
 
-    private mutating func flush() {
+    private func flush() {
         while let command = waiting.first, send(command) { waiting.removeFirst() }
     }
 
     /// Returns false when the socket is full. A dead fence is detected on read, not here.
     @discardableResult
-    private mutating func send(_ command: FenceCommand) -> Bool {
+    private func send(_ command: FenceCommand) -> Bool {
         guard let child else { return true }
         let isSent = Subprocess.write(child.descriptor, command.encoded()) != .wouldBlock
         var mayWait = false

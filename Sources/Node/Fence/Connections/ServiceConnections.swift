@@ -1,16 +1,14 @@
 // ServiceConnections: resets the connections of other programs at the VIPs, for a node that fails a leadership check and
 // doesn't own them.
 //
-// The kernel walks its whole connection table to find them, so a short-lived thread does the work.
+// The kernel walks its whole connection table to find them, so the call blocks.
 
 import Glibc
-package import Gossip
 import NodeNetlink
 import NodeSupport
 package import ProxySystem
-import Synchronization
 
-package final class ServiceConnections: Sendable {
+package enum ServiceConnections {
     package struct Outcome: Sendable {
         package var closed = 0
         /// Some connections may continue for as long as their packets arrive: NAT passes them on, or the kernel can't close
@@ -18,33 +16,13 @@ package final class ServiceConnections: Sendable {
         package var mayHaveSurvivors = false
     }
 
-    private let work = Mutex((isRunning: false, startedAt: Instant(nanoseconds: 0), outcome: Outcome()))
-
-    package init() {}
-
-    /// Call it repeatedly.
     /// - Parameter proxied: the VIPs with the ports of Triad's own frontends.
-    /// - Returns: what has happened since the last call.
-    package func reset(
-        at vips: [SocketAddress], except proxied: @autoclosure () -> Set<SocketAddress>, every interval: Duration,
-        now: Instant
-    ) -> Outcome {
-        work.withLock { work in
-            if !work.isRunning, work.startedAt.duration(to: now) >= interval {
-                let proxied = proxied()
-                let thread = try? BackgroundThread(name: "services") { [self] in run(vips, proxied) }
-                (work.isRunning, work.startedAt) = (thread != nil, now)
-                if thread == nil { work.outcome.mayHaveSurvivors = true }
-            }
-            return exchange(&work.outcome, with: Outcome())
-        }
-    }
-
-    private func run(_ vips: [SocketAddress], _ proxied: Set<SocketAddress>) {
+    package static func reset(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> Outcome {
         let translated = TranslatedConnections.delete(at: vips)
         var outcome = Outcome(closed: translated, mayHaveSurvivors: translated > 0)
-        defer { work.withLock { [outcome] in ($0.isRunning, $0.outcome) = (false, outcome) } }
-        guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { return outcome.mayHaveSurvivors = true }
+        guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else {
+            return Outcome(closed: translated, mayHaveSurvivors: true)
+        }
         defer { System.close(socket) }
         for vip in vips {
             for end in LocalClients.find(vip, limit: .max)
@@ -57,5 +35,6 @@ package final class ServiceConnections: Sendable {
                 }
             }
         }
+        return outcome
     }
 }

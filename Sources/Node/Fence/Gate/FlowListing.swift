@@ -5,8 +5,8 @@
 
 import Gossip
 import NodeNetlink
+import NodeSupport
 import ProxySystem
-import Synchronization
 
 struct FlowListing {
     private struct Lists: Sendable {
@@ -15,16 +15,11 @@ struct FlowListing {
         var wanted: [FlowRecord] = []
     }
 
-    private final class Job: Sendable {
-        let result = Mutex<Lists?>(nil)
-    }
-
     private static let shortMax = 512
 
     private var lists = Lists()
-    private var job: Job?
-
-    var isRunning: Bool { job != nil }
+    private let task = BackgroundTask<Lists>("flows", limit: .max, on: ThreadRunner())
+    private(set) var isRunning = false
 
     /// Starts a listing, which replaces any earlier one.
     /// - Parameters:
@@ -34,28 +29,26 @@ struct FlowListing {
     /// - Returns: the number of parts, or nil if `finish` will return it.
     mutating func start(_ vips: [SocketAddress], lastingOnly: Bool, hasServed: Bool) -> Int? {
         let previous = lastingOnly ? lists.all : nil
-        let job = Job()
-        self.job = job
-        let list: @Sendable () -> Void = {
+        task.discard()
+        let list: @Sendable () -> Lists = {
             let all = ConnectionList.records(local: vips, limit: GateTable.flowsMax) ?? previous ?? []
-            let lists = Lists(all: all, wanted: previous.map { Array(Set($0).intersection(all)) } ?? all)
-            job.result.withLock { $0 = lists }
+            return Lists(all: all, wanted: previous.map { Array(Set($0).intersection(all)) } ?? all)
         }
         if !lastingOnly, !(hasServed && TranslatedConnections.mayExist),
             let all = ConnectionList.records(local: vips, hasSocket: true, limit: Self.shortMax),
             all.count < Self.shortMax
         {
-            job.result.withLock { $0 = Lists(all: all, wanted: all) }
-        } else if (try? BackgroundThread(name: "flows", list)) == nil {
-            list()
+            return use(Lists(all: all, wanted: all))
         }
-        return finish()
+        isRunning = task.start(list)
+        return isRunning ? finish() : use(list())
     }
 
     /// The number of parts, once, when the listing is complete.
-    mutating func finish() -> Int? {
-        guard let running = job, let result = running.result.withLock({ $0 }) else { return nil }
-        (lists, job) = (result, nil)
+    mutating func finish() -> Int? { task.take().map { use($0) } }
+
+    private mutating func use(_ result: Lists) -> Int {
+        (lists, isRunning) = (result, false)
         return (lists.wanted.count + GateTable.flowsPerLine - 1) / GateTable.flowsPerLine
     }
 

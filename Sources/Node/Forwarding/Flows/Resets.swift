@@ -4,13 +4,14 @@
 import Glibc
 import Gossip
 import NodeNetlink
+import NodeSupport
 import Proxy
 
 struct Resets {
     /// Each tickle is repeated once, against packet loss. Linux answers at most one in 500 ms.
     private static let pause: Duration = .milliseconds(600)
 
-    private let tickler = Tickler()
+    private let tickler = BackgroundTask<String?>("tickles", on: ThreadRunner())
     private var waiting: [Flow] = []
     private var repeats: [(flows: [Flow], at: Instant)] = []
 
@@ -22,17 +23,17 @@ struct Resets {
 
     /// Call it after the flows' entries have been deleted.
     mutating func send(vips: [SocketAddress], now: Instant) {
-        guard !tickler.isBusy else { return }
+        _ = tickler.take()
+        guard !tickler.isPending else { return }
         var due = exchange(&waiting, with: [])
         if !due.isEmpty { repeats.append((due, now.advanced(by: Self.pause))) }
         while let first = repeats.first, now >= first.at { due += repeats.removeFirst().flows }
-        if !due.isEmpty { tickler.start(vips: vips) { [due] in due } }
+        if !due.isEmpty { tickler.start { [due] in Tickler.tickle(due, from: vips) } }
     }
 
     /// Sends the waiting tickles once, and waits for that.
     func finish(vips: [SocketAddress]) {
-        while tickler.isBusy { usleep(1_000) }
-        tickler.start(vips: vips) { [waiting] in waiting }
-        while tickler.isBusy { usleep(1_000) }
+        while tickler.isPending, tickler.take() == nil { usleep(1_000) }
+        _ = Tickler.tickle(waiting, from: vips)
     }
 }

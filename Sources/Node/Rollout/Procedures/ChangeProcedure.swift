@@ -45,14 +45,14 @@ package struct ChangeDraft: Sendable {
 }
 
 /// The state machines' view of their node and the cluster.
-struct ChangeView: Sendable {
-    var node = ""
-    var boot: UInt64 = 0
-    var peers: [NodeSnapshot.Peer] = []
+package struct ChangeView: Sendable {
+    package var node = ""
+    package var boot: UInt64 = 0
+    package var peers: [NodeSnapshot.Peer] = []
     /// A peer counts as unreachable after this long without gossip. It grows with `gossip.electionTimeout`.
-    var peerTimeout = Duration.seconds(1)
-    var hasQuorum = false
-    var leads = false
+    package var peerTimeout = Duration.seconds(1)
+    package var hasQuorum = false
+    package var leads = false
     /// The node that owns the VIPs.
     package var owner: String?
     /// nil: a later version of Triad wrote it.
@@ -71,12 +71,11 @@ struct ChangeView: Sendable {
     package var index: UInt64 = 0
     #if TRIAD_BREAKAGES
         var breakage: ChangeBreakage?
-
-        package init(node: String = "", boot: UInt64 = 0, hasQuorum: Bool = false) {
-            (self.node, self.boot, self.hasQuorum) = (node, boot, hasQuorum)
-        }
-
     #endif
+
+    package init(node: String = "", boot: UInt64 = 0, hasQuorum: Bool = false) {
+        (self.node, self.boot, self.hasQuorum) = (node, boot, hasQuorum)
+    }
 
     /// This node and its reachable peers.
     var reachable: [String] { (peers.filter(\.isAlive).map(\.id) + [node]).sorted() }
@@ -84,7 +83,7 @@ struct ChangeView: Sendable {
     /// The longest time until `reachable` omits a node that has crashed. The view is refreshed once a second.
     var crashDetection: Duration { peerTimeout + .seconds(2) }
 
-    func boot(of peer: String) -> UInt64? { peers.first { $0.id == peer }?.boot }
+    package func boot(of peer: String) -> UInt64? { peers.first { $0.id == peer }?.boot }
 
     /// The change in progress: not stopped, and with a coordinator that is still running.
     package var pending: PendingChange? {

@@ -3,13 +3,13 @@
 
 import Glibc
 import Gossip
-import NodeConfiguration
+package import NodeConfiguration
 import NodeFence
 import NodeNetlink
 import NodeSupport
 import Proxy
 
-struct StartupCheck {
+package struct StartupCheck {
     struct Problem: Equatable {
         var text: String
         /// The node wouldn't start at all.
@@ -94,5 +94,11 @@ struct StartupCheck {
     private static func reasonAgainstRunning(_ change: FileChanges.Change) -> String? {
         guard let file = change.after else { return System.explain(ENOENT) }
         return file.mode & 0o111 == 0 ? FileAccess.notExecutable : FileAccess.interpreterProblem(file.bytes)
+    }
+}
+
+extension StartupCheck {
+    package static func error(_ configuration: Configuration, node: String) -> String? {
+        StartupCheck(node: node).obstacle(to: configuration)
     }
 }

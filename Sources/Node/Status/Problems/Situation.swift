@@ -8,6 +8,7 @@ import NodeConfiguration
 package struct Situation: Sendable {
     /// Facts about this node, its peers and the VIP.
     package var facts: [any Fact]
+    package var node = NodeFact()
     /// By backend name: the servers from before a reload that still receive its requests.
     package var held: [String: [String]] = [:]
     /// By backend name: why autoscaling is paused.
@@ -30,9 +31,12 @@ package struct Situation: Sendable {
             configuration, servers, self, metrics, now: now)
     }
 
+    /// The first fact is the VIP's, and this node's own problems follow it.
+    private var ordered: [any Fact] { facts.prefix(1) + [node] + facts.dropFirst() }
+
     /// All problems, the most severe first.
     func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
-        let facts = facts + (backends as [any Fact]) + [certificates]
+        let facts = ordered + (backends as [any Fact]) + [certificates]
         let own = Problem.all(facts)
         if heard.isEmpty { return own }
         let same = Set(own.filter { $0.level == .outage }.map(\.what) + facts.flatMap(\.shared).map(\.what))
@@ -44,7 +48,7 @@ package struct Situation: Sendable {
 
     /// The problems that only this node can see, to be sent to the other nodes. The most severe come first.
     func shared(_ certificates: CertificateFact) -> [Problem] {
-        Problem.ranked((facts + [certificates]).flatMap(\.shared))
+        Problem.ranked((ordered + [certificates]).flatMap(\.shared))
     }
 }
 

@@ -1,0 +1,51 @@
+// Proposals: submits commands to the cluster, and returns each outcome to its proposer. It also turns operators' changes of
+// servers into commands.
+
+import Gossip
+import NodeAdminAPI
+
+final class Proposals: Component {
+    private var count: UInt64 = 0
+    private var waiting: [RequestID: Proposer] = [:]
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .propose(let command, let proposer): propose(command, proposer, view)
+        case .request(let request, let ticket): changeServer(request, ticket, view)
+        case .core(.answer(let request, let outcome)):
+            switch (waiting.removeValue(forKey: request) ?? .nobody, outcome) {
+            case (.nobody, _): break
+            case (.documents, _): announce(.documentStepDecided(outcome))
+            case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
+            case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)
+            case (.client(let ticket, _, _), .unacknowledged(let reason)): respond(ticket, 503, reason)
+            }
+        default: break
+        }
+    }
+
+    private func propose(_ command: Command, _ proposer: Proposer, _ view: NodeView) {
+        count += 1
+        let request = RequestID(origin: view.me, boot: view.boot, number: count)
+        waiting[request] = proposer
+        feed(.propose(command, request))
+    }
+
+    private func changeServer(_ request: AdminRequest, _ ticket: AdminTicket, _ view: NodeView) {
+        let backends = view.configuration.backends
+        let command: Command
+        switch request {
+        case .setAdmin where backends.isEmpty, .setWeight where backends.isEmpty, .add where backends.isEmpty:
+            return respond(ticket, 404, "this cluster has no backends")
+        case .add(let id, _) where !backends.contains { $0.name == id.backend }:
+            let known = backends.map(\.name).joined(separator: ", ")
+            return respond(ticket, 404, "there is no backend \(id.backend); the backends are \(known)")
+        case .add(let id, let address): command = .add(id, address: address.description)
+        case .setAdmin(let id, let state): command = .setAdmin(id, state)
+        case .setWeight(let id, let weight): command = .setWeight(id, weight: weight)
+        case .remove(let id): command = .remove(id)
+        default: return
+        }
+        propose(command, .client(ticket, code: 200, text: "done: a majority of the nodes has it on disk"), view)
+    }
+}

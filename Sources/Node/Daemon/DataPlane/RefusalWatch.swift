@@ -1,0 +1,76 @@
+// RefusalWatch: examples of rejected requests and responses, failed TLS handshakes, timeouts, and local shortages.
+//
+// The data plane gives one example of each cause per second. Each cause is logged once a minute per frontend or server,
+// so that a misbehaving crawler can't fill the log. The status shows the latest examples.
+
+import Gossip
+import NodeConfiguration
+import Proxy
+
+/// Keeps the latest refusals and limits how often they are logged. Pure.
+struct RefusalWatch {
+    /// The minimum interval between two events for the same cause.
+    static let silence = Duration.seconds(60)
+    /// The number of refusals in the status.
+    static let latestMax = 16
+
+    struct Refusal: Sendable, Equatable {
+        var atMs: Int64
+        var notice: ProxyNotice
+    }
+
+    private struct Cause: Hashable {
+        let kind: ProxyNotice.Kind
+        let reason: String
+        /// The frontend of a request, the server of a response.
+        let place: String
+    }
+
+    /// Newest first, one for each cause.
+    private(set) var latest: [Refusal] = []
+    private var told: [Cause: Instant] = [:]
+
+    /// Records notices, and returns those to log.
+    /// - Parameter atMs: the time of day, for people.
+    mutating func record(_ notices: [ProxyNotice], now: Instant, atMs: Int64) -> [ProxyNotice] {
+        told = told.filter { $0.value.advanced(by: Self.silence) > now }
+        return notices.filter { notice in
+            let cause = Self.cause(notice)
+            latest.removeAll { Self.cause($0.notice) == cause }
+            latest.insert(Refusal(atMs: atMs, notice: notice), at: 0)
+            if latest.count > Self.latestMax { latest.removeLast() }
+            guard told[cause] == nil else { return false }
+            told[cause] = now
+            return true
+        }
+    }
+
+    private static func cause(_ notice: ProxyNotice) -> Cause {
+        Cause(
+            kind: notice.kind, reason: notice.reason,
+            place: notice.isAboutClients ? notice.frontend : notice.server)
+    }
+}
+
+extension ProxyNotice {
+    var event: EventKind { kind == .shortage ? .shortage : .refusal }
+
+    /// Whether a frontend's client caused the notice, rather than a server.
+    var isAboutClients: Bool { kind == .requestRefused || kind == .clientHandshake || kind == .clientTimeout }
+
+    /// In one line: where, what, and why.
+    var text: String {
+        let request = request.isEmpty ? "a request" : request
+        switch kind {
+        case .requestRefused: return "frontend \(frontend) refused \(request) from \(client.host): \(reason)"
+        case .responseRefused: return "server \(server): its response to \(request) was refused: \(reason)"
+        case .clientHandshake:
+            let name = self.request.isEmpty ? "" : " for \(self.request)"
+            return "frontend \(frontend): no TLS connection\(name) with \(client.host): \(reason)"
+        case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
+        case .clientTimeout: return "frontend \(frontend) ended \(request) from \(client.host): \(reason)"
+        case .serverTimeout: return "server \(server): its response to \(request) timed out: \(reason)"
+        case .shortage: return "server \(server) got no connection for \(request): \(reason)"
+        }
+    }
+}

@@ -1,0 +1,133 @@
+// Workers: supervises the proxy's worker threads. It tells them when to drain, checks once a second that they accept
+// clients, and logs the failures that they report.
+
+import Glibc
+import Gossip
+import NodeStatus
+import NodeSupport
+import Proxy
+
+struct WorkerState {
+    var areResponsive = true
+    var closedFrontends: [DeafFrontend] = []
+
+    var acceptClients: Bool { areResponsive && closedFrontends.isEmpty }
+}
+
+final class Workers: Component {
+    /// How long a shortage must be over before its end is logged. A node at its limit pauses again and again.
+    private static let calmSeconds = 10
+
+    private let dataPlane: any DataPlaneDriver
+    @Output private var state: WorkerState
+    private var refusals = RefusalWatch()
+    private var isDraining = false
+    private var reopenings = 0
+    /// How often workers have paused accepting, at their connection limit or for the system's resources.
+    private var pauses = (full: 0, system: 0)
+    /// The seconds since the last pause; nil: no shortage is logged.
+    private var calm: Int?
+    private var logError: String?
+
+    init(_ dataPlane: any DataPlaneDriver, _ output: Output<WorkerState>) {
+        (self.dataPlane, _state) = (dataPlane, output)
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .started where dataPlane.connectionsServable < view.configuration.limits.connectionsMax:
+            log(
+                .warning,
+                "each worker accepts \(dataPlane.connectionsServable) clients at a time, not the "
+                    + "\(view.configuration.limits.connectionsMax) of limits.connections: the limit on open files is too low; "
+                    + "raise it (LimitNOFILE, ulimit -n)")
+        case .tick, .acquiringVIP:
+            // HTTP clients are asked to reconnect for as long as new connections go to another node.
+            let isLeft = view.canaryPath.serving.map { $0.drain != nil } ?? (view.formerOwner.drain != nil)
+            if exchange(&isDraining, with: isLeft || view.move.isDraining) != isDraining {
+                dataPlane.setDraining(isDraining)
+            }
+        case .secondElapsed:
+            checkListeners()
+            state.areResponsive = dataPlane.isResponsive()
+            checkShortages()
+        case .ready(.workers): collectFailures(view)
+        case .reopenLogSignal: dataPlane.reopenLog()
+        default: break
+        }
+    }
+
+    /// Resets the remaining connections, so that no client mistakes them for complete, and flushes the access log. It
+    /// waits at most a second for a worker that hangs.
+    override func shutDown(_ exit: NodeExit, _ view: NodeView) {
+        for _ in 0..<100 {
+            if dataPlane.isResponsive() { return dataPlane.stop() }
+            usleep(10_000)
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        (situation.node.isPaused, situation.node.isOwner) = (dataPlane.totals[.acceptPaused] > 0, view.servesClients)
+        (situation.node.deafFrontends, situation.node.accessLogProblem) = (state.closedFrontends, dataPlane.logProblem)
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        report.refusals = refusals.latest.map {
+            StatusEvent(atMs: $0.atMs, node: view.node.id, kind: $0.notice.event.rawValue, text: $0.notice.text)
+        }
+    }
+
+    private func collectFailures(_ view: NodeView) {
+        for (name, isOutlier) in dataPlane.takeSuspicions() {
+            guard let id = ServerID(name) else { continue }
+            feed(.suspect(id))
+            guard isOutlier else { continue }
+            let errors = view.servers.list.position(of: id).flatMap {
+                view.configuration.backends[$0.backend].outlier?.errors
+            }
+            let text =
+                "\(name) had \(errors ?? 0) errors in a row: this node stops using it, and every node checks it now"
+            record(.serverOutlier, text, level: .warning)
+        }
+        for notice in refusals.record(dataPlane.takeNotices(), now: view.now, atMs: view.wallMs) {
+            record(notice.event, notice.text, level: .warning)
+        }
+    }
+
+    private func checkListeners() {
+        let (before, closed) = (state.closedFrontends, dataPlane.deafFrontends())
+        state.closedFrontends = closed
+        if exchange(&reopenings, with: dataPlane.reopenings) < reopenings {
+            let text = "another program closed a frontend's listening socket (as ss -K does); it is open again"
+            record(.listener, text, level: .warning)
+        }
+        for frontend in closed where !before.contains(frontend) {
+            record(.listener, NodeFact.text(frontend), level: .warning)
+        }
+        for frontend in before where !closed.contains(where: { $0.name == frontend.name }) {
+            record(.listener, "frontend \(frontend.name) accepts clients again")
+        }
+    }
+
+    private func checkShortages() {
+        let totals = dataPlane.totals
+        let before = exchange(&pauses, with: (totals[.acceptPausesFull], totals[.acceptPausesSystem]))
+        if pauses != before {
+            let reason =
+                pauses.full > before.full
+                ? "a worker has reached its connection limit (limits.connections, ulimit -n)"
+                : "out of file descriptors or memory (see ulimit -n)"
+            if calm == nil {
+                record(.accept, "no new connections are accepted for a moment: \(reason)", level: .warning)
+            }
+            calm = 0
+        } else if let seconds = calm, totals[.acceptPaused] == 0 {
+            calm = seconds + 1 < Self.calmSeconds ? seconds + 1 : nil
+            let span = Quantity.text(.seconds(Self.calmSeconds))
+            if calm == nil { record(.accept, "connections have been accepted without a pause for \(span)") }
+        }
+        guard exchange(&logError, with: dataPlane.logProblem) != logError else { return }
+        let text = logError.map { "lines are lost: \($0)" } ?? "lines are written again"
+        record(.accessLog, text, level: logError == nil ? .info : .warning)
+    }
+}

@@ -1,0 +1,63 @@
+// Fitness: tells the core whether this node could serve clients as the VIP's owner, and explains why nodes are unfit.
+
+import Gossip
+import NodeStatus
+
+final class Fitness: Component {
+    private var reported: (answersClients: Bool, reachesGateway: Bool, usesRevision: Bool)?
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        guard case .tick = event else { return }
+        let answers = view.workers.acceptClients && view.ports.areReachable && view.kernel.isFit
+        let state = (answers, view.reachesGateway, usesRevision: view.revisionProblem == nil)
+        if let reported, reported == state { return }
+        reported = state
+        feed(.fitness(answersClients: answers, reachesGateway: view.reachesGateway))
+        feed(.revision(isUsable: state.usesRevision))
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        let peers = view.peers
+        report.updateNodes(view) { node, member in
+            if view.isWitness(member) { return }
+            let condition = member == view.me ? view.core.condition : peers.first { $0.member == member }?.condition
+            let reasons = (condition?.unfit ?? []).map { $0 == "clients" && view.lacksFlows(member) ? "flows" : $0 }
+            node.unfit = view.linkFaults(of: member) == 0 ? reasons : ["link"] + reasons.filter { $0 != "clients" }
+            node.gate = view.configuration.vips.isEmpty ? nil : condition?.hasGate
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        let peers = view.peers
+        let known = peers.filter(\.isAlive).compactMap { peer in peer.condition.map { (peer.member, $0) } }
+        let conditions = (known + [(view.me, view.core.condition)]).filter { !view.isWitness($0.0) }
+        // If all nodes are off the VIP's link, clients reach it by a route. A leader doesn't report this flag.
+        let areAllOffLink = conditions.allSatisfy { member, condition in
+            condition.isOffLink || peers.contains { $0.member == member && $0.role == .leader }
+        }
+        for (member, condition) in conditions {
+            let linkProblem = condition.unfit.isEmpty ? nil : view.linkProblem(of: member)
+            // `PortFact` says more about blocked ports, `KernelFact` about forwarding, and `ChecksFact` about checks.
+            let isExplained = view.hasBlockedPorts(member) || view.wasUnfitToForward(member)
+            let unfit = condition.unfit.filter {
+                $0 != "checks" && ($0 != "clients" || linkProblem != nil || !isExplained)
+            }
+            var fact = FitnessFact(id: view.name(member), fencing: view.configuration.fencing, unfit: unfit)
+            fact.gateProblem = member == view.me ? view.gateProblem : nil
+            // The local fence needs a moment to try the gate; until then the state is unknown.
+            let isGateKnown = member != view.me || condition.hasGate || view.gateProblem != nil
+            if !view.configuration.vips.isEmpty { fact.hasGate = isGateKnown ? condition.hasGate : nil }
+            (fact.gateway, fact.reachesNone) = (view.configuration.leadership.gateway, condition.reach == 0)
+            (fact.linkProblem, fact.isOffLink) = (linkProblem, condition.isOffLink && !areAllOffLink)
+            situation.facts.append(fact)
+        }
+    }
+}
+
+extension Summary.Condition {
+    /// The reasons why the node is unfit, as the status names them.
+    var unfit: [String] {
+        (answersClients ? [] : ["clients"]) + (reachesGateway ? [] : ["gateway"]) + (reach < 2 ? ["servers"] : [])
+            + (failsChecks ? ["checks"] : [])
+    }
+}

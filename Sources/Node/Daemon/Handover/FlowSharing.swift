@@ -1,0 +1,166 @@
+// FlowSharing: tells the peers which connections (flows) this node serves at the VIPs, and as the owner tickles the
+// clients of a node that is gone. Each step does a bounded amount of work.
+
+import Gossip
+import NodeNetlink
+import NodeStatus
+import NodeSupport
+import Proxy
+import Synchronization
+
+final class FlowSharing: Component {
+    private enum Timing {
+        /// The pause between steps while changes are being sent, while a peer has connections, and otherwise.
+        static let busy: Duration = .milliseconds(10)
+        static let watching: Duration = .milliseconds(50)
+        static let idle: Duration = .milliseconds(250)
+        /// The pause between scans is this multiple of a scan's duration, within the range.
+        static let scanFactor = 50
+        static let scanPause = Duration.milliseconds(750)...Duration.seconds(5)
+        /// Only a scan finds the connections of other programs that use the VIPs.
+        static let quietScanPause: Duration = .seconds(30)
+        /// A node that is cut off from its clients for this long closes their connections. The owner has tickled them.
+        static let cutOff: Duration = .seconds(3)
+    }
+
+    /// Only the running scan uses it.
+    private final class LastScan: Sendable {
+        let slots = Mutex(FlowSlots())
+    }
+
+    private static let changesPerStep = 4096
+
+    private let dataPlane: any DataPlaneDriver
+    private let table: any ConnectionTable
+    private let scanning: BackgroundTask<[FlowChange]>
+    private let tickling: BackgroundTask<String?>
+    private let lastScan = LastScan()
+    private var flows = FlowLog()
+    /// Each sender is valid for one run of its peer and one of this node.
+    private var senders: [MemberID: (boots: [UInt64], sender: FlowSender)] = [:]
+    /// The changes of the last scan that aren't in `flows` yet.
+    private var pending: ArraySlice<FlowChange> = []
+    /// When the last scan began, and the proxy's connection counters at that time.
+    private var scanned = (at: Instant(nanoseconds: 0), accepted: 0, open: 0)
+    private var scanPause = Duration.zero
+    /// Since when another node has owned the VIPs and sent this one none of their packets.
+    private var cutOffAt: Instant?
+    private var peers = PeerConnections()
+    private var nextStep = Instant(nanoseconds: 0)
+    private var isBusy = false
+
+    init(_ drivers: Drivers) {
+        (dataPlane, table) = (drivers.dataPlane, drivers.connections)
+        (scanning, tickling) = (
+            BackgroundTask("flows", on: drivers.tasks), BackgroundTask("tickles", on: drivers.tasks)
+        )
+    }
+
+    override var deadline: Instant? { isBusy ? nextStep : nil }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .tick:
+            if let changes = scanning.take() {
+                let pause = scanned.at.duration(to: view.now) * Timing.scanFactor
+                scanPause = min(max(pause, Timing.scanPause.lowerBound), Timing.scanPause.upperBound)
+                (pending, nextStep) = (changes[...], view.now)
+            }
+            guard view.now >= nextStep else { return }
+            if !scanning.isPending { collect(view) }
+            isBusy = sendChanges(view) || !pending.isEmpty
+            tickleLostFlows(view)
+            nextStep = view.now.advanced(by: isBusy ? Timing.busy : peers.isWatching ? Timing.watching : Timing.idle)
+        case .bulletin(.flows(.delta(let delta)), let member, let boot):
+            send(.flows(.received(upTo: peers.receive(delta, from: member, boot: boot, now: view.now))), to: [member])
+        case .bulletin(.flows(.received(let version)), let member, let boot):
+            if senders[member]?.boots == [boot, view.boot] { senders[member]?.sender.acknowledge(upTo: version) }
+        default: break
+        }
+    }
+
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        (row[.sharesFlows], row[.vipConnections]) = (1, UInt64(flows.count))
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        if view.configuration.vips.isEmpty { return }
+        report.updateNodes(view) { node, member in
+            let reported = view.freshMetrics(of: member).flatMap { $0[.sharesFlows] == 1 ? $0[.vipConnections] : nil }
+            node.vipConnections = member == view.me ? flows.count : reported.map { Int(clamping: $0) }
+        }
+    }
+
+    // MARK: This node's connections
+
+    private func collect(_ view: NodeView) {
+        if !pending.isEmpty {
+            flows.apply(pending.prefix(Self.changesPerStep))
+            pending = pending.dropFirst(Self.changesPerStep)
+        } else if view.core.holdsAddress || view.core.keepsFlows || view.canaryPath.serving != nil {
+            cutOffAt = nil
+            let age = scanned.at.duration(to: view.now)
+            guard age >= scanPause else { return }
+            let (accepted, open) = (dataPlane.totals[.accepted], dataPlane.connections)
+            let hasChanged = open != scanned.open || open > 0 && accepted != scanned.accepted
+            // The surplus belongs to other programs, or is still closing. An operator waits for a former owner's count.
+            guard hasChanged || view.core.keepsFlows || flows.count > open || age >= Timing.quietScanPause else {
+                return
+            }
+            (scanned.accepted, scanned.open) = (accepted, open)
+            scan(view.vips.hosts, now: view.now)
+        } else if flows.count > 0 {
+            // Without an owner the VIPs may return here, and the connections would continue.
+            cutOffAt = view.isOwnedElsewhere || view.configuration.vips.isEmpty ? cutOffAt ?? view.now : nil
+            guard let cutOffAt, cutOffAt.duration(to: view.now) >= Timing.cutOff else { return }
+            dataPlane.abandon(view.vips.hosts)
+            scan([], now: view.now)
+        }
+    }
+
+    private func scan(_ vips: [SocketAddress], now: Instant) {
+        scanned.at = now
+        scanning.start { [table, lastScan] in
+            table.flows(at: vips).map { found in lastScan.slots.withLock { $0.update(to: found) } } ?? []
+        }
+    }
+
+    /// - Returns: whether a peer still lacks changes.
+    private func sendChanges(_ view: NodeView) -> Bool {
+        guard flows.version > 0 else { return false }
+        var isSending = false
+        for member in view.peers(with: .sharesFlows) where view.isAlive(member) {
+            let boots = [view.boots[member.index], view.boot]
+            var sender = senders[member].flatMap { $0.boots == boots ? $0.sender : nil } ?? FlowSender()
+            guard sender.isBehind(flows) else { continue }
+            for delta in sender.deltas(of: flows, now: view.now) { send(.flows(.delta(delta)), to: [member]) }
+            (senders[member], isSending) = ((boots, sender), true)
+        }
+        return isSending
+    }
+
+    // MARK: Other nodes' connections
+
+    private func tickleLostFlows(_ view: NodeView) {
+        if case let error?? = tickling.take() {
+            log(
+                .warning,
+                "clients can't be told that their connections are lost (\(error)); this needs CAP_NET_RAW and the VIP")
+        }
+        let (members, now) = (peers.members, view.now)
+        guard !members.isEmpty || peers.isWatching else { return }
+        for member in members {
+            let isServing = view.core.mayServeFlows(member, now: now) || view.canaryFlags(of: member).contains(.serving)
+            peers.observe(
+                member, boot: view.boots[member.index], isServing: isServing, heardAt: view.core.heardAt(member),
+                now: now)
+        }
+        if view.isOwnedElsewhere { return peers.leaveToOwner(now: now) }
+        guard view.core.holdsAddress, !tickling.isPending, let round = peers.nextRound(now: now) else { return }
+        tickling.start { [table, lost = round.flows, vips = view.vips.hosts] in
+            table.tickle(lost.records.map(Flow.init), from: vips)
+        }
+        guard round.rounds == 1, view.members.contains(round.member) else { return }
+        log(.info, "resetting the connections that \(view.name(round.member)) no longer serves: \(round.flows.count)")
+    }
+}

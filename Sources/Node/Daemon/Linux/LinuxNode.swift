@@ -1,0 +1,153 @@
+// LinuxNode: starts a node with the real drivers, and runs its control loop on the calling thread.
+//
+// The order of a start: checks that need no undoing, then whatever another process might hold (data directory, ports),
+// then threads. The control thread raises its own priority last, so that no thread inherits it.
+
+import CLinux
+import Glibc
+import Gossip
+import NodeAdminServer
+import NodeConfiguration
+import NodeFence
+import NodeFirewall
+import NodeForwarding
+import NodeNetlink
+import NodeRollout
+import NodeScout
+import NodeStorage
+import NodeSupport
+import Proxy
+
+final class LinuxNode {
+    let loop: ControlLoop
+    private let machine: LinuxMachine
+    private let signals: Int32
+
+    /// - Parameters:
+    ///   - former: the previous run of this process, if it crashed.
+    ///   - fileError: why `file` is the last good configuration instead of the current one.
+    /// - Throws: everything that keeps this node from starting, with remedies.
+    init(_ file: Configuration, node: String, after former: PreviousRun?, fileError: String?) throws {
+        var file = file
+        let index = try file.requireIndex(of: node)
+        if file.nodes[index].votesOnly, !file.vips.isEmpty { file.witness = node }
+        let problems = FencePreflight.check(vips: file.fenceAddresses(on: MemberID(index)), gate: file.gateUse)
+        for problem in problems where !problem.isFatal { Console.error("warning: \(problem.text)") }
+        let fatal = problems.filter(\.isFatal).map(\.text)
+        if !fatal.isEmpty { throw StartError(description: fatal.joined(separator: "\n")) }
+        if file.hasPrivateKeys { System.forbidCoreDumps() }
+
+        signals = try SignalDescriptor.open([SIGTERM, SIGINT, SIGHUP, SIGUSR1])
+        let (inputs, reporter) = (try Inputs(), try Reporter())
+        let storage = try Storage(directory: file.data, identity: "\(file.cluster)/\(node)")
+        try storage.recovered.requireReadableSnapshot(in: file.data)
+        var start = try NodeStart(
+            file, node: node, storage, GossipPorts(inputs), SystemClock(), promises: former?.promises)
+        start.fileError = fileError
+        machine = try LinuxMachine(start, inputs)
+        try inputs.add(signals, as: .signals)
+        try inputs.add(storage.eventDescriptor, as: .storage)
+        try inputs.add(reporter.descriptor, as: .reporter)
+
+        former?.endFence()
+        let dataPlane = machine.dataPlane
+        try dataPlane.start()
+        try reporter.start { dataPlane.metrics }
+        _ = clinux_raise_priority()
+        let drivers = Drivers(
+            clock: SystemClock(), tasks: ThreadRunner(waking: inputs.finishedTasks), storage: storage,
+            statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
+            connections: KernelConnections(), installation: LocalInstallation(), reporter: reporter,
+            writeLog: Console.errorIfReady)
+        loop = ControlLoop(start, drivers)
+
+        for note in storage.notes { loop.perform(.log(.warning, note)) }
+        let port = loop.view.node.statusPort
+        loop.perform(
+            .log(.info, "triad \(Version.text), node \(node) of cluster \(file.cluster), status on port \(port)"))
+        if let former { loop.perform(.record(.restarted, former.text(frontends: file.frontends.map(\.name)), .error)) }
+        for warning in file.warnings { loop.perform(.log(.warning, warning.description)) }
+    }
+
+    /// - Returns: the process's exit code, unless the process is replaced.
+    func run() -> Int32 {
+        while true {
+            loop.turn()
+            if let exit = loop.exit { return finish(exit) }
+            machine.wait(until: loop.deadline) { source in
+                guard source == .signals else { return loop.handle(.ready(source)) }
+                for signal in SignalDescriptor.take(signals) {
+                    loop.handle(signal == SIGHUP ? .reloadSignal : signal == SIGUSR1 ? .reopenLogSignal : .stopSignal)
+                }
+            }
+        }
+    }
+
+    private func finish(_ exit: NodeExit) -> Int32 {
+        loop.shutDown(exit)
+        switch exit {
+        case .stop: return 0
+        case .renumber: PreviousRun.startAgain()
+        case .restart:
+            machine.awaitFenceExit()
+            if ServiceUnit.needsRestartBySystemd {
+                Console.error("the service's unit has changed, so systemd restarts this node")
+                return ServiceUnit.restartCode
+            }
+            // The new process has the same pid and arguments.
+            clinux_begin_anew(InstalledBinary.path)
+        }
+        return 1
+    }
+}
+
+struct SystemClock: NodeClock {
+    var now: Instant { .now }
+    var wallMs: Int64 { System.wallMilliseconds() }
+
+    func uniqueID() -> UInt64 { .random(in: 1...UInt64.max) }
+}
+
+private struct LocalInstallation: Installation {
+    var binaryPath: String { InstalledBinary.path }
+
+    func binaryVersion() throws(NodeProblem) -> String { try InstalledBinary.version() }
+
+    func startupError(_ configuration: Configuration, node: String) -> String? {
+        StartupCheck.error(configuration, node: node)
+    }
+}
+
+private struct KernelConnections: ConnectionTable {
+    func flows(at vips: [SocketAddress]) -> [FlowRecord]? {
+        ConnectionList.records(local: vips, states: ConnectionList.connectedStates, limit: Limits.flowsMax)
+    }
+
+    func isEmpty(at vips: [SocketAddress]) -> Bool { ConnectionList.find(local: vips, limit: 1).isEmpty }
+
+    func hasOutsideClient(at vips: [SocketAddress], owner: SocketAddress?) -> Bool {
+        ConnectionList.hasOutsideClient(at: vips, except: owner)
+    }
+
+    func unacknowledged(at vips: [SocketAddress]) -> [Recipient] { UnackedBytes.find(vips) }
+
+    func resetServices(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome {
+        ServiceConnections.reset(at: vips, except: proxied)
+    }
+
+    func tickle(_ flows: [Flow], from vips: [SocketAddress]) -> String? { Tickler.tickle(flows, from: vips) }
+
+    func firewallCauses(_ ports: [SocketAddress: LocalFirewall.NeededPort]) -> [SocketAddress: String]? {
+        guard let rules = LocalFirewall.rules().map({ FirewallRules($0) }) else { return nil }
+        return ports.compactMapValues { LocalFirewall.warnings(about: [$0], rules).first }
+    }
+}
+
+extension Storage: StorageDriver {}
+extension StatusServer: StatusPortDriver {}
+extension DataPlane: DataPlaneDriver {}
+extension ScoutLink: ScoutDriver {}
+extension FenceLink: FenceDriver {}
+extension KernelForwarder: ForwarderDriver {}
+extension OutboundRouting: OutboundDriver {}
+extension SynSocket: SynDriver {}

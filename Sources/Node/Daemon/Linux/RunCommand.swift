@@ -1,0 +1,60 @@
+// RunCommand: `triad run`, a node in the foreground.
+
+import Glibc
+import NodeConfiguration
+package import NodeRollout
+import NodeStorage
+package import NodeSupport
+
+package enum RunCommand {
+    package static let command = Subcommand(
+        name: "run", summary: "run a node in the foreground, logging to stderr",
+        options: [
+            .value("config", "FILE", "the cluster's configuration file", .file, variable: "TRIAD_CONFIG"),
+            .value(
+                "node", "ID",
+                "this node's id in the file (default: the node that `triad init` or `triad join` created)",
+                variable: "TRIAD_NODE"),
+            .value("directory", "DIR", "run the node that `triad init` or `triad join` created in DIR", .file),
+        ],
+        details: [
+            "SIGTERM and SIGINT hand over the VIP, drain connections and exit 0. A second signal skips the drain.",
+            "SIGHUP reloads the configuration; an invalid file changes nothing. SIGUSR1 reopens the access log.",
+        ]
+    ) { (arguments) throws(UsageProblem) in
+        if let directory = arguments["directory"] {
+            let folder = NodeFolder(directory)
+            if folder.node != nil { return run(folder) }
+            throw UsageProblem("\(folder.path) has no node: create one with `triad init` or `triad join`")
+        }
+        guard let config = arguments["config"] else {
+            throw UsageProblem("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR")
+        }
+        let folder = NodeFolder(of: config)
+        if let node = arguments["node"] { return run(config: config, node: node) }
+        guard folder.file == Disk.absolute(config), let node = folder.node else {
+            throw UsageProblem("--node ID is missing (or set TRIAD_NODE)")
+        }
+        WaitingNode.wait(in: folder)
+        return run(config: config, node: node)
+    }
+
+    /// Runs the node that `triad init` or `triad join` created in `folder`.
+    package static func run(_ folder: NodeFolder) -> Int32 {
+        if !folder.isStandard { setenv("TRIAD_DATA", folder.data, 0) }
+        WaitingNode.wait(in: folder)
+        return run(config: folder.file, node: folder.node ?? "")
+    }
+
+    private static func run(config: String, node: String) -> Int32 {
+        let former = PreviousRun.begin()
+        _ = InstalledBinary.path
+        let start = NodeFile.start(config, node: node)
+        do {
+            return try LinuxNode(start.configuration.get(), node: node, after: former, fileError: start.problem).run()
+        } catch {
+            Console.error("\(error)")
+            return 1
+        }
+    }
+}

@@ -1,0 +1,55 @@
+// Components: the features of a node, in the order in which they get each event. A new feature is one line here.
+
+func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) -> [Component] {
+    let (machine, dataPlane, scout, tasks) = (drivers.machine, drivers.dataPlane, drivers.scout, drivers.tasks)
+    return [
+        // Input comes first, so that the rest of the tick reacts to it.
+        AdminPort(drivers.statusPort),
+        Proposals(),
+        Durability(drivers.storage),
+        Scouting(scout),
+        // Before anything steps the core: the first summary must not say that unrun checks pass.
+        LeadershipChecks(scout, outputs.checks),
+        Membership(start, machine, tasks, outputs.addresses),
+        VIPs(start, drivers, outputs.vips),
+        // Before `FenceControl`: a VIP on this machine would hide the route to it.
+        Links(machine, outputs.links),
+        FenceControl(machine, outputs.gateProblem),
+        Gateway(machine, outputs.reachesGateway),
+        PortProbing(drivers, outputs.ports),
+        Platforms(tasks, outputs.platforms),
+
+        HandoverRequests(),
+        Handover(drivers, outputs.move),
+        FormerOwner(drivers, outputs.formerOwner),
+        CanaryRouting(drivers, outputs.canaryPath),
+        FlowSharing(drivers),
+
+        Reload(start, drivers, outputs.reload),
+        AddressLists(dataPlane, tasks),
+        Restartability(drivers.installation, tasks),
+        // ROLLOUTS
+        SessionTickets(now: start.now),
+        Bans(dataPlane, tasks),
+
+        // A session lease must not arrive before its server table, and the kernel's plan needs both.
+        Servers(dataPlane, scout, outputs.servers),
+        Selections(dataPlane, outputs.selectionNumber),
+        KernelForwarding(machine, outputs.kernel),
+        Names(scout, outputs.names),
+        Autoscaling(),
+        // These two combine the outputs above.
+        Workers(dataPlane, outputs.workers),
+        Fitness(),
+
+        Elections(),
+        Telemetry(start.gossip, machine, outputs.telemetry),
+        PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
+        PeerStatusPorts(scout),
+        Disposal(tasks),
+        Systemd(ServiceNotifier(now: start.now)),
+        // Last, so that they see all events of the tick.
+        Notifications(tasks),
+        Reporting(drivers.reporter, drivers.statusPort),
+    ]
+}

@@ -1,0 +1,154 @@
+// NodeEvent and NodeEffect: the inputs and outputs of components. Every component gets every event.
+
+import Gossip
+import NodeAdminAPI
+import NodeConfiguration
+import NodeFence
+import NodeRollout
+import NodeScout
+import NodeStatus
+import NodeSupport
+import Proxy
+
+indirect enum NodeEvent {
+    // MARK: From the loop
+
+    /// The first event, before the node sends anything.
+    case started
+    case secondElapsed
+    /// Something may have changed, a deadline has passed, or a background task has a result.
+    case tick
+    /// A driver has input.
+    case ready(InputSource)
+    /// An effect of the core, except those of every heartbeat (`send`, `hold`).
+    case core(Effect)
+    /// The fence is about to get the first order to hold the VIP.
+    case acquiringVIP
+    case bulletin(Bulletin, from: MemberID, boot: UInt64)
+    /// A member was heard at another address.
+    case gossipMoved
+    /// `NodeView.configuration` has changed.
+    case configurationChanged(ConfigurationPart)
+    case recorded(StatusEvent)
+    /// The results of the `collect…` effects.
+    case factsCollected(Situation)
+    case statusCollected(StatusReport, Situation)
+    case metricsCollected(NodeRow)
+
+    // MARK: From operators
+
+    case request(AdminRequest, AdminTicket)
+    case stopSignal, reloadSignal, reopenLogSignal
+
+    // MARK: Commands from component to component
+
+    case propose(Command, Proposer)
+    /// Replaces what the scout checks, or resolves, for one requester.
+    case check([ProbeTarget], MachineChecks, for: ScoutRequester)
+    case resolve(Set<HostName>, for: ScoutRequester)
+    /// Reads the file again. The next `reloadFinished` is the result of a read that began after this event.
+    case reloadFile
+    /// Gives the data plane new settings. The result is `configurationChanged` or `installFailed`.
+    /// - Parameter file: nil if only certificates have changed.
+    case install(PreparedConfiguration, file: FileProposal?)
+    /// - Parameter text: returns the configuration with this hash. It may block.
+    case canary(CanaryDemand, text: @Sendable (String) throws -> [UInt8])
+    /// Hands over, drains, and executes the installed binary.
+    case restart
+    /// Ends all drains now, and resets their connections.
+    case abortDrain
+    /// Frees a large value off the control thread.
+    case discard(any Sendable)
+
+    // MARK: Results from component to component
+
+    /// The outcome of a proposal by `Proposer.documents`.
+    case documentStepDecided(Outcome)
+    case fence(FenceAnswer)
+    /// This node's own checks of these servers have a new result.
+    case healthChanged([ProbeChange])
+    case namesResolved
+    /// - Parameter isRebuilt: servers may have been added or removed.
+    case serversPublished(isRebuilt: Bool)
+    case reloadFinished(problem: String?)
+    case installFailed(String)
+    case candidatePrepared(session: UInt64, Result<Candidate, ChangeProblem>)
+    case certificateFilesChanged
+    /// `NodeView.certificates` has changed.
+    case agreedCertificatesChanged
+    case problemsFound(Findings)
+    /// The load of each backend with `autoscale`, once a second.
+    case loadsMeasured([String: Double])
+    /// The node has begun to stop or restart, which takes at most this long.
+    case stopping(isRestart: Bool, within: Duration)
+}
+
+indirect enum NodeEffect {
+    /// Steps the core.
+    case feed(Event)
+    /// Steps all components.
+    case announce(NodeEvent)
+    case send([UInt8], to: [MemberID])
+    /// Adds an event to the status and the log.
+    case record(EventKind, String, LogLevel)
+    /// Writes a log line that isn't an event.
+    case log(LogLevel, String)
+    case respond(AdminTicket, StatusResponse)
+    /// Changes `NodeView.configuration` before any other component runs.
+    case reconfigure(ConfigurationUpdate)
+    /// Lets all components add their part.
+    case collectFacts, collectStatus(StatusReport), collectMetrics
+    /// An output has changed in a turn that may have no `tick`.
+    case needsTick
+    case exit(NodeExit)
+}
+
+/// The raw values are the token kinds of the control thread's reactor.
+enum InputSource: UInt8 {
+    case signals = 1
+    case gossip, storage, fence, workers, statusListener, statusConnection, scout, tasks, gateway, reporter, links,
+        kernel
+
+    var token: Token { Token(kind: rawValue, slot: 0) }
+}
+
+enum ConfigurationPart {
+    /// A reload. `members` and `vips` follow.
+    case file
+    case certificates, members, vips
+}
+
+enum ConfigurationUpdate {
+    /// Replaces all but the members and VIPs, which the cluster agrees on.
+    case settings(Configuration, file: FileProposal?)
+    case members([Configuration.NodeEntry])
+    case vips([Configuration.VIP])
+}
+
+/// The nodes and VIPs in this node's file, which may differ from the agreed ones.
+struct FileProposal: Sendable {
+    let nodes: [Configuration.NodeEntry]
+    let vips: [Configuration.VIP]
+    let wanted: [Roster.Node]
+
+    init(_ file: Configuration) { (nodes, vips, wanted) = (file.nodes, file.vips, file.wantedNodes) }
+}
+
+/// The recipient of a proposal's outcome.
+enum Proposer {
+    case nobody, documents
+    /// An operator, with the response to a success.
+    case client(AdminTicket, code: Int, text: String)
+}
+
+enum ScoutRequester: CaseIterable {
+    case servers, leadership, examination, statusPorts
+}
+
+enum NodeExit {
+    case stop
+    /// Executes the installed binary.
+    case restart
+    /// Executes the running binary, because the cluster has assigned another member id.
+    case renumber
+}

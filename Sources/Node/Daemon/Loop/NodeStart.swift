@@ -1,0 +1,101 @@
+// NodeStart: a node's initial state, from its file and its data directory.
+
+import Gossip
+import NodeCertificates
+import NodeConfiguration
+import NodeRollout
+import NodeStorage
+
+/// Why a node can't start, with the remedy.
+struct StartError: Error, CustomStringConvertible {
+    var description: String
+}
+
+struct NodeStart {
+    /// The file's settings, with the nodes indexed by member id.
+    private(set) var configuration: Configuration
+    let file: FileProposal
+    let me: MemberID
+    let now: Instant
+    let core: Member
+    let gossip: GossipSocket
+    let keyring = Keyring()
+    /// Why the node starts with its last good configuration instead of the file.
+    var fileError: String?
+
+    /// - Parameter promises: those of a previous run that crashed.
+    /// - Throws: if the file's gossip address can't be bound. A failure at the agreed address becomes a problem.
+    init(
+        _ file: Configuration, node: String, _ storage: any StorageDriver, _ ports: any DatagramPorts,
+        _ clock: any NodeClock, promises: Promises? = nil
+    ) throws(StartError) {
+        keyring.remember(file.gossip.keys, in: file.data)
+        var recovered = storage.recovered
+        recovered.lastRoster = MembersFile.read(in: file.data)
+        let (roster, me) = Roster.atStart(recovered, of: node, wanted: file.wantedNodes, timing: file.timing)
+        // A full disk must not prevent the start. Without the members file, the configuration file defines the members.
+        if recovered.roster != nil {
+            MembersFile.remove(in: file.data)
+        } else if recovered.lastRoster != roster {
+            try? MembersFile.write(roster, in: file.data)
+        }
+        (configuration, self.file, self.me, now) = (file, FileProposal(file), me, clock.now)
+        configuration.nodes = file.nodes.seated(roster)
+        core = Member(
+            configuration.clusterConfiguration(roster, me: me, wanted: file.wantedNodes), recovered: storage.recovered,
+            boot: storage.boot, seed: storage.boot ^ UInt64(me.index) << 56, now: now, kept: promises)
+
+        let named = file.nodes.gossipAddresses(roster)
+        var envelope = Envelope(
+            clusterTag: file.clusterTag(roster), me: me, memberCount: named.count, boot: storage.boot,
+            keys: file.gossip.keys)
+        envelope.name(file.naming(roster))
+        gossip = GossipSocket(named, envelope: envelope, ports, clock)
+        for (address, error) in gossip.listen() where address == named[me.index].file {
+            throw StartError(description: OwnPorts.gossipProblem(error, at: address))
+        }
+    }
+}
+
+extension Configuration {
+    /// Whether this process holds sites' private keys in memory.
+    var hasPrivateKeys: Bool {
+        !agreedCertificates.isEmpty || !certificates.isEmpty || !orderedSites.isEmpty
+            || frontends.contains { $0.settings.tls != nil }
+    }
+
+    func clusterTag(_ roster: Roster) -> UInt64 {
+        Gossip.clusterTag(
+            name: cluster, members: roster.members.map(roster.name), lease: gossip.lease,
+            electionTimeoutMin: gossip.electionTimeoutMin)
+    }
+
+    var timing: Timing {
+        Timing(
+            heartbeat: gossip.heartbeat, lease: gossip.lease, electionTimeoutMin: gossip.electionTimeoutMin,
+            electionTimeoutMax: gossip.electionTimeoutMax)
+    }
+
+    /// The settings that the consensus core needs.
+    func clusterConfiguration(_ roster: Roster, me: MemberID, wanted: [Roster.Node]) -> ClusterConfiguration {
+        ClusterConfiguration(
+            roster: roster, me: me, wanted: wanted, timing: timing,
+            fencing: Gossip.Fencing(rawValue: fencing.rawValue) ?? .auto, hasVIP: !vips.isEmpty,
+            digest: UInt64(digest, radix: 16) ?? 0,
+            sections: sectionDigests, leadership: leadershipRules, servers: serverIDs)
+    }
+
+    /// The core's configuration for a node without stored state.
+    func clusterConfiguration(me: MemberID) -> ClusterConfiguration {
+        let (roster, seat) = Roster.atStart(
+            RecoveredState(), of: nodes[me.index].id, wanted: wantedNodes, timing: timing)
+        return clusterConfiguration(roster, me: seat, wanted: wantedNodes)
+    }
+
+    var leadershipRules: LeadershipRules {
+        LeadershipRules(
+            fitnessHold: leadership.fitnessHold, preemptHold: leadership.preemptHold, priorities: nodes.map(\.priority),
+            // Unused member ids must not count when the core asks whether all nodes only vote.
+            votesOnly: nodes.map { $0.votesOnly || $0.id.isEmpty })
+    }
+}

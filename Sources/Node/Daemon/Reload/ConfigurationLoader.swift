@@ -1,0 +1,144 @@
+// ConfigurationLoader: the slow parts of a reload: reading files, preparing the data plane's settings, and describing
+// errors and changes. Its functions run in the background.
+
+import NodeCertificates
+import NodeConfiguration
+import NodeRollout
+import NodeSupport
+import Proxy
+
+final class ConfigurationLoader: Sendable {
+    indirect enum Outcome: Sendable {
+        /// The file as written, and the part of it that this process can apply.
+        case file(Configuration, PreparedConfiguration, awaitsRestart: [String])
+        case invalidFile(String)
+        /// The configuration in use with new certificates, from the cluster or from files.
+        case certificates(PreparedConfiguration, areAgreed: Bool)
+        case unchangedCertificates(error: String?)
+        case candidate(session: UInt64, Result<Candidate, ChangeProblem>)
+    }
+
+    private let used: Configuration
+    private let workers: Int
+    /// What `limits.connections` can grow to.
+    private let connectionsMax: Int
+
+    init(_ used: Configuration, _ dataPlane: any DataPlaneDriver) {
+        (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionPlaces)
+    }
+
+    func readFile(after previous: FileProposal, _ keyring: Keyring) -> Outcome {
+        switch NodeFile(used).load() {
+        case .failure(let problems): return .invalidFile(Self.text(problems))
+        case .success(let fresh):
+            if let objection = used.objection(toFilesOf: fresh) { return .invalidFile(objection) }
+            var (before, after) = (used, used.after(fresh, connectionsMax: connectionsMax))
+            keyring.remember(after.gossip.keys, in: used.data)
+            let keys = after.whatNeedsRestart(comparedTo: fresh)
+            after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))
+            before.vips = previous.vips
+            let prepared = PreparedConfiguration(after, workers: workers, changes: before.changes(to: after))
+            return .file(fresh, prepared, awaitsRestart: keys)
+        }
+    }
+
+    func prepareCandidate(_ session: UInt64, text: () throws -> [UInt8]) -> Outcome {
+        let result = Result {
+            var after = used.after(try Configuration.read(text(), of: used.file).get(), connectionsMax: connectionsMax)
+            // Sticky cookies are signed with the keys, and must stay valid on the other nodes.
+            after.gossip.keys = used.gossip.keys
+            return Candidate(after, agreed: used, workers: workers)
+        }
+        return .candidate(session: session, result.mapError { ChangeProblem(description: "\($0)") })
+    }
+
+    /// Rereads the certificates that the configuration in use names.
+    /// - Parameter ownersDigest: the configuration digest of the VIP's owner; nil on the owner itself.
+    func readCertificates(ownersDigest: UInt64?) -> Outcome {
+        var reader = ConfigurationReader(file: used.file) { Environment.variable($0) }
+        // Neither a damaged address list nor another certificate's file may hold up a renewed certificate.
+        reader.addressFiles = used.source.addressFiles
+        reader.certificatesInUse = used.fileCertificates
+        let result = reader.read(used.source.text)
+        let unreadable = reader.skippedCertificates.map { Self.text($0.explained(by: used.source.namedFiles)) }
+        switch result {
+        case .failure(let problems):
+            return .unchangedCertificates(
+                error: unreadable ?? Self.text(problems.explained(by: used.source.namedFiles)))
+        case .success(let fresh):
+            var after = used
+            after.takeCertificates(of: fresh)
+            // A standby sees no SNI names but may have to serve all of them soon. Only the owner knows which are in use.
+            let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
+            let asked = Configuration.askedNames.lately
+            let standing = asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
+            after.keepCertificates(of: used, asked: isOwners ? [] : standing, unreadable: unreadable)
+            // Standby nodes take the owner's digest as confirmation that all of these files are good.
+            if after.source.certificateProblem != nil { after.adoptDigests(of: used, without: []) }
+            guard
+                (after.certificates, after.frontends, after.backends) != (
+                    used.certificates, used.frontends, used.backends
+                )
+            else { return .unchangedCertificates(error: after.source.certificateProblem) }
+            return certificates(of: after, areAgreed: false)
+        }
+    }
+
+    func prepare(_ agreed: [TLSCertificate]) -> Outcome {
+        var after = used
+        after.agreedCertificates = agreed
+        return certificates(of: after, areAgreed: true)
+    }
+
+    private func certificates(of after: Configuration, areAgreed: Bool) -> Outcome {
+        let changes = String(after.certificateNews(after: used).cut(toBytes: EventLog.textBytesMax))
+        return .certificates(PreparedConfiguration(after, workers: workers, changes: changes), areAgreed: areAgreed)
+    }
+
+    private static func text(_ problems: ConfigurationProblems) -> String {
+        String(problems.description.cut(toBytes: EventLog.textBytesMax))
+    }
+}
+
+/// A configuration with its TLS contexts built, of which a site may have thousands. The control thread only swaps it in.
+final class PreparedConfiguration: Sendable {
+    let configuration: Configuration
+    let proxy: ProxySettings
+    /// nil: the status port uses clear text.
+    let statusTLS: TLSServer?
+    /// How it differs from the configuration in use, for an event.
+    let changes: String
+
+    init(_ configuration: Configuration, workers: Int, changes: String = "") {
+        (self.configuration, self.changes) = (configuration, changes)
+        (proxy, statusTLS) = (configuration.ownProxySettings(workers: workers), configuration.statusTLS)
+    }
+}
+
+extension Configuration {
+    /// Describes how the served certificates differ from those of `before`, for an event.
+    func certificateNews(after before: Configuration) -> String {
+        let (old, new) = (before.servedCertificates, servedCertificates)
+        let (known, served) = (Set(old.map(\.fingerprint)), Set(new.map(\.fingerprint)))
+        let fresh = new.filter { !known.contains($0.fingerprint) }
+        let gone = old.filter { !served.contains($0.fingerprint) }
+        if fresh.isEmpty, !gone.isEmpty {
+            let text = gone.map { $0.names.first ?? $0.file }.joined(separator: ", ")
+            return "certificates are no longer in use: \(text)"
+        }
+        let text = fresh.map { "\($0.names.first ?? $0.file) until \($0.lastDay)" }.joined(separator: ", ")
+        return "new certificates are in use: \(text.isEmpty ? "CA or backend certificates" : text)"
+    }
+
+    /// The status port's TLS context; nil: clear text.
+    var statusTLS: TLSServer? {
+        guard status.usesTLS else { return nil }
+        // The file's certificates come first, because commands identify the node by them.
+        var settings = TLSServerSettings(certificates: certificates + agreedCertificates)
+        // For clients that connect by address, without SNI: one certificate for each key type.
+        var kinds: Set<TLSCertificate.KeyKind> = []
+        settings.defaultCertificates = certificates.filter { kinds.insert($0.keyKind).inserted }
+        settings.protocols = ["http/1.1"]
+        return try? TLSServer(settings)
+    }
+}

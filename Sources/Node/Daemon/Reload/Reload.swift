@@ -1,0 +1,201 @@
+// Reload: prepares new settings in the background, from the file, from changed certificates or for a canary, and has
+// `Servers` install them. One job runs at a time, so each starts from the result of the previous one.
+//
+//   waiting ──▶ running (`ConfigurationLoader`) ──▶ `install` ──▶ `configurationChanged`
+//                  └─▶ rejected: nothing changes ◀─────┴ `installFailed`
+
+import Gossip
+import NodeAdminAPI
+import NodeCertificates
+import NodeRollout
+import NodeStatus
+import NodeSupport
+import Proxy
+
+struct ReloadState {
+    /// How often an operator has asked for a reload. That aborts a pending change, which was checked against the
+    /// previous file.
+    var requested = 0
+    /// Why the last reload was rejected.
+    var problem: String?
+}
+
+final class Reload: Component {
+    /// In order of priority.
+    private enum Job: CaseIterable { case file, candidate, certificateFiles, agreedCertificates }
+
+    /// Rejected certificates are reread, since one may have become valid, or the one in use may expire.
+    private static let certificateRetry = Duration.seconds(300)
+
+    private let machine: any Machine
+    private let dataPlane: any DataPlaneDriver
+    private let statusPort: any StatusPortDriver
+    private let keyring: Keyring
+    private let task: BackgroundTask<ConfigurationLoader.Outcome>
+    /// Tools like certbot don't notify Triad.
+    private var certificateFiles: FileWatcher
+    @Output private var state: ReloadState
+    private var waiting: Set<Job> = []
+    private var installing: ConfigurationLoader.Outcome?
+    /// The operators' requests that wait for the reload's result.
+    private var tickets: [AdminTicket] = []
+    private var canary: (session: CanarySession, text: @Sendable (String) throws -> [UInt8])?
+    /// The changed settings that need a restart.
+    private var awaitsRestart: [String] = []
+    private var certificateError: String?
+    private var certificateRetryAt = Instant(nanoseconds: 0)
+    /// The configuration digest of the VIP's owner when the certificates were last read.
+    private var ownersDigest: UInt64?
+
+    init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<ReloadState>) {
+        (machine, dataPlane, statusPort) = (drivers.machine, drivers.dataPlane, drivers.statusPort)
+        (keyring, task, _state) = (start.keyring, BackgroundTask("reload", on: drivers.tasks), output)
+        certificateFiles = FileWatcher(interval: .seconds(2), waitsForAll: true, on: drivers.tasks)
+        certificateFiles.watch(start.configuration.source.files)
+        super.init()
+        guard let error = start.fileError else { return }
+        state.problem = "it can't be used, so this node keeps its last good configuration: \(error)"
+        record(.reload, "the file can't be used; this node uses its last good configuration: \(error)", level: .error)
+    }
+
+    override var deadline: Instant? { certificateFiles.deadline }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .request(.reload, let ticket):
+            tickets.append(ticket)
+            fallthrough
+        case .reloadSignal:
+            state.requested += 1
+            announce(.reloadFile)
+        case .started, .reloadFinished: if let problem = keyring.takeProblem() { log(.warning, problem) }
+        case .reloadFile: waiting.insert(.file)
+        case .certificateFilesChanged: waiting.insert(.certificateFiles)
+        case .agreedCertificatesChanged: waiting.insert(.agreedCertificates)
+        case .canary(let demand, let text) where demand.session != canary?.session:
+            canary = demand.session.map { ($0, text) }
+            waiting.insert(.candidate)
+        case .secondElapsed where certificateError != nil:
+            // The owner may have accepted the files.
+            guard view.now >= certificateRetryAt || ownersDigest != view.ownersDigest else { return }
+            certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
+            waiting.insert(.certificateFiles)
+        case .configurationChanged(.file), .configurationChanged(.certificates): finishInstalling(view)
+        case .installFailed(let reason): abortInstalling(reason, view)
+        case .tick:
+            if !certificateFiles.poll(now: view.now).isEmpty { announce(.certificateFilesChanged) }
+            // The next job must see this one's effects.
+            guard let outcome = task.take() else { return startNext(view) }
+            handle(outcome, view)
+            announce(.discard(outcome))
+        default: break
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        situation.facts.append(
+            FileFact(problem: state.problem, certificateProblem: certificateError, awaitsRestart: awaitsRestart))
+    }
+
+    private func startNext(_ view: NodeView) {
+        guard !waiting.isEmpty, !task.isPending, let job = Job.allCases.first(where: waiting.contains) else { return }
+        // New certificates would replace the candidate in the data plane, so they wait for the canary's end.
+        if view.servers.candidate != nil, job != .file { return }
+        waiting.remove(job)
+        let loader = ConfigurationLoader(view.configuration, dataPlane)
+        let noThread = "no thread can be started"
+        switch job {
+        case .file:
+            if task.start({ [keyring, file = view.file] in loader.readFile(after: file, keyring) }) { return }
+            finish(problem: "the file can't be read now: \(noThread)")
+        case .candidate:
+            guard view.servers.canary.loading == .loading, let (session, text) = canary, let hash = session.text else {
+                break
+            }
+            if task.start({ loader.prepareCandidate(session.id) { try text(hash) } }) { return }
+            announce(.candidatePrepared(session: session.id, .failure(ChangeProblem(description: noThread))))
+        case .certificateFiles:
+            ownersDigest = view.ownersDigest
+            if task.start({ [ownersDigest] in loader.readCertificates(ownersDigest: ownersDigest) }) { return }
+            setCertificateError(noThread, view)
+        case .agreedCertificates:
+            let agreed = view.certificates.certificates.map(\.certificate)
+            guard agreed != view.configuration.agreedCertificates else { break }
+            if !task.start({ loader.prepare(agreed) }) { waiting.insert(job) }
+            return
+        }
+        startNext(view)
+    }
+
+    private func handle(_ outcome: ConfigurationLoader.Outcome, _ view: NodeView) {
+        switch outcome {
+        case .certificates(let prepared, _):
+            installing = outcome
+            announce(.install(prepared, file: nil))
+        case .unchangedCertificates(let error): setCertificateError(error, view)
+        case .candidate(let session, let result): announce(.candidatePrepared(session: session, result))
+        // Another reload was requested meanwhile, so this result may be out of date.
+        case _ where waiting.contains(.file): break
+        case .invalidFile(let errors): finish(problem: "the file is not valid: \(errors)")
+        case .file(let file, let prepared, _):
+            if let error = machine.error(in: file, view) { return finish(problem: error) }
+            installing = outcome
+            announce(.install(prepared, file: FileProposal(file)))
+        }
+    }
+
+    private func finishInstalling(_ view: NodeView) {
+        switch installing.take() {
+        case .certificates(let prepared, let areAgreed):
+            announce(.discard(exchange(&statusPort.tls, with: prepared.statusTLS)))
+            if !areAgreed { setCertificateError(prepared.configuration.source.certificateProblem, view) }
+            record(areAgreed ? .certificate : .reload, prepared.changes)
+        case .file(let file, let prepared, let keys):
+            announce(.discard(exchange(&statusPort.tls, with: prepared.statusTLS)))
+            setCertificateError(prepared.configuration.source.certificateProblem, view)
+            certificateFiles.watch(file.source.files)
+            if view.configuration.hasPrivateKeys { System.forbidCoreDumps() }
+            awaitsRestart = keys
+            var text = prepared.changes
+            if !keys.isEmpty {
+                text += "; these changes take effect only after a restart: \(keys.joined(separator: ", "))"
+            }
+            if view.vips.fileDiffers, file.nodes.count > 1 {
+                text += "; the VIPs change once a majority of the nodes has this file"
+            }
+            finish(problem: nil, changes: text)
+        default: break
+        }
+    }
+
+    private func abortInstalling(_ reason: String, _ view: NodeView) {
+        switch installing.take() {
+        case .certificates(_, areAgreed: true):
+            record(.certificate, "agreed certificates can't be used; the old ones stay: \(reason)", level: .error)
+        case .certificates: setCertificateError(reason, view)
+        default: finish(problem: reason)
+        }
+    }
+
+    private func finish(problem: String?, changes: String = "") {
+        state.problem = problem
+        let text = problem.map { "nothing changed, \($0)" } ?? changes
+        record(.reload, text, level: problem == nil ? .info : .error)
+        for ticket in exchange(&tickets, with: []) { respond(ticket, problem == nil ? 200 : 409, text) }
+        announce(.reloadFinished(problem: problem))
+    }
+
+    /// - Parameter error: why some certificate files aren't used; nil: all are.
+    private func setCertificateError(_ error: String?, _ view: NodeView) {
+        certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
+        let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
+        guard exchange(&certificateError, with: text) != text else { return }
+        guard let text else { return record(.reload, "the certificate files are valid again") }
+        record(.reload, "certificates have changed and can't be used; the old ones stay: \(text)", level: .error)
+    }
+}
+
+extension NodeView {
+    /// nil when it is unknown, or when this node is the owner.
+    fileprivate var ownersDigest: UInt64? { peers.first { $0.member == owner }?.configuration }
+}

@@ -1,0 +1,105 @@
+// Restartability: finds out whether this node could restart with the files that are on its disk now, and whether another
+// binary is installed. A running node doesn't need its files, so damage would otherwise show only at the next reboot.
+//
+// `systemctl reload` runs `triad check` first and stops if that fails, so the node learns of a failed reload only here.
+
+import Gossip
+import NodeConfiguration
+import NodeRollout
+import NodeStatus
+import NodeSupport
+
+final class Restartability: Component {
+    private struct Inspection: Sendable {
+        var fact = RestartFact()
+        var version = Result<String, NodeProblem>.success(Version.text)
+        /// The binary, and then the files that a start reads.
+        var files: [FileState] = []
+    }
+
+    /// An error may end without a change of these files, as when the machine gets its address back.
+    private static let retry = Duration.seconds(30)
+
+    private let installation: any Installation
+    private let task: BackgroundTask<Inspection>
+    private var watcher: FileWatcher
+    private var last = Inspection()
+    private var inspectAt: Instant?
+
+    init(_ installation: any Installation, _ tasks: any WorkRunner) {
+        (self.installation, task) = (installation, BackgroundTask("restart", on: tasks))
+        watcher = FileWatcher(interval: .seconds(2), waitsForAll: true, on: tasks)
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .started:
+            last.files = installation.files(view.configuration.source.namedFiles, of: view.configuration)
+            watcher.watch(last.files)
+        // `Reload` watches the certificates in use, since there may be thousands.
+        case .certificateFilesChanged: inspectAt = view.now
+        case .tick:
+            // A repair counts at once.
+            if !watcher.poll(now: view.now, isUrgent: last.fact != RestartFact()).isEmpty { inspectAt = view.now }
+            if let inspection = task.take() {
+                last = inspection
+                watcher.watch(inspection.files)
+                if fact.obstacle != nil { inspectAt = inspectAt ?? view.now.advanced(by: Self.retry) }
+            }
+            if let inspectAt, view.now >= inspectAt, inspect(view) { self.inspectAt = nil }
+        default: break
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        var fact = fact
+        // A rejected reload has reported the file's errors.
+        if view.reload.problem != nil { fact.fileError = nil }
+        situation.facts.append(fact)
+    }
+
+    private var fact: RestartFact {
+        var fact = last.fact
+        switch last.version {
+        case .success(let version): fact.installed = version == Version.text ? nil : version
+        case .failure(let error): fact.obstacle = error.description
+        }
+        return fact
+    }
+
+    private func inspect(_ view: NodeView) -> Bool {
+        task.start { [installation, last, used = view.configuration, node = view.node.id] in
+            let (file, known) = (NodeFile(used), last.files.map { FileState($0.path) })
+            let named = NamedFile.all(in: (try? file.read().text) ?? [], file: file.usual)
+            // Each state must predate the first read of its file.
+            let files = installation.files(named, of: used).map { state in
+                known.first { $0.path == state.path } ?? state
+            }
+            let isSameBinary = files.first == last.files.first && (try? last.version.get()) != nil
+            let version =
+                isSameBinary ? last.version : Result { () throws(NodeProblem) in try installation.binaryVersion() }
+            return Inspection(fact: installation.restartFact(used, node: node), version: version, files: files)
+        }
+    }
+}
+
+extension Installation {
+    /// Follows `NodeFile.start`, but writes nothing.
+    func restartFact(_ used: Configuration, node: String) -> RestartFact {
+        var (fact, loaded) = (RestartFact(), NodeFile(used).load(isStarting: true))
+        if case .failure(let problems) = loaded {
+            let error = problems.all.first?.description
+            loaded = Configuration.read(used.source.text, of: NodeFile(used).usual)
+            if case .success = loaded { fact.fileError = error } else { fact.obstacle = error }
+        }
+        if case .success(let configuration) = loaded { fact.obstacle = startupError(configuration, node: node) }
+        return fact
+    }
+
+    /// The binary, the configuration file and the files that a start reads with it, except for the certificates in use.
+    fileprivate func files(_ named: [NamedFile], of used: Configuration) -> [FileState] {
+        let (file, certificates) = (NodeFile(used), Set(used.source.files.map(\.path)))
+        let read = named.filter { !$0.kind.isWritten && $0.kind != .command && !certificates.contains($0.path) }
+        return ([binaryPath, file.usual, file.standIn] + read.map(\.path)).map(FileState.init)
+    }
+}

@@ -1,0 +1,175 @@
+// Reporting: serves the status, the live page and the event streams, and logs the problems that begin and end.
+//
+// The components add the parts of a report that don't grow with the number of servers or certificates. The reporter's
+// thread adds the rest (ReportDraft) and renders it.
+
+import Gossip
+import NodeAdminServer
+import NodeConfiguration
+import NodeStatus
+import NodeSupport
+
+final class Reporting: Component {
+    private let reporter: Reporter
+    private let port: any StatusPortDriver
+    private var problems = ProblemWatch()
+    private var unpublished: [StatusEvent] = []
+    /// The views that wait for `statusCollected`, and whether the live page does.
+    private var batch: (views: [StatusView], isShown: Bool) = ([], false)
+    private var pageShownAt = Instant(nanoseconds: 0)
+    private var isPageStale = false
+
+    init(_ reporter: Reporter, _ port: any StatusPortDriver) { (self.reporter, self.port) = (reporter, port) }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .tick: serve(view)
+        case .ready(.reporter): collect(view)
+        case .secondElapsed:
+            isPageStale = true
+            emit(.collectFacts)
+        case .recorded(let event):
+            isPageStale = true
+            unpublished.append(event)
+        case .configurationChanged, .core(.documentsChanged), .agreedCertificatesChanged, .bulletin(.problems, _, _):
+            isPageStale = true
+        case .bulletin(.metrics(let rows), let sender, let boot):
+            let servers = rows.filter { !$0.name.isEmpty }
+            if !servers.isEmpty { reporter.note(servers, from: sender.index, boot: boot, at: view.now) }
+        case .factsCollected(let situation):
+            reporter.close(
+                ServerSecond(
+                    now: view.now, node: view.me.index, boot: view.boot, configuration: view.configuration,
+                    servers: view.servers.list, situation: situation, agreed: view.certificates, wallMs: view.wallMs))
+        case .statusCollected(let report, let situation):
+            let draft = ReportDraft(
+                report: report, now: view.now, wallMs: view.wallMs, configuration: view.configuration, core: view.core,
+                servers: view.servers.list, checks: situation.checks, agreed: view.certificates, situation: situation)
+            reporter.make(batch.views, isShown: batch.isShown, from: draft)
+        default: break
+        }
+    }
+
+    /// Requests that arrive while the reporter is busy join the next batch, and each view is rendered once however many
+    /// clients ask for it.
+    private func serve(_ view: NodeView) {
+        // A new event stream starts with all events so far, and must get each only once.
+        if !unpublished.isEmpty { port.publish(exchange(&unpublished, with: []), now: view.now.nanoseconds) }
+        for brief in port.takeViews(where: \.isBrief) {
+            let response = brief == .ready ? StatusView.ready(view.unready) : brief.start(with: view.log.events)
+            port.respond(brief, response, now: view.now.nanoseconds)
+        }
+        guard !reporter.isBusy else { return }
+        let isStale = isPageStale || max(view.tenure.leader.since, view.tenure.owner.since) > pageShownAt
+        let isShown = isStale && view.now >= pageShownAt.advanced(by: .milliseconds(100)) && port.hasViewers
+        if isShown { (isPageStale, pageShownAt) = (false, view.now) }
+        batch = (port.takeViews { _ in true }, isShown)
+        if !batch.views.isEmpty || isShown { emit(.collectStatus(StatusReport(view))) }
+    }
+
+    private func collect(_ view: NodeView) {
+        let results = reporter.take()
+        for payload in results.bulletins { emit(.send(payload, to: view.otherMembers)) }
+        for (wanted, response) in results.answers { port.respond(wanted, response, now: view.now.nanoseconds) }
+        if let frame = results.frame { port.show(frame, now: view.now.nanoseconds) }
+        if let loads = results.loads { announce(.loadsMeasured(loads)) }
+        guard let findings = results.findings else { return }
+        announce(.problemsFound(findings))
+        // A node that has just started has yet to hear the others and to check servers.
+        guard view.uptime > PeerFact.settlingTime else { return }
+        for change in problems.news(findings.problems, now: view.now) {
+            let level: LogLevel = change.level == .outage ? .error : change.level == .warning ? .warning : .info
+            record(change.level == nil ? .problemOver : .problem, change.text, level: level)
+        }
+    }
+}
+
+extension NodeView {
+    /// Why this node can't serve clients.
+    var unready: String? {
+        let backends = servers.list.backends
+        return StatusReport.unready(
+            quorum: hasQuorum, unreachable: linkProblem(of: me),
+            lacksServers: !backends.isEmpty && backends.allSatisfy(\.isEmpty), outage: unserved)
+    }
+
+    /// Why no server of a backend serves clients. Servers that fail every request show in the metrics a second later.
+    fileprivate var unserved: String? {
+        servers.list.outage(used: configuration.backendsInUse, held: Set(servers.held.byBackend.keys))
+            ?? telemetry.unserved
+    }
+}
+
+extension StatusReport {
+    /// The part that the loop's own state gives.
+    init(_ view: NodeView) {
+        self.init(
+            node: view.node.id, cluster: view.configuration.cluster, version: Version.text,
+            uptimeSeconds: view.uptime.milliseconds / 1000, role: view.core.role.shown, term: view.core.term,
+            leader: view.leader.map(view.name), quorum: view.hasQuorum,
+            state: State(
+                index: view.core.appliedIndex, digest: Self.hex(view.core.table.digest),
+                configDigest: view.configuration.digest, wireVersion: view.core.wireVersion))
+        func seconds(_ holding: Tenure.Holding, _ metric: NodePlace) -> Double? {
+            view.telemetry.metrics.span(holding, metric, now: view.now).map { $0.milliseconds / 1000 }
+        }
+        vips = view.configuration.vips.map {
+            VIP(
+                address: $0.address, interface: $0.interface, owner: view.owner.map(view.name),
+                lastOwner: view.tenure.lastOwner.map(view.name).flatMap { $0.isEmpty ? nil : $0 },
+                heldHere: view.core.holdsAddress, sinceSeconds: seconds(view.tenure.owner, .ownsMs))
+        }
+        (leaderSinceSeconds, nodes) = (seconds(view.tenure.leader, .leadsMs), Self.nodes(view))
+        (events, eventCounts, logLinesDropped) = (view.log.events, view.log.counts, view.log.linesDropped)
+        (unserved, control) = (view.unserved, view.turns.longest)
+        configurationFile = view.configuration.source.place ?? view.configuration.file
+    }
+
+    /// Lets a component add its fields to the entry of each node.
+    mutating func updateNodes(_ view: NodeView, _ update: (inout Peer, MemberID) -> Void) {
+        for index in nodes.indices {
+            if let member = view.member(named: nodes[index].id) { update(&nodes[index], member) }
+        }
+    }
+
+    private static func nodes(_ view: NodeView) -> [Peer] {
+        let leader = view.leader
+        let peers = view.peers.map { peer in
+            // A crashed leader is replaced before it counts as unreachable.
+            let isReplaced = peer.role == .leader && leader != nil && leader != peer.member
+            return Peer(
+                id: view.name(peer.member), url: view.configuration.statusURL(of: peer.member) + "/",
+                alive: peer.isAlive,
+                lastHeardMs: peer.lastHeard.map { Int($0.milliseconds) }, rttMs: peer.roundTrip?.milliseconds,
+                role: (peer.isAlive && !isReplaced ? peer.role?.shown : nil) ?? "unknown", index: peer.applied ?? 0,
+                configDigest: peer.configuration.map(hex) ?? "",
+                configDiffers: view.configuration.sectionsDiffering(from: peer.sections).map(\.rawValue),
+                draining: peer.isDraining, wireVersion: view.core.wireVersion(of: peer.member))
+        }
+        let own = Peer(
+            id: view.node.id, url: view.configuration.statusURL(of: view.me) + "/", alive: true, lastHeardMs: 0,
+            rttMs: 0,
+            role: view.core.role.shown, index: view.core.appliedIndex, configDigest: view.configuration.digest,
+            draining: view.core.isDraining, version: Version.text, wireVersion: view.core.wireVersion(of: view.me))
+        return (peers + [own]).sorted { $0.id < $1.id }
+    }
+
+    private static func hex(_ value: UInt64) -> String {
+        let digits = String(value, radix: 16)
+        return String(repeating: "0", count: 16 - digits.count) + digits
+    }
+}
+
+extension Role {
+    /// A pre-candidate is shown as a follower: it only asks whether it could win an election.
+    fileprivate var shown: String { (self == .preCandidate ? .follower : self).rawValue }
+}
+
+extension Configuration {
+    /// Where a node's status port is: `https://10.0.0.11:8084`.
+    func statusURL(of member: MemberID) -> String {
+        let node = nodes[member.index]
+        let host = node.address.contains(":") ? "[\(node.address)]" : node.address
+        return "\(status.usesTLS ? "https" : "http")://\(host):\(node.statusPort)"
+    }
+}

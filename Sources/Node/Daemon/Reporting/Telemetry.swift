@@ -1,0 +1,158 @@
+// Telemetry: exchanges metrics, events and problems with the other nodes once a second, so that the status of any node
+// covers the whole cluster.
+
+import Gossip
+import NodeStatus
+import NodeSupport
+
+struct TelemetryState {
+    /// The totals of each node. The reporter keeps the metrics per server.
+    var metrics = ClusterMetrics(nodeCount: Limits.seatsMax)
+    var peerEvents = ClusterNews(nodeCount: Limits.seatsMax)
+    /// Why no server of a backend serves clients, by the last second's metrics.
+    var unserved: String?
+    /// The parts of each other node's list of problems, with the time when the last part was received.
+    fileprivate var problems: [MemberID: (parts: [Int: [Problem]], at: Instant)] = [:]
+}
+
+final class Telemetry: Component {
+    /// More events never fit into a datagram, however short they are.
+    static let eventsPerDatagramMax = 40
+
+    private let gossip: GossipSocket
+    private let machine: any Machine
+    @Output private var state: TelemetryState
+    private var losses = Array(repeating: LossMeter(), count: Limits.seatsMax)
+    private var processor: ProcessorFact?
+    /// A frontend that most clients can't connect to.
+    private var shutOut: String?
+    /// The last list of problems that was sent wasn't empty.
+    private var hasSharedProblems = false
+    private var mustSendEvents = false
+
+    init(_ gossip: GossipSocket, _ machine: any Machine, _ output: Output<TelemetryState>) {
+        (self.gossip, self.machine, _state) = (gossip, machine, output)
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .secondElapsed:
+            (processor, mustSendEvents) = (machine.sampleProcessor(), true)
+            emit(.collectMetrics)
+        case .metricsCollected(var row):
+            state.metrics.take([row.row], from: view.me.index, boot: view.boot, now: view.now)
+            state.metrics.sample(now: view.now)
+            for member in view.otherMembers {
+                row[.datagramsSent] = gossip.sent[member.index]
+                send(.metrics([row.row]), to: [member])
+            }
+        case .recorded: mustSendEvents = true
+        case .tick where mustSendEvents:
+            mustSendEvents = false
+            guard let payload = Bulletin.news(latestOf: view.log.latest(Self.eventsPerDatagramMax)) else { return }
+            emit(.send(payload, to: view.otherMembers))
+        case .problemsFound(let findings):
+            (state.unserved, shutOut) = (findings.unserved, findings.shutOut)
+            // A standby has no clients, so what would be an outage there is a warning for the cluster.
+            share(
+                findings.shared.map { $0.level == .outage && !view.servesClients ? Problem(.warning, $0.text) : $0 },
+                view)
+        case .bulletin(let bulletin, let sender, let boot): receive(bulletin, from: sender, boot: boot, view)
+        default: break
+        }
+    }
+
+    /// Sends the problems that only this node can see. Older versions get the outages.
+    private func share(_ problems: [Problem], _ view: NodeView) {
+        guard exchange(&hasSharedProblems, with: !problems.isEmpty) || hasSharedProblems else { return }
+        let readers = view.peers(with: .readsProblems)
+        for part in Bulletin.parts(of: problems) { send(part, to: readers) }
+        let outages = problems.filter { $0.level == .outage }.map(\.text)
+        if !outages.isEmpty { send(.outages(outages), to: view.otherMembers.filter { !readers.contains($0) }) }
+    }
+
+    private func receive(_ bulletin: Bulletin, from sender: MemberID, boot: UInt64, _ view: NodeView) {
+        switch bulletin {
+        case .metrics(let rows):
+            guard let row = rows.first(where: { $0.name.isEmpty }) else { return }
+            state.metrics.take([row], from: sender.index, boot: boot, now: view.now)
+            let totals = NodeRow(row)
+            losses[sender.index].note(sent: totals[.datagramsSent], received: gossip.received[sender.index])
+            feed(.speaks(sender, boot: boot, version: max(WireVersion.oldest, Int(clamping: totals[.wireVersion]))))
+        case .outages(let texts): state.problems[sender] = ([0: texts.map { Problem(.outage, $0) }], view.now)
+        case .problems(let problems, let part, let count):
+            var parts = state.problems[sender].flatMap { view.isFresh($0.at) ? $0.parts : nil } ?? [:]
+            parts[part] = problems
+            state.problems[sender] = (parts.filter { $0.key < count }, view.now)
+        case .news(let items): state.peerEvents.take(items, from: sender.index, id: view.name(sender), boot: boot)
+        default: break
+        }
+    }
+
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        func milliseconds(_ span: Duration?) -> UInt64 { UInt64(max(0, span?.milliseconds ?? 0)) }
+        func held(_ holding: Tenure.Holding) -> UInt64 {
+            holding.member == view.me ? max(1, milliseconds(holding.since.duration(to: view.now))) : 0
+        }
+        (row[.uptimeMs], row[.leaseLowMs]) = (milliseconds(view.uptime), milliseconds(view.leaseLow))
+        (row[.leadsMs], row[.ownsMs]) = (held(view.tenure.leader), held(view.tenure.owner))
+        (row[.version], row[.wireVersion], row[.readsProblems]) = (Version.number, UInt64(WireVersion.current), 1)
+        (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
+        row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0
+        if let processor { row.processor = processor }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        for member in view.members {
+            guard let row = view.freshMetrics(of: member) else { continue }
+            var (processor, fact) = (row.processor, HeardFact(node: view.name(member)))
+            processor.node = view.name(member)
+            situation.facts.append(processor)
+            fact.reported = view.problems(of: member)
+            let (frontends, index) = (view.configuration.frontends, Int(clamping: row[.shutOut]) - 1)
+            if frontends.indices.contains(index) { fact.shutOut = frontends[index].name }
+            if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.heard.append(fact) }
+        }
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        let (metrics, now) = (state.metrics, view.now)
+        report.updateNodes(view) { node, member in
+            node.word = metrics.word(of: member.index, now: now)
+            if member == view.me { return }
+            (node.loss, node.disagrees) = (losses[member.index].loss, view.disagrees(member))
+            node.version = Version.text(of: view.metrics(of: member)?[.version] ?? 0)
+        }
+        let alive = view.configuration.nodes.map { node in report.nodes.first { $0.id == node.id }?.alive ?? false }
+        (report.work, report.eventsElsewhere) = (metrics.work(alive: alive, now: now), state.peerEvents.events)
+        if let processor { report.process = ProcessMetrics.current(processor) }
+        report.gossip = gossip.status()
+    }
+}
+
+extension NodeView {
+    /// The totals that a node last sent, however long ago.
+    func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.whole(of: member.index)?.metrics }
+
+    func freshMetrics(of member: MemberID) -> NodeRow? {
+        telemetry.metrics.whole(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
+    }
+
+    /// Whether a bulletin that arrived at this time still counts.
+    func isFresh(_ receivedAt: Instant) -> Bool { receivedAt.duration(to: now) <= ClusterMetrics.freshFor }
+
+    /// The other members whose version has a capability. Older versions would count its bulletins as undecodable.
+    func peers(with capability: NodePlace) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }
+
+    /// The problems that a peer reports about itself.
+    func problems(of member: MemberID) -> [Problem] {
+        guard let reported = telemetry.problems[member], isFresh(reported.at) else { return [] }
+        return reported.parts.sorted { $0.key < $1.key }.flatMap(\.value)
+    }
+
+    /// Whether a member reports a different state at the same log index, which indicates a bug or corruption.
+    func disagrees(_ member: MemberID) -> Bool {
+        guard let row = metrics(of: member), row.stateDigest > 0 else { return false }
+        return row[.stateIndex] == core.appliedIndex && row.stateDigest != core.table.digest
+    }
+}

@@ -1,0 +1,59 @@
+// Selections: connects the core's selected servers (`balance: "single"`) with the data plane.
+//
+//   core: selections, session lease ──▶ server table, then the lease with a new number ──▶ workers
+//   core: `selectionsInEffect` ◀── all workers have closed the other servers' sessions and acknowledged that number
+
+import Gossip
+import NodeStatus
+import Proxy
+
+final class Selections: Component {
+    private let dataPlane: any DataPlaneDriver
+    @Output private var number: Int
+    private var lease = SessionLease()
+    /// The digest of the selections that `number` stands for, and whether the workers have yet to acknowledge it.
+    private var digest: UInt64 = 0
+    private var isPending = false
+    private var backends: [SingleBackend] = []
+
+    init(_ dataPlane: any DataPlaneDriver, _ output: Output<Int>) { (self.dataPlane, _number) = (dataPlane, output) }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .serversPublished(isRebuilt: true):
+            if exchange(&backends, with: view.servers.list.singleBackends) != backends {
+                feed(.singleBackends(backends))
+            }
+        case .tick:
+            if isPending, dataPlane.acknowledgedLease == number, view.kernel.enforces(selection: number) {
+                isPending = false
+                feed(.selectionsInEffect(digest: digest))
+            }
+            // A lease must not arrive before its table.
+            if view.servers.isPublished { renewLease(view) }
+        default: break
+        }
+    }
+
+    private func renewLease(_ view: NodeView) {
+        if exchange(&digest, with: view.core.table.selections.digest) != digest {
+            (number, isPending) = (number + 1, true)
+        }
+        let before = lease
+        (lease.number, lease.endMs) = (number, (view.core.sessionLeaseEnd?.nanoseconds ?? 0) / 1_000_000)
+        if lease != before { dataPlane.renew(lease) }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        for backend in backends {
+            guard let selected = view.core.table.selections[backend.name] else {
+                let old = view.hasQuorum ? view.members(before: WireVersion.selections).map(view.name) : []
+                if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
+                continue
+            }
+            let health = view.core.table[ServerID(backend: backend.name, server: selected.name)]?.health
+            guard view.core.lacksDisks || view.core.isForced, !selected.isOpen || health != .up else { continue }
+            situation.facts.append(SelectionFact(backend: backend.name, .cannotCommit))
+        }
+    }
+}
