@@ -1,5 +1,5 @@
-// ThreadMemory: per-thread scratch memory for calls into OpenSSL: ciphertext buffers, cipher contexts for Triad's own
-// record layer, and a cache of blocks for OpenSSL's buffers.
+// ThreadMemory: per-thread scratch memory for calls into OpenSSL: a ciphertext buffer, and a cache of blocks for
+// OpenSSL's buffers.
 //
 // With SSL_MODE_RELEASE_BUFFERS a connection has a buffer only while it holds part of a record, so each read and write
 // allocates and frees 17 KB. malloc has no fast path for that size; a short free list per thread provides one.
@@ -24,9 +24,6 @@ enum {
 
 struct thread_memory {
     struct copenssl_output output;
-    uint8_t *input;
-    // For decrypting and encrypting.
-    EVP_CIPHER_CTX *ciphers[2];
     int kept;
     void *blocks[KEPT_MAX];
 };
@@ -40,9 +37,6 @@ static void release_all(void *pointer) {
     // OpenSSL may still free memory on this thread afterwards.
     memory = NULL;
     while (ending->kept > 0) free(ending->blocks[--ending->kept]);
-    for (int seals = 0; seals < 2; seals++)
-        if (ending->ciphers[seals]) EVP_CIPHER_CTX_free(ending->ciphers[seals]);
-    free(ending->input);
     free(ending->output.bytes);
     free(ending);
 }
@@ -63,22 +57,6 @@ struct copenssl_output *copenssl_thread_output(void) {
     }
     memory = made;
     return &memory->output;
-}
-
-uint8_t *copenssl_thread_input(void) {
-    if (!copenssl_thread_output()) return NULL;
-    if (!memory->input) memory->input = malloc(COPENSSL_INPUT_BYTES);
-    return memory->input;
-}
-
-EVP_CIPHER_CTX *copenssl_thread_cipher(int encrypts) {
-    if (!copenssl_thread_output()) return NULL;
-    EVP_CIPHER_CTX **cipher = &memory->ciphers[encrypts != 0];
-    if (!*cipher) {
-        *cipher = EVP_CIPHER_CTX_new();
-        if (*cipher) EVP_CipherInit_ex(*cipher, EVP_aes_128_gcm(), NULL, NULL, NULL, encrypts);
-    }
-    return *cipher;
 }
 
 static void *take(size_t size, const char *file, int line) {

@@ -39,6 +39,29 @@ import Testing
 
     private enum SiteProblem: Error { case wrong }
 
+    private func tcpFrontend(tls keys: String, rules: String = "") throws -> Configuration {
+        try site.load(
+            frontends: """
+                { name: "a", port: 443, mode: "tcp", backend: "api", tls: { alpn: ["h2", "x"], \(keys) }, \(rules) }
+                """, Self.files)
+    }
+
+    @Test(arguments: [true, false]) func ownRecordsGetsAWarning(value: Bool) throws {
+        let usual = try tcpFrontend(tls: "").warnings.map(\.path)
+        let added = try tcpFrontend(tls: "ownRecords: \(value)").warnings.filter { !usual.contains($0.path) }
+        #expect(added.map(\.path) == ["frontends[0].tls.ownRecords"])
+        #expect(added.first?.text == "has no effect, because OpenSSL encrypts all TLS records; remove it")
+    }
+
+    /// Older versions digest `true`, unless a rule matches on ALPN. Nodes of different versions compare digests.
+    @Test func ownRecordsStaysInTheDigest() throws {
+        let keys = ["", "ownRecords: false", "ownRecords: true"]
+        let plain = try keys.map { try tcpFrontend(tls: $0).digest }
+        #expect(plain[0] == plain[1] && plain[0] != plain[2])
+        let withRule = try keys.map { try tcpFrontend(tls: $0, rules: "rules: [{ alpn: \"x\", reject: true }]").digest }
+        #expect(Set(withRule).count == 1)
+    }
+
     @Test func aRedirectionNeedsNoBackend() throws {
         _ = try site.load(frontends: "{ name: \"a\", port: 80, redirect: \"https\" }")
     }

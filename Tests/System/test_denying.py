@@ -63,7 +63,7 @@ def test_tcp_rules_decide_by_source_server_name_and_protocol(site):
     by_source = [{"from": [BAD], "reject": True}, {"from": [FRIEND], "backend": "other"}]
     by_hello = [{"sni": "admin.example", "reject": True}, {"sni": "*.example", "alpn": "h2", "backend": "h2"}]
     by_handshake = [*by_source[:1], by_hello[0], {"alpn": "other", "backend": "other"}]
-    tls = {"alpn": ["other", "plain"], "ownRecords": True}
+    tls = {"alpn": ["other", "plain"]}
     frontends = [
         {"name": "plain", "port": 81, "mode": "tcp", "backend": "good", "rules": by_source},
         {"name": "pass", "port": 82, "mode": "tcp", "backend": "rest", "rules": by_hello, "timeouts": {"request": "2s"}},

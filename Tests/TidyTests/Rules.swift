@@ -99,8 +99,6 @@ enum Rules {
         "Sources/Proxy/TLS/TLSSession+Facts.swift",  // texts that belong to OpenSSL
         "Sources/Proxy/TLS/TLSTickets.swift",  // OpenSSL's buffers for a ticket
         "Sources/Proxy/TLS/TLSTransport.swift",  // bytes between OpenSSL and sockets
-        "Sources/Proxy/TLS/TLSSession+Records.swift",  // records in the thread's memory
-        "Sources/Proxy/TLS/TrafficKeys.swift",  // OpenSSL's cipher over the thread's memory
         "Sources/Proxy/TLS/X509Certificate.swift",  // OpenSSL's objects
         "Sources/Proxy/Transport/Channel.swift",  // a connection's bytes to and from its caller's memory
         "Sources/Proxy/Transport/Channel+Arrays.swift",  // the same for arrays

@@ -42,8 +42,6 @@ def arguments():
     parser.add_argument(
         "--against", metavar="FILE", help="another triad, measured in every round, too (as `triad-other`)")
     parser.add_argument("--triad-config", metavar="TEXT", default="", help="more lines for triad's configuration")
-    parser.add_argument(
-        "--own-records", action="store_true", help="triad's `frontends[].tls.ownRecords`, for the loads over HTTPS")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     parser.add_argument("--svg", metavar="FILE", help="draw the ratios there")
     parser.add_argument("--markdown", action="store_true", help="print the table for cluster/docs/measurements.md")
@@ -88,7 +86,7 @@ class Bench:
         """Every proxy for one group of loads, by name."""
         on_cores = [self.proxy_core] if workers == 1 else [self.proxy_core, *self.load_cores]
         certificate = proxies.make_certificate(self.work) if secure else None
-        settings = proxies.Settings(mode, workers, self.addresses(), certificate, self.given.own_records, compresses, rules)
+        settings = proxies.Settings(mode, workers, self.addresses(), certificate, compresses, rules)
         for name, text in settings.rules.files().items():
             proxies.write(f"{self.work}/{name}", text)
         tag = f"{mode}{workers}{'s' if secure else ''}{'c' if compresses else ''}{rules or ''}"

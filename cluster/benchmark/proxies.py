@@ -24,10 +24,9 @@ CIPHER = "TLS_AES_128_GCM_SHA256"
 class Settings:
     """What a case asks of every proxy."""
 
-    def __init__(self, mode="http", workers=1, servers=None, certificate=None, own_records=False, compresses=False,
-                 rules=None):
+    def __init__(self, mode="http", workers=1, servers=None, certificate=None, compresses=False, rules=None):
         self.mode, self.workers = mode, workers
-        self.own_records, self.compresses = own_records, compresses
+        self.compresses = compresses
         self.rules = RULES[rules] if rules else Rules()
         # A file with certificate and key, for clients over HTTPS; None: they speak clear text.
         self.certificate = certificate
@@ -192,8 +191,7 @@ def start_triad(name, work, on_cores, settings, binary, extra=""):
         f'{{ id: "s{index}", address: "{address}:{server}" }}' for index, (address, server) in
         enumerate(settings.servers, 1))
     tls = "" if settings.certificate is None else (
-        f'tls: {{ certificates: [{{ file: "{settings.certificate}" }}], defaultCertificate: "bench.example", '
-        f'ownRecords: {str(settings.own_records).lower()} }},')
+        f'tls: {{ certificates: [{{ file: "{settings.certificate}" }}], defaultCertificate: "bench.example" }},')
     rules = f"rules: {json.dumps(settings.rules.triad)}," if settings.rules.triad else ""
     configuration = write(f"{work}/{name}.json5", f"""
 {{

@@ -73,8 +73,6 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (SSL_CTX *context, int (*look)(SSL *ssl, int *alert, void *argument), void *argument), (context, look, argument)) \
     F(ssl, int, SSL_client_hello_get0_ext, \
       (SSL *ssl, unsigned int kind, const unsigned char **bytes, size_t *length), (ssl, kind, bytes, length)) \
-    F(ssl, void, SSL_CTX_set_keylog_callback, (SSL_CTX *context, void (*tell)(const SSL *ssl, const char *line)), \
-      (context, tell)) \
     F(ssl, void, SSL_CTX_set_info_callback, (SSL_CTX *context, void (*tell)(const SSL *ssl, int where, int value)), \
       (context, tell)) \
     F(ssl, int, SSL_CTX_set_tlsext_ticket_key_evp_cb, \
@@ -119,11 +117,9 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(ssl, int, SSL_key_update, (SSL *ssl, int kind), (ssl, kind)) \
     F(ssl, int, SSL_version, (const SSL *ssl), (ssl)) \
     F(ssl, int, SSL_session_reused, (const SSL *ssl), (ssl)) \
-    F(ssl, SSL_SESSION *, SSL_get_session, (const SSL *ssl), (ssl)) \
     F(ssl, SSL_SESSION *, SSL_get1_session, (SSL *ssl), (ssl)) \
     F(ssl, int, SSL_set_session, (SSL *ssl, SSL_SESSION *session), (ssl, session)) \
     F(ssl, int, SSL_SESSION_is_resumable, (const SSL_SESSION *session), (session)) \
-    F(ssl, uint8_t, SSL_SESSION_get_max_fragment_length, (const SSL_SESSION *session), (session)) \
     F(ssl, void, SSL_SESSION_free, (SSL_SESSION *session), (session)) \
     F(ssl, const SSL_CIPHER *, SSL_get_current_cipher, (const SSL *ssl), (ssl)) \
     F(ssl, const char *, SSL_CIPHER_get_name, (const SSL_CIPHER *cipher), (cipher)) \
@@ -269,7 +265,6 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (EVP_MD_CTX *state, unsigned char *signature, size_t *signature_length, const unsigned char *bytes, size_t length), \
       (state, signature, signature_length, bytes, length)) \
     /* Records of TLS 1.3. */ \
-    F(crypto, const EVP_CIPHER *, EVP_aes_128_gcm, (void), ()) \
     F(crypto, unsigned char *, HMAC, \
       (const EVP_MD *kind, const void *key, int key_length, const unsigned char *bytes, size_t length, \
        unsigned char *digest, unsigned int *digest_length), \
@@ -376,15 +371,6 @@ struct copenssl_output {
 /// The calling thread's output buffer, which is empty between calls and freed when the thread ends. NULL if out of
 /// memory.
 struct copenssl_output *copenssl_thread_output(void);
-
-enum { COPENSSL_INPUT_BYTES = 64 << 10 };
-
-/// The calling thread's buffer for COPENSSL_INPUT_BYTES of received ciphertext, for use within one call. NULL if out of
-/// memory.
-uint8_t *copenssl_thread_input(void);
-
-/// The calling thread's AES-128-GCM context, which gets a key and a nonce for each record. NULL if out of memory.
-EVP_CIPHER_CTX *copenssl_thread_cipher(int encrypts);
 
 /// Makes OpenSSL allocate record buffers from the calling thread's cache. Called by `copenssl_load`.
 void copenssl_keep_blocks(void);

@@ -18,8 +18,6 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
     case certificateRefused(Int)
     /// The peer aborted with this alert (RFC 8446, 6.2).
     case refusedByPeer(alert: Int)
-    /// The peer violated the protocol and was sent this alert.
-    case violated(alert: Int)
     /// The peer sent more than `TLSLimits` allows.
     case excessive
     /// The peer closed the connection in the middle of the handshake.
@@ -45,7 +43,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
         case .excessive: "excessive"
         case .closed, .truncated: "closed"
         case .broken: "broken"
-        case .violated, .other: "other"
+        case .other: "other"
         }
     }
 
@@ -58,7 +56,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
         case .noCertificate, .certificateRefused: .failedTLSOwn
         case .closed, .truncated, .broken: .failedTLSLeft
         case .notTLS: .failedTLSForeign
-        case .violated, .excessive, .other: .failedTLSOther
+        case .excessive, .other: .failedTLSOther
         }
     }
 
@@ -92,7 +90,6 @@ extension TLSFailure: CustomStringConvertible {
         case .certificateRefused(let code):
             "the peer's certificate was refused: \(String(cString: X509_verify_cert_error_string(code)))"
         case .refusedByPeer(let alert): "the peer sent an alert: \(Self.explain(alert: alert))"
-        case .violated(let alert): "the peer violated the protocol: \(Self.explain(alert: alert))"
         case .excessive: "the peer exceeded the limits on handshake or control messages"
         case .closed: "the peer closed the connection during the handshake"
         case .truncated: "the connection ended without close_notify"

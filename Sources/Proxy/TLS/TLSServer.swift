@@ -14,7 +14,6 @@ public final class TLSServer: @unchecked Sendable {
     private let protocols: [UInt8]
     private let tickets: TLSTicketRing?
     private let challenges: TLSChallenges?
-    private let hasOwnRecords: Bool
     private let askedNames: TLSAskedNames?
     /// The frontend has one certificate, and connections inherit it from `template`. Setting a certificate on a
     /// connection would compare it with its key in every handshake.
@@ -28,7 +27,6 @@ public final class TLSServer: @unchecked Sendable {
         protocols = TLSPolicy.list(settings.protocols)
         tickets = settings.tickets
         challenges = settings.challenges
-        hasOwnRecords = settings.hasOwnRecords
         askedNames = settings.askedNames
         template = try TLSPolicy.template(
             TLS_server_method(), versionMin: settings.versionMin, ciphers: settings.ciphers)
@@ -44,11 +42,6 @@ public final class TLSServer: @unchecked Sendable {
         chooseProtocols()
         issueTickets()
         bindTickets(to: askForCertificates(settings.clientCertificates), settings.ciphers)
-        guard hasOwnRecords else { return }
-        SSL_CTX_set_keylog_callback(template) { ssl, line in
-            guard let line, let state = TLSTransport.state(ofConnection: ssl) else { return }
-            TLSSession(state).note(secret: line)
-        }
     }
 
     deinit { SSL_CTX_free(template) }
@@ -57,10 +50,6 @@ public final class TLSServer: @unchecked Sendable {
     public func open(_ descriptor: Int32) -> TLSSession? {
         guard let session = TLSSession(template, descriptor, server: self) else { return nil }
         SSL_set_accept_state(session.ssl)
-        if hasOwnRecords {
-            session.state.pointee.records = .allocate(capacity: 1)
-            session.state.pointee.records?.initialize(to: TLSRecords())
-        }
         return session
     }
 

@@ -16,30 +16,23 @@ public struct TLSPeer: Sendable {
 
 // Each call allocates its strings, so read them once per connection.
 extension TLSSession {
-    public var version: TLSVersion { hasOwnRecords ? .v13 : SSL_version(ssl) == TLSVersion.v12.rawValue ? .v12 : .v13 }
+    public var version: TLSVersion { SSL_version(ssl) == TLSVersion.v12.rawValue ? .v12 : .v13 }
 
     /// Whether an earlier session was resumed, without certificates and signatures.
-    public var isResumed: Bool {
-        if hasOwnRecords { return state.pointee.records?.pointee.isResumed == true }
-        return SSL_session_reused(ssl) == 1
-    }
+    public var isResumed: Bool { SSL_session_reused(ssl) == 1 }
 
     /// The cipher suite's name, such as `TLS_AES_128_GCM_SHA256`.
     public var cipher: String {
-        hasOwnRecords
-            ? TLSCipher.name(cipherNumber).description
-            : SSL_get_current_cipher(ssl).flatMap { SSL_CIPHER_get_name($0) }.map { String(cString: $0) } ?? ""
+        SSL_get_current_cipher(ssl).flatMap { SSL_CIPHER_get_name($0) }.map { String(cString: $0) } ?? ""
     }
 
     /// The cipher suite's number (RFC 8446, B.4).
     var cipherNumber: UInt16 {
-        hasOwnRecords ? 0x1301 : SSL_get_current_cipher(ssl).map { SSL_CIPHER_get_protocol_id($0) } ?? 0
+        SSL_get_current_cipher(ssl).map { SSL_CIPHER_get_protocol_id($0) } ?? 0
     }
 
     private var serverNameBytes: UnsafePointer<CChar>? {
-        hasOwnRecords
-            ? UnsafePointer(state.pointee.records?.pointee.serverName)
-            : SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name))
+        SSL_get_servername(ssl, Int32(TLSEXT_NAMETYPE_host_name))
     }
 
     /// Copies the server name (SNI) into `buffer` and returns its length.
@@ -62,7 +55,6 @@ extension TLSSession {
 
     /// `h2` or `http/1.1`; nil if ALPN negotiated no protocol.
     public var applicationProtocol: String? {
-        if hasOwnRecords { return nil }
         var name: UnsafePointer<UInt8>?
         var length: UInt32 = 0
         SSL_get0_alpn_selected(ssl, &name, &length)
@@ -75,14 +67,13 @@ extension TLSSession {
         withServerName { hello.setName($0) }
         var name: UnsafePointer<UInt8>?
         var length: UInt32 = 0
-        if !hasOwnRecords { SSL_get0_alpn_selected(ssl, &name, &length) }
+        SSL_get0_alpn_selected(ssl, &name, &length)
         hello.addProtocol(UnsafeBufferPointer(start: name, count: Int(length)).span)
         return hello
     }
 
-    /// Whether ALPN negotiated HTTP/2. Read it before `takeRecords`.
+    /// Whether ALPN negotiated HTTP/2.
     var isHTTP2: Bool {
-        guard !hasOwnRecords else { return state.pointee.records?.pointee.isHTTP2 == true }
         var name: UnsafePointer<UInt8>?
         var length: UInt32 = 0
         SSL_get0_alpn_selected(ssl, &name, &length)
@@ -94,13 +85,13 @@ extension TLSSession {
 
     /// The peer's certificate; nil if it sent none or none was requested.
     public var peer: TLSPeer? {
-        guard !hasOwnRecords, let pointer = SSL_get1_peer_certificate(ssl) else { return nil }
+        guard let pointer = SSL_get1_peer_certificate(ssl) else { return nil }
         return TLSPeer(certificate: X509Certificate(owning: pointer))
     }
 
     /// The certificates that a client sent after its own, as concatenated DER. A resumed session has none.
     var peerChain: [UInt8] {
-        guard !hasOwnRecords, let chain = SSL_get_peer_cert_chain(ssl) else { return [] }
+        guard let chain = SSL_get_peer_cert_chain(ssl) else { return [] }
         return (0..<OPENSSL_sk_num(chain)).flatMap { index -> [UInt8] in
             let certificate = OpaquePointer(OPENSSL_sk_value(chain, index))
             return DER.encoded { i2d_X509(certificate, $0) }

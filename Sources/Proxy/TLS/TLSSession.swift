@@ -23,8 +23,8 @@ public enum TLSHandshake: Equatable, Sendable {
 
 public struct TLSSession: BitwiseCopyable {
     struct State {
-        /// OpenSSL's connection object; nil once Triad's own record layer has taken over.
-        var ssl: OpaquePointer?
+        /// OpenSSL's connection object.
+        let ssl: OpaquePointer
         let descriptor: Int32
         /// The TLSServer or TLSClient that opened the session, which retains it.
         let server: Unmanaged<TLSServer>?
@@ -60,21 +60,13 @@ public struct TLSSession: BitwiseCopyable {
         var unsent = UnsentBytes()
         /// Ciphertext that was read from the socket ahead of time. It is consumed before the socket is read again.
         var early = UnsentBytes()
-        /// See TLSSession+Records. nil if the connection stays with OpenSSL.
-        var records: UnsafeMutablePointer<TLSRecords>?
-        var framing = RecordFraming()
-        /// Plaintext of a record that didn't fit into the caller's buffer.
-        var opened = UnsentBytes()
     }
 
     // WHY: OpenSSL's callbacks change the state while a method here is under way. So no method may be a mutating one of
     // `State`, or hold on to a part of it during a call into OpenSSL.
     let state: UnsafeMutablePointer<State>
 
-    var ssl: OpaquePointer? { state.pointee.ssl }
-
-    /// Wraps the state that an OpenSSL callback received.
-    init(_ state: UnsafeMutablePointer<State>) { self.state = state }
+    var ssl: OpaquePointer { state.pointee.ssl }
 
     /// Returns nil if out of memory.
     init?(
@@ -95,25 +87,17 @@ public struct TLSSession: BitwiseCopyable {
 
     /// Frees the session and discards unsent data. The socket stays open.
     public func free() {
-        freeOpenSSL()
-        forgetRecords()
-        state.pointee.unsent.free()
-        state.pointee.early.free()
-        state.pointee.opened.free()
-        state.pointee.server?.release()
-        state.pointee.client?.release()
-        state.deallocate()
-    }
-
-    func freeOpenSSL() {
-        guard let ssl else { return }
         // OpenSSL won't resume the session of a connection that ended without a shutdown. But crashes and abrupt closes
         // are normal, and only a failure of TLS itself forbids resumption (RFC 5246, 7.2.1).
         if state.pointee.failure?.isOfTLS != true {
             SSL_set_shutdown(ssl, Int32(SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN))
         }
         SSL_free(ssl)
-        state.pointee.ssl = nil
+        state.pointee.unsent.free()
+        state.pointee.early.free()
+        state.pointee.server?.release()
+        state.pointee.client?.release()
+        state.deallocate()
     }
 
     // MARK: state
@@ -164,7 +148,6 @@ public struct TLSSession: BitwiseCopyable {
         // The handshake is complete except for the session ticket. If the request has already arrived, send the
         // ticket with the first response. Otherwise send it now: its packet carries the TCP ACK that a client using
         // Nagle's algorithm waits for before it sends its request.
-        countTickets()
         sendSealed(more: SSL_has_pending(ssl) == 1 || !state.pointee.early.isEmpty)
         return .complete
     }
@@ -173,7 +156,6 @@ public struct TLSSession: BitwiseCopyable {
     /// - Returns: `ended` only after the peer's close_notify. A truncated stream fails with ECONNRESET (see `failure`),
     ///   because anyone on the path can truncate it.
     public func receive(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
-        if hasOwnRecords { return receiveRecords(into: buffer) }
         if let failure = state.pointee.failure { return .failed(failure.errno) }
         guard let start = buffer.baseAddress, !buffer.isEmpty else { return .wouldBlock }
         state.pointee.isDrained = false
@@ -215,7 +197,7 @@ public struct TLSSession: BitwiseCopyable {
         while count < bytes.count {
             let share = state.pointee.isSlow ? TLSLimits.recordBytesMax : TLSLimits.sendBytesMax
             let piece = UnsafeRawBufferPointer(start: start + count, count: min(share, bytes.count - count))
-            let result = hasOwnRecords ? seal(piece) : SSL_write(ssl, piece.baseAddress, Int32(piece.count))
+            let result = SSL_write(ssl, piece.baseAddress, Int32(piece.count))
             if result <= 0 { _ = note(result) }
             count += Int(max(0, result))
             sendSealed(more: more || count < bytes.count)
@@ -251,13 +233,13 @@ public struct TLSSession: BitwiseCopyable {
     /// `hasUnsent` is false.
     public func endWriting() {
         guard state.pointee.isEstablished, failure == nil else { return }
-        if hasOwnRecords { sealEnd() } else if SSL_shutdown(ssl) < 0 { ERR_clear_error() }
+        if SSL_shutdown(ssl) < 0 { ERR_clear_error() }
         sendSealed(more: true)
     }
 
     /// Writes the ciphertext just produced to the socket in one send, and keeps the unsent rest. Must follow every call
     /// that may produce ciphertext, because the output buffer is shared by the thread.
-    func sendSealed(more: Bool = false) {
+    private func sendSealed(more: Bool = false) {
         guard let output = copenssl_thread_output(), output.pointee.count > 0 else { return }
         defer { output.pointee.count = 0 }
         var rest = UnsafeRawBufferPointer(start: output.pointee.bytes, count: Int(output.pointee.count))

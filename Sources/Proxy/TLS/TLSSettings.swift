@@ -48,9 +48,6 @@ public struct TLSServerSettings: Sendable, Equatable {
     public var tickets: TLSTicketRing?
     /// The certificates for tls-alpn-01 challenges.
     public var challenges: TLSChallenges?
-    /// Use Triad's own record layer after the handshake where possible. It saves memory per idle client and time per
-    /// request (TLSSession+Records).
-    public var hasOwnRecords = false
 
     /// Whether clients must present certificates, and which CAs must have issued them.
     public enum ClientCertificates: Sendable, Equatable {

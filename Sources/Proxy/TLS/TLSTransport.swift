@@ -76,21 +76,9 @@ enum TLSTransport {
     private static func receive(
         into buffer: UnsafeMutableRawBufferPointer, _ state: UnsafeMutablePointer<TLSSession.State>
     ) -> Transfer {
-        // Records after the handshake may be for Triad's own record layer, so give OpenSSL one record at a time.
-        let isFramed = state.pointee.records != nil && !state.pointee.isEstablished
-        if isFramed, state.pointee.early.isEmpty {
-            let transfer = System.read(state.pointee.descriptor, into: buffer)
-            guard case .moved(let count) = transfer else { return transfer }
-            state.pointee.isDrained = count < buffer.count
-            guard state.pointee.early.append(UnsafeRawBufferPointer(rebasing: buffer[..<count])) else {
-                return .failed(ENOMEM)
-            }
-        }
         if !state.pointee.early.isEmpty {
-            let room = isFramed ? min(buffer.count, state.pointee.framing.left) : buffer.count
-            let bytes = UnsafeRawBufferPointer(rebasing: state.pointee.early.bytes.prefix(room))
+            let bytes = UnsafeRawBufferPointer(rebasing: state.pointee.early.bytes.prefix(buffer.count))
             buffer.copyMemory(from: bytes)
-            if isFramed { state.pointee.framing.advance(over: bytes.bindMemory(to: UInt8.self).span) }
             let count = bytes.count
             state.pointee.early.drop(count)
             return .moved(count)

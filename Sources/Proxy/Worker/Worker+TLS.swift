@@ -74,7 +74,6 @@ extension Worker {
                 return closeAfterResponse(slot, isMidBody: false)
             }
             noteHandshake(slot)
-            connections[slot].channel.session?.takeRecords()
             start(slot)
         case .failed(let failure):
             counters.add(.refused)

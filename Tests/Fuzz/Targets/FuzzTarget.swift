@@ -9,7 +9,7 @@ struct FuzzFinding: Error, CustomStringConvertible {
 }
 
 enum FuzzTarget: String, CaseIterable {
-    case request, response, chunked, encodings, configuration, gossip, proxy, hello, records, hpack, frames
+    case request, response, chunked, encodings, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
     case lists
@@ -37,7 +37,6 @@ enum FuzzTarget: String, CaseIterable {
         case .proxy: try ProxyHeaderFuzz.run(input)
         case .lists: try AddressListFuzz.run(input)
         case .hello: try HelloFuzz.run(input)
-        case .records: try RecordsFuzz.run(input)
         case .hpack: try HPACKFuzz.run(input)
         case .frames: try FramesFuzz.run(input)
         case .checks: try CheckFuzz.run(input)

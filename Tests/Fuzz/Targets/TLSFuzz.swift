@@ -1,4 +1,4 @@
-// TLSFuzz: what is read of TLS here, not by OpenSSL: the name in a client's first bytes, and what clients say besides data.
+// TLSFuzz: what is read of TLS here, not by OpenSSL: the name in a client's first bytes.
 
 @testable import Proxy
 
@@ -26,40 +26,5 @@ enum HelloFuzz {
 
     private static func name(_ hello: ClientHello) -> [UInt8] {
         hello.withName { name in name.indices.map { name[$0] } }
-    }
-}
-
-/// A second reading of RFC 8446, 4.6.3, 5.1 and 6, over the handshake's bytes as one text.
-enum RecordsFuzz {
-    static func run(_ input: [UInt8]) throws {
-        var peer = PeerRecords()
-        var message: [UInt8] = []
-        var rest = input[...]
-        while rest.count >= 2 {
-            // A kind, a length, and so many bytes.
-            let (kind, length) = (rest[rest.startIndex] & 31, Int(rest[rest.startIndex + 1]) & 15)
-            let content = Array(rest.dropFirst(2).prefix(length))
-            rest = rest.dropFirst(2 + length)
-            let outcome = peer.take(kind, content.span)
-            if kind == 22 { message += content }
-            let isUpdate = message.count == 5 && message.starts(with: [24, 0, 0, 1]) && message[4] <= 1
-            let isPart = message.count < 5 && message == Array([24, 0, 0, 1].prefix(message.count))
-            switch outcome {
-            case .data: try require(kind == 23 && message.isEmpty, "data of kind \(kind) within \(message)")
-            case .nothing:
-                let isIgnored = kind == 21 && message.isEmpty && content.count == 2 && content[1] == 90
-                try require(isIgnored || kind == 22 && !content.isEmpty && isPart, "\(kind) \(content) is ignored")
-            case .renewed(let isAsked):
-                try require(kind == 22 && isUpdate && isAsked == (message[4] == 1), "\(message) renews the key")
-                message = []
-            case .closed: return try require(kind == 21 && content.count == 2 && content[1] == 0, "\(content) closes")
-            case .refused: return try require(kind == 21 && content.count == 2, "\(content) refuses")
-            case .violation:
-                let isFine =
-                    kind == 23 && message.isEmpty || kind == 21 && message.isEmpty && content.count == 2
-                    || kind == 22 && !content.isEmpty && (isUpdate || isPart)
-                return try require(!isFine, "\(kind) \(content) behind \(message) is refused")
-            }
-        }
     }
 }

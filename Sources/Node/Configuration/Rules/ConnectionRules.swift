@@ -95,7 +95,7 @@ extension ConfigurationReader {
             }
             frontend.connectionRules.append(rule)
             frontend.settings.connectionRules.append(rule.settings(backends))
-            // A session with Triad's own records has forgotten its protocol.
+            // WHY: older versions turn `ownRecords` off here, and the digest must equal theirs.
             if !rule.protocols.isEmpty { frontend.tlsOptions?.hasOwnRecords = false }
         }
     }

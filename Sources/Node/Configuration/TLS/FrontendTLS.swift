@@ -20,6 +20,7 @@ extension Configuration {
         var forwardsCertificate = false
         var hsts = Duration.zero
         var protocols: [String] = []
+        /// Has no effect. It is stored for the digest, which must equal that of older versions.
         var hasOwnRecords = false
 
         private static let needsClientCA: @Sendable (TLSOptions) -> String? = {
@@ -86,10 +87,8 @@ extension Configuration {
                 onChange: .canary.consent(if: .losesEntry, Impact.locksOut))
             Key(
                 "ownRecords", \.hasOwnRecords, .flag,
-                """
-                Uses Triad's own record encryption after the handshake, for TLS 1.3 with AES-128. An idle connection
-                then needs a few hundred bytes instead of 11 KB. By default OpenSSL encrypts all records.
-                """, onChange: .canary)
+                "Has no effect, because OpenSSL encrypts all TLS records. Older files that set it stay valid.",
+                onChange: .harmless)
         }
     }
 
@@ -193,6 +192,9 @@ extension ConfigurationReader {
         if case .object = setting.value.content {
             guard let (found, fields) = object(setting, Configuration.TLSOptions.keyTable) else { return nil }
             options = found
+            if let obsolete = setting.member("ownRecords") {
+                report.warn(obsolete, "has no effect, because OpenSSL encrypts all TLS records; remove it")
+            }
             if let own = fields.optional("certificates") {
                 options.certificates = certificates(own)
                 options.orderedNames = JSONValue(own.value).elements.flatMap { $0["names"].elements }.compactMap {
@@ -227,7 +229,6 @@ extension ConfigurationReader {
         settings.askedNames = Configuration.askedNames
         settings.refusesUnnamed = options.refusesUnnamed
         settings.versionMin = options.versionMin
-        settings.hasOwnRecords = options.hasOwnRecords
         settings.forwardsCertificate = options.forwardsCertificate
         if options.forwardsCertificate, protocols == nil {
             report.add(

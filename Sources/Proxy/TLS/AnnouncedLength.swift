@@ -1,33 +1,30 @@
-// RecordFraming: tracks record boundaries in a peer's byte stream (RFC 8446, 5.1), and the length of its first message.
-// Pure.
+// AnnouncedLength: reads the length of a peer's first handshake message, so that an oversized one is refused before
+// OpenSSL allocates memory for it. Pure.
 
-struct RecordFraming: BitwiseCopyable {
+/// Tracks record boundaries in a peer's byte stream (RFC 8446, 5.1).
+private struct RecordFraming: BitwiseCopyable {
+    private static let headerBytes = 5
+
     /// Header bytes received so far.
     private var header = 0
     /// The length as far as it has been read. After the header: the bytes that remain of the record.
     private var length = 0
 
     /// Whether the next byte is record content.
-    var isInside: Bool { header == TrafficKeys.headerBytes }
+    var isInside: Bool { header == Self.headerBytes }
 
     /// The bytes that remain of the current header or record.
-    var left: Int { header < TrafficKeys.headerBytes ? TrafficKeys.headerBytes &- header : length }
+    var left: Int { header < Self.headerBytes ? Self.headerBytes &- header : length }
 
     /// Advances over at most `left` bytes.
     mutating func advance(over bytes: Span<UInt8>) {
-        if header < TrafficKeys.headerBytes {
+        if header < Self.headerBytes {
             for place in bytes.indices { length = (length << 8 | Int(truncatingIfNeeded: bytes[place])) & 0xffff }
             header &+= bytes.count
         } else {
             length &-= bytes.count
         }
-        if header == TrafficKeys.headerBytes, length == 0 { header = 0 }
-    }
-
-    /// The length of the record at the beginning of `bytes`, header included; nil while that isn't known.
-    static func length(_ bytes: Span<UInt8>) -> Int? {
-        guard bytes.count >= TrafficKeys.headerBytes else { return nil }
-        return TrafficKeys.headerBytes &+ Int(truncatingIfNeeded: bytes[3]) << 8 &+ Int(truncatingIfNeeded: bytes[4])
+        if header == Self.headerBytes, length == 0 { header = 0 }
     }
 }
 
