@@ -89,7 +89,6 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (context, mode, judge)) \
     F(ssl, int, SSL_CTX_set_default_verify_paths, (SSL_CTX *context), (context)) \
     F(ssl, X509_STORE *, SSL_CTX_get_cert_store, (const SSL_CTX *context), (context)) \
-    F(ssl, X509_VERIFY_PARAM *, SSL_CTX_get0_param, (SSL_CTX *context), (context)) \
     F(ssl, X509_VERIFY_PARAM *, SSL_get0_param, (SSL *ssl), (ssl)) \
     F(ssl, int, SSL_CTX_add_client_CA, (SSL_CTX *context, X509 *authority), (context, authority)) \
     F(ssl, int, SSL_CTX_use_cert_and_key, \

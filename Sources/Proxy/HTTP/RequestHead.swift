@@ -19,8 +19,6 @@ struct RequestHead {
     var method = Method.other
     /// 0 or 1.
     var minorVersion: UInt8 = 1
-    /// The target is `*` (OPTIONS).
-    var isAsterisk = false
     var keepsAlive = true
     /// The client asks to switch protocols.
     var upgrades = false
@@ -123,7 +121,6 @@ struct RequestHead {
         }
         if target.count == 1, bytes[target.lowerBound] == UInt8(ascii: "*") {
             guard method == .options else { throw .targetForm }
-            isAsterisk = true
             path = target
             return
         }

@@ -60,7 +60,6 @@ enum HTTP2Code: UInt32 {
 
 /// The identifiers in a SETTINGS frame (6.5.2; RFC 8441, 3).
 enum HTTP2Setting {
-    static let tableSize: UInt16 = 1
     static let push: UInt16 = 2
     static let streams: UInt16 = 3
     static let window: UInt16 = 4
