@@ -35,7 +35,7 @@ public struct Timing: Equatable, Sendable {
     /// is killed. The command's timeout starts on execution, so the gate may stay open this much longer than the lease.
     public var lineGrace: Duration { electionTimeoutMin / 5 }
     /// The lease terms of this member's rounds.
-    var bond: LeaseTerms { LeaseTerms(lease: lease, promise: electionTimeoutMin) }
+    var leaseTerms: LeaseTerms { LeaseTerms(lease: lease, promise: electionTimeoutMin) }
 }
 
 /// How a frozen machine is kept from remaining a second owner of the VIP, and how long a new leader waits for it.
@@ -117,7 +117,8 @@ public struct ClusterConfiguration: Sendable {
     ) {
         precondition(members == members.sorted() && members.count % 2 == 1 && members.count <= Limits.membersMax)
         self.init(
-            roster: Roster(founding: members.map { Roster.Node(name: $0) }, bond: timing.bond), me: me, timing: timing,
+            roster: Roster(founding: members.map { Roster.Node(name: $0) }, leaseTerms: timing.leaseTerms), me: me,
+            timing: timing,
             fencing: fencing, hasVIP: hasVIP, digest: digest, sections: sections, leadership: leadership,
             servers: servers)
     }

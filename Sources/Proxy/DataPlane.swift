@@ -267,10 +267,10 @@ public final class DataPlane: Sendable {
         shared.withLock { shared in
             guard shared.isRunning else { return [] }
             let listeners = shared.slots.listeners
-            return shared.listenerWatch.look(at: listeners) { worker, slot in
+            return shared.listenerWatch.inspect(at: listeners) { worker, slot in
                 .init(
                     listens: counters[worker].read(.listens, frontend: slot) == 1,
-                    looks: counters[worker].read(.looks, frontend: slot))
+                    acceptAttempts: counters[worker].read(.looks, frontend: slot))
             }
         }
     }
@@ -362,7 +362,7 @@ public final class DataPlane: Sendable {
     /// The servers whose connections failed since the last call, each listed once. `isOutlier` marks those that have
     /// just reached the threshold of consecutive errors.
     public func takeSuspicions() -> [(id: String, isOutlier: Bool)] {
-        let taken = suspicions.take()
+        let taken = suspicions.drain()
         return shared.withLock { shared in taken.map { (shared.servers.ids[$0.slot], $0.isOutlier) } }
     }
 
@@ -373,7 +373,7 @@ public final class DataPlane: Sendable {
     /// Examples of refused messages and failed server connections since the last call, at most one per cause, worker
     /// and second. `suspicionDescriptor` is readable while notices are waiting.
     public func takeNotices() -> [ProxyNotice] {
-        let taken = notices.take()
+        let taken = notices.drain()
         guard !taken.isEmpty else { return [] }
         return shared.withLock { shared in
             let (frontends, backends) = shared.slots.names

@@ -43,8 +43,8 @@ public struct LatencyMetrics: Sendable, Equatable {
             below = below +| count
             let next = Double(below) / all
             if next >= part {
-                let place = share.distance(to: part) / share.distance(to: next)
-                return Double(startUs).addingProduct(Double(endUs &- startUs), place) / 1e6
+                let fraction = share.distance(to: part) / share.distance(to: next)
+                return Double(startUs).addingProduct(Double(endUs &- startUs), fraction) / 1e6
             }
             (share, startUs) = (next, endUs)
         }

@@ -64,7 +64,7 @@ enum Listener {
         var address = wanted.at(port)
         var sockets: [ListenerSocket] = []
         do throws(SystemError) {
-            if !besideOurs { try refuseIfTaken(address) }
+            if !besideOurs { try refuseIfInUse(address) }
             for _ in 0..<count {
                 let socket = ListenerSocket(descriptor: try bound(address, shared: true))
                 try prepare(socket.descriptor, frontend.mode)
@@ -83,16 +83,16 @@ enum Listener {
     /// Replaces `::` with `0.0.0.0` on a machine without IPv6.
     private static func usable(_ address: SocketAddress) -> SocketAddress {
         guard address.isIPv6, address.isAny else { return address }
-        guard let trial = try? System.socket(AF_INET6, SOCK_STREAM.rawValue) else {
+        guard let probe = try? System.socket(AF_INET6, SOCK_STREAM.rawValue) else {
             return SocketAddress(high: 0, low: 0, port: address.port, isIPv6: false)
         }
-        System.close(trial)
+        System.close(probe)
         return address
     }
 
     /// Tests the address with a plain bind. SO_REUSEPORT would silently share the port with another process of the same
     /// user, such as a second node started by mistake.
-    private static func refuseIfTaken(_ address: SocketAddress) throws(SystemError) {
+    private static func refuseIfInUse(_ address: SocketAddress) throws(SystemError) {
         guard address.port != 0 else { return }
         System.close(try bound(address, shared: false))
     }

@@ -25,20 +25,20 @@ struct ListenerWatch {
         /// The worker has the listener registered with its reactor.
         let listens: Bool
         /// How often the worker has tried to accept clients.
-        let looks: Int
+        let acceptAttempts: Int
     }
 
-    /// For each socket that had waiting clients at the last check: the worker's `Attention.looks` at that time.
-    private var looks: [ObjectIdentifier: Int] = [:]
+    /// For each socket that had waiting clients at the last check: the worker's `acceptAttempts` at that time.
+    private var acceptAttempts: [ObjectIdentifier: Int] = [:]
 
     /// Checks all listeners. Each frontend has one per worker.
     /// - Parameter attention: returns a worker's activity for a frontend slot.
-    mutating func look(
+    mutating func inspect(
         at frontends: [(name: String, slot: Int, sockets: [ListenerSocket])],
         attention: (_ worker: Int, _ slot: Int) -> Attention
     ) -> [DeafFrontend] {
         var fresh: [ObjectIdentifier: Int] = [:]
-        var deaf: [DeafFrontend] = []
+        var stalled: [DeafFrontend] = []
         for frontend in frontends {
             var cause: DeafFrontend.Cause?
             for (worker, socket) in frontend.sockets.enumerated() {
@@ -48,12 +48,12 @@ struct ListenerWatch {
                     continue
                 }
                 guard attention.listens, waiting > 0 else { continue }
-                fresh[ObjectIdentifier(socket)] = attention.looks
-                if looks[ObjectIdentifier(socket)] == attention.looks { cause = cause ?? .ignored }
+                fresh[ObjectIdentifier(socket)] = attention.acceptAttempts
+                if acceptAttempts[ObjectIdentifier(socket)] == attention.acceptAttempts { cause = cause ?? .ignored }
             }
-            if let cause { deaf.append(DeafFrontend(name: frontend.name, cause: cause)) }
+            if let cause { stalled.append(DeafFrontend(name: frontend.name, cause: cause)) }
         }
-        looks = fresh
-        return deaf
+        acceptAttempts = fresh
+        return stalled
     }
 }

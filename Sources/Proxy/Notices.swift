@@ -57,15 +57,15 @@ struct NoticedCauses: BitwiseCopyable {
     private var sessions: UInt32 = 0
 
     /// Marks a cause as reported. Returns true if it had not been reported yet.
-    mutating func take(_ cause: NoticeCause) -> Bool {
+    mutating func insert(_ cause: NoticeCause) -> Bool {
         switch cause {
-        case .request(let refusal): return Self.take(refusal, &requests)
-        case .response(let refusal): return Self.take(refusal, &responses)
-        case .shortage: return take(other: 1)
-        case .handshake: return take(other: 2)
-        case .clientHandshake: return take(other: 4)
-        case .timeout(let limit): return take(other: 8 << limit.rawValue)
-        case .patternLimit: return take(other: 128)
+        case .request(let refusal): return Self.insert(refusal, &requests)
+        case .response(let refusal): return Self.insert(refusal, &responses)
+        case .shortage: return insert(other: 1)
+        case .handshake: return insert(other: 2)
+        case .clientHandshake: return insert(other: 4)
+        case .timeout(let limit): return insert(other: 8 << limit.rawValue)
+        case .patternLimit: return insert(other: 128)
         case .session(let fault):
             let bit = UInt32(1) << UInt32(fault.rawValue)
             defer { sessions |= bit }
@@ -73,15 +73,15 @@ struct NoticedCauses: BitwiseCopyable {
         }
     }
 
-    private mutating func take(other bit: UInt8) -> Bool {
+    private mutating func insert(other bit: UInt8) -> Bool {
         defer { others |= bit }
         return others & bit == 0
     }
 
-    private static func take(_ refusal: Refusal, _ taken: inout UInt64) -> Bool {
+    private static func insert(_ refusal: Refusal, _ bits: inout UInt64) -> Bool {
         let bit = UInt64(1) << UInt64(refusal.rawValue)
-        defer { taken |= bit }
-        return taken & bit == 0
+        defer { bits |= bit }
+        return bits & bit == 0
     }
 }
 
@@ -148,11 +148,11 @@ final class NoticeBox: Sendable {
         if isFirst { System.signal(wake) }
     }
 
-    func take() -> [RawNotice] {
+    func drain() -> [RawNotice] {
         waiting.withLock {
-            let taken = $0
+            let drained = $0
             $0 = []
-            return taken
+            return drained
         }
     }
 }

@@ -313,7 +313,7 @@ public struct ProxyLimits: Sendable, Equatable {
     /// Fields of a head. Beyond it: 431; 502 for a response.
     public var fieldsMax = 100
     /// Client connections per worker. At the limit, accepting pauses. A reload can raise it only to its startup value
-    /// or to `connectionPlacesMin`, whichever is larger.
+    /// or to `connectionSlotsMin`, whichever is larger.
     public var connectionsMax = 20_000
     /// Retries on other servers after the first attempt.
     public var retriesMax = 2
@@ -341,7 +341,7 @@ public struct ProxyLimits: Sendable, Equatable {
     var sentFieldsMax: Int { fieldsMax + 512 }
 
     /// The most client connections that a worker started with these limits can ever hold.
-    public var connectionPlaces: Int { min(max(connectionsMax, Self.connectionPlacesMin), 1 << 22) }
+    public var connectionPlaces: Int { min(max(connectionsMax, Self.connectionSlotsMin), 1 << 22) }
 
     /// Interim responses (1xx) per request. Beyond it: 502. Some servers send 102 every few seconds while they work.
     static let interimsMax = 1_000
@@ -361,7 +361,7 @@ public struct ProxyLimits: Sendable, Equatable {
     /// Routes per frontend.
     public static let routesMax = 16_384
     /// The smallest capacity of a worker's connection table. Unused slots cost no memory.
-    public static let connectionPlacesMin = 65_536
+    public static let connectionSlotsMin = 65_536
     /// How long a removed frontend keeps listening, in milliseconds. The kernel hands over a silent client only after a
     /// second (TCP_DEFER_ACCEPT), and no established connection may be reset.
     static let leaveMs: UInt64 = 1_500
@@ -383,7 +383,7 @@ public struct ProxyLimits: Sendable, Equatable {
     static let smallPiecesMax = 4
     /// When an idle client's descriptor is needed: the most slots to scan, and the most idle clients to compare. The
     /// one that has been idle longest is closed.
-    static let idleLooksMax = 4_096
+    static let idleScanSlotsMax = 4_096
     static let idleSamplesMax = 8
     /// Response content is spliced while at least this many bytes of it remain.
     static let pipedBodyBytesMin: UInt64 = 64 << 10
@@ -417,7 +417,7 @@ public struct ProxyLimits: Sendable, Equatable {
     static let lingerBytesMax: UInt64 = 4 << 30
     /// The most bytes that GOAWAY and its TLS overhead take. More unacknowledged bytes mean that a response is still
     /// being delivered.
-    static let lastWordBytes: UInt64 = 256
+    static let goAwayBytesMax: UInt64 = 256
     /// The inactivity after which both peers of a tunnel are checked, and the interval of further checks while one has
     /// unacknowledged data. In milliseconds.
     static let tunnelCheckMs: UInt64 = 5_000

@@ -12,16 +12,16 @@ struct SipHash: Sendable, Equatable, BitwiseCopyable {
     /// Hashes one little-endian word.
     func hash(_ word: UInt64) -> UInt64 {
         var state = State(key0, key1)
-        state.take(word)
+        state.combine(word)
         return state.finish(length: 8)
     }
 
     /// Hashes three little-endian words.
     func hash(_ first: UInt64, _ second: UInt64, _ third: UInt64) -> UInt64 {
         var state = State(key0, key1)
-        state.take(first)
-        state.take(second)
-        state.take(third)
+        state.combine(first)
+        state.combine(second)
+        state.combine(third)
         return state.finish(length: 24)
     }
 
@@ -55,7 +55,7 @@ struct SipHash: Sendable, Equatable, BitwiseCopyable {
             v2 = v2 << 32 | v2 >> 32
         }
 
-        mutating func take(_ word: UInt64) {
+        mutating func combine(_ word: UInt64) {
             v3 ^= word
             round()
             round()
@@ -63,7 +63,7 @@ struct SipHash: Sendable, Equatable, BitwiseCopyable {
         }
 
         mutating func finish(length: UInt64) -> UInt64 {
-            take(length << 56)
+            combine(length << 56)
             v2 ^= 0xff
             round()
             round()

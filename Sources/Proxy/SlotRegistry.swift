@@ -98,11 +98,11 @@ struct SlotRegistry {
         next.timeouts = settings.timeouts
         next.limits = settings.limits
         next.accessLog = settings.accessLog
-        let slots = try next.placeBackends(settings.backends, usage)
-        try next.placeFrontends(settings.frontends, backends: slots, workers: workers, usage)
+        let slots = try next.assignBackends(settings.backends, usage)
+        try next.assignFrontends(settings.frontends, backends: slots, workers: workers, usage)
         let held = Set(next.order.flatMap { next.frontends[$0].sockets.map(ObjectIdentifier.init) })
-        for place in next.frontends where place.goneSince == next.generation {
-            for socket in place.known.compactMap(\.socket) where !held.contains(ObjectIdentifier(socket)) {
+        for registered in next.frontends where registered.goneSince == next.generation {
+            for socket in registered.known.compactMap(\.socket) where !held.contains(ObjectIdentifier(socket)) {
                 socket.refuseNew(true)
             }
         }
@@ -117,13 +117,13 @@ struct SlotRegistry {
         var next = self
         next.isRehearsal = true
         next.generation += 1
-        let slots = try next.placeBackends(settings.backends, usage)
-        try next.placeFrontends(settings.frontends, backends: slots, workers: 1, usage)
+        let slots = try next.assignBackends(settings.backends, usage)
+        try next.assignFrontends(settings.frontends, backends: slots, workers: 1, usage)
     }
 
     // MARK: backends
 
-    private mutating func placeBackends(
+    private mutating func assignBackends(
         _ settings: [BackendSettings], _ usage: SlotUsage
     ) throws(ProxyProblem) -> [Int] {
         for slot in backends.indices where backends[slot].goneSince == nil { backends[slot].goneSince = generation }
@@ -170,7 +170,7 @@ struct SlotRegistry {
 
     // MARK: frontends
 
-    private mutating func placeFrontends(
+    private mutating func assignFrontends(
         _ settings: [FrontendSettings], backends slots: [Int], workers: Int, _ usage: SlotUsage
     ) throws(ProxyProblem) {
         for slot in order { frontends[slot].goneSince = generation }
@@ -178,11 +178,11 @@ struct SlotRegistry {
         var known = KnownSockets(frontends)
         for frontend in settings {
             let key = FrontendKey(address: frontend.address, mode: frontend.mode)
-            let places = known.slots[key.address, default: []]
-            if key.address.port != 0, places.contains(where: { frontends[$0].goneSince == nil }) {
+            let sameAddress = known.slots[key.address, default: []]
+            if key.address.port != 0, sameAddress.contains(where: { frontends[$0].goneSince == nil }) {
                 throw ProxyProblem("frontend \(frontend.name): another frontend already uses \(frontend.address)")
             }
-            let former = places.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
+            let former = sameAddress.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
             let slot = if let former { former } else { try freeFrontend(frontend, usage) }
             if former == nil { known.move(slot, from: frontends[slot].key.address, to: key.address) }
             // On failure, the new sockets close automatically, because nothing else refers to them.
@@ -228,10 +228,10 @@ struct SlotRegistry {
         for frontend: FrontendSettings, at slot: Int, workers: Int, _ known: inout KnownSockets
     ) throws(ProxyProblem) -> [ListenerSocket] {
         // Each frontend with port 0 has a port of its own.
-        let places = frontend.address.port == 0 ? [slot] : known.slots[frontend.address, default: []]
+        let sameAddress = frontend.address.port == 0 ? [slot] : known.slots[frontend.address, default: []]
         var sockets: [ListenerSocket?] = (0..<workers).map { worker in
-            places.lazy.compactMap { place in
-                let known = frontends[place].known
+            sameAddress.lazy.compactMap { registered in
+                let known = frontends[registered].known
                 return known.indices.contains(worker) ? known[worker].socket : nil
             }.first
         }

@@ -20,7 +20,7 @@ import Testing
 
     private func settled() -> ClusterWorld {
         let world = ClusterWorld.settled()
-        world.tellVersions()
+        world.reportVersions()
         return world
     }
 
@@ -94,7 +94,7 @@ import Testing
         world.propose(.bans(ban(["192.0.2.7"], forMs: 2_000)), at: 0)
         world.run(.seconds(1))
         #expect(counts(world) == [0])
-        world.tellVersions()
+        world.reportVersions()
         #expect(world.run(atMost: .seconds(1)) { counts($0) == [1] })
         world.run(.seconds(3))
         for node in world.nodes {
@@ -157,7 +157,7 @@ import Testing
         world.nodes[earlier].wireVersion = WireVersion.bans
         world.start(earlier)
         world.run(.seconds(2))
-        world.tellVersions()
+        world.reportVersions()
         world.checksVersions = true
         func ban(_ owner: String, _ durationMs: UInt64) -> BanChange {
             BanChange(.ban(durationMs: durationMs, note: ""), ["a"], owner: owner)

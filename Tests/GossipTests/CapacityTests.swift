@@ -49,7 +49,7 @@ import Testing
             world.nodes[former].wireVersion = version
             world.start(former)
             world.run(.seconds(1))
-            world.tellVersions()
+            world.reportVersions()
             world.run(.seconds(1))
         }
         func capacities() -> [TableCapacity?] { world.nodes.map { $0.member?.table.capacity } }

@@ -11,7 +11,7 @@ extension ClusterWorld {
     /// A world that has a leader and an owner.
     static func settled(seed: UInt64 = 1, _ settings: ClusterSettings = ClusterSettings()) -> ClusterWorld {
         let world = ClusterWorld(seed: seed, settings)
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled }, "\(world.portrait)")
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged }, "\(world.portrait)")
         return world
     }
 
@@ -86,7 +86,7 @@ extension ClusterSettings {
         world.heal()
         let changes = world.ownership.count
         world.run(.seconds(1))
-        #expect(world.isSettled && world.leader == leader && world.term(leader) == term)
+        #expect(world.hasConverged && world.leader == leader && world.term(leader) == term)
         #expect(world.ownership.count == changes)
         #expect(world.violation == nil)
     }
@@ -99,7 +99,7 @@ extension ClusterSettings {
         world.run(.milliseconds(700))
         for node in peersOf3 { world.thaw(node) }
         world.run(.seconds(2))
-        #expect(world.isSettled && world.leader == leader && world.term(leader) == term)
+        #expect(world.hasConverged && world.leader == leader && world.term(leader) == term)
         #expect(world.violation == nil)
     }
 
@@ -245,7 +245,7 @@ extension ClusterSettings {
         #expect(world.owners.count == 1 && world.owners != [leader])
         world.thaw(leader)
         world.run(.seconds(2))
-        #expect(world.isSettled && world.owners != [leader])
+        #expect(world.hasConverged && world.owners != [leader])
         #expect(world.violation == nil)
     }
 
@@ -263,7 +263,7 @@ extension ClusterSettings {
         let gap = try #require(world.gap(since: askedAt, from: leader))
         #expect(gap < .milliseconds(10))
         world.run(.milliseconds(500))
-        #expect(world.isSettled && world.leader == target && world.term(target) == term + 1)
+        #expect(world.hasConverged && world.leader == target && world.term(target) == term + 1)
     }
 
     @Test func aHandOverWithoutTargetPicksOneThatIsThere() throws {
@@ -385,7 +385,7 @@ extension ClusterSettings {
             world.crash(node)
             world.after(.milliseconds(300)) { $0.start(node) }
             world.run(.milliseconds(400))
-            #expect(world.run(atMost: .seconds(3)) { $0.isSettled })
+            #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
         }
         #expect(world.violation == nil)
     }
@@ -409,7 +409,7 @@ extension ClusterSettings {
         for one in others { for other in others where one < other { world.setLink(one, other, up: false) } }
         #expect(world.run(atMost: .seconds(4)) { $0.leader == hub && $0.owners == [hub] })
         world.heal()
-        #expect(world.run(atMost: .seconds(2)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(2)) { $0.hasConverged })
         #expect(world.violation == nil)
     }
 }

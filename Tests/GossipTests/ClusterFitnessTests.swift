@@ -31,7 +31,7 @@ extension ClusterWorld {
         world.isFit(leader, false)
         world.run(.milliseconds(1400))
         #expect(world.leader == leader, "not before fitnessHold")
-        #expect(world.run(atMost: .seconds(1)) { $0.leader != leader && $0.isSettled })
+        #expect(world.run(atMost: .seconds(1)) { $0.leader != leader && $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -51,7 +51,7 @@ extension ClusterWorld {
         seed: UInt64
     ) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
-        world.tellVersions()
+        world.reportVersions()
         let leader = try world.someLeader()
         let (current, outdated) = ((leader + 1) % 3, (leader + 2) % 3)
         world.step(outdated, .revision(isUsable: false))
@@ -103,7 +103,7 @@ extension ClusterWorld {
         // The third node lost most of them: fitter than the leader, but not the fittest.
         for server in world.settings.servers { world.observe(server, .down, at: leader) }
         for server in world.settings.servers.dropFirst() { world.observe(server, .down, at: (leader + 1) % 3) }
-        #expect(world.run(atMost: .seconds(4)) { $0.leader == able && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader == able && $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -118,7 +118,7 @@ extension ClusterWorld {
         world.run(.seconds(20))
         #expect(world.leader == leader)
         world.step(leader, .withoutAddress([]))
-        #expect(world.run(atMost: .seconds(4)) { $0.leader != leader && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader != leader && $0.hasConverged })
     }
 
     @Test func oneServerMoreOrLessMovesNobody() throws {
@@ -160,15 +160,15 @@ extension ClusterWorld {
         settings.leadership.priorities = [0, 0, 5]
         let world = ClusterWorld.settled(seed: 3, settings)
         world.allFit()
-        #expect(world.run(atMost: .seconds(14)) { $0.leader == 2 && $0.isSettled })
+        #expect(world.run(atMost: .seconds(14)) { $0.leader == 2 && $0.hasConverged })
         world.crash(2)
-        #expect(world.run(atMost: .seconds(4)) { $0.leader != 2 && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader != 2 && $0.hasConverged })
         let other = try world.someLeader()
         world.start(2)
         world.isFit(2, true)
         world.run(.seconds(9))
         #expect(world.leader == other, "not before preemptHold")
-        #expect(world.run(atMost: .seconds(4)) { $0.leader == 2 && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader == 2 && $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -196,7 +196,7 @@ extension ClusterWorld {
         world.allFit()
         let leader = try world.someLeader()
         world.crash(leader)
-        #expect(world.run(atMost: .seconds(4)) { $0.leader != nil && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader != nil && $0.hasConverged })
         let other = try world.someLeader()
         let term = world.term(other)
         world.start(leader)
@@ -214,7 +214,7 @@ extension ClusterWorld {
         #expect(world.run(atMost: .milliseconds(340)) { world in world.owners.contains { $0 != leader } })
         world.run(.seconds(3))
         world.thaw(leader)
-        #expect(world.run(atMost: .seconds(1)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(1)) { $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -297,9 +297,9 @@ extension ClusterWorld {
                 try #require(world.run(atMost: .seconds(1)) { $0.owners == [new] }, "seed \(seed), move \(step)")
                 keepers.insert(old)
                 for start in [old, new] {
-                    let way = world.packetWay(from: start)
-                    let missed = keepers.subtracting(way.nodes)
-                    #expect(missed.isEmpty, "seed \(seed), move \(step): from n\(start) by \(way) past \(missed)")
+                    let path = world.packetPath(from: start)
+                    let missed = keepers.subtracting(path.nodes)
+                    #expect(missed.isEmpty, "seed \(seed), move \(step): from n\(start) by \(path) past \(missed)")
                 }
                 world.run(.milliseconds(Int(random.next() % 60)))
                 old = new
@@ -346,7 +346,7 @@ extension ClusterWorld {
         #expect(world.owners == [survivor] && world.ownership.count == changes, "without a break")
         #expect(world.nodes[survivor].notes.contains { $0.kind == .forced })
         for node in peersOf(survivor) { world.start(node) }
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled && $0.nodes[survivor].member?.isForced == false })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged && $0.nodes[survivor].member?.isForced == false })
         #expect(world.violation == nil)
     }
 
@@ -359,7 +359,7 @@ extension ClusterWorld {
         world.run(.seconds(1))
         world.start(peersOf(survivor)[0])
         #expect(world.run(atMost: .seconds(1)) { $0.nodes[survivor].member?.isForced == false })
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -388,13 +388,13 @@ extension ClusterWorld {
         world.run(.seconds(5))
         #expect(world.leader == nil)
         world.start(leader)
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         #expect(world.nodes[lost].member?.table[world.settings.servers[0]]?.weight == 9)
         // And now it counts again.
         world.run(.seconds(1))
         let next = try world.someLeader()
         world.crash(next == lost ? leader : next)
-        #expect(world.run(atMost: .seconds(6)) { $0.leader != nil && $0.isSettled })
+        #expect(world.run(atMost: .seconds(6)) { $0.leader != nil && $0.hasConverged })
         #expect(world.violation == nil)
     }
 
@@ -408,6 +408,6 @@ extension ClusterWorld {
         #expect(world.leader == nil, "the others may have been added to a cluster of these two")
         world.start(0)
         world.start(3)
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
     }
 }

@@ -62,7 +62,7 @@ extension ClusterWorld {
         world.start(leader)
         world.run(.seconds(2))
         world.crash(able)
-        #expect(world.run(atMost: .seconds(4)) { $0.leader != nil && $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.leader != nil && $0.hasConverged })
         #expect(world.violation == nil)
     }
 }

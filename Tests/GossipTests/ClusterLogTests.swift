@@ -44,7 +44,7 @@ private func manyServers() -> ClusterSettings {
             let server = world.settings.servers[node]
             let request = world.propose(.setWeight(server, weight: 40 + node), at: node)
             world.run(.milliseconds(200))
-            #expect(world.isDone(request) && world.isSettled)
+            #expect(world.isDone(request) && world.hasConverged)
             #expect((0..<3).allSatisfy { world.weight(server, at: $0) == 40 + node })
         }
     }
@@ -65,7 +65,7 @@ private func manyServers() -> ClusterSettings {
         world.propose(.setWeight(server, weight: 2), at: leader)
         world.run(.milliseconds(350))
         world.sieve = nil
-        #expect(world.run(atMost: .seconds(2)) { $0.isDone(first) && $0.isSettled })
+        #expect(world.run(atMost: .seconds(2)) { $0.isDone(first) && $0.hasConverged })
         let asked = (world.sent ?? []).count {
             if case .request(let request, _, _) = $0.message { request == first } else { false }
         }
@@ -133,7 +133,7 @@ private func manyServers() -> ClusterSettings {
             // Somewhere between the request's arrival and the origin's learning of the commit.
             world.run(.microseconds(Int64(seed) * 300))
             world.crash(leader)
-            #expect(world.run(atMost: .seconds(4)) { $0.isDone(request) && $0.isSettled }, "seed \(seed)")
+            #expect(world.run(atMost: .seconds(4)) { $0.isDone(request) && $0.hasConverged }, "seed \(seed)")
             #expect(world.count(request, at: origin) == 1, "seed \(seed)")
         }
     }
@@ -150,7 +150,7 @@ private func manyServers() -> ClusterSettings {
             return
         }
         world.heal()
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
         #expect(world.count(request, at: leader) == 0, "the isolated leader's entry is gone")
     }
 
@@ -199,7 +199,7 @@ private func manyServers() -> ClusterSettings {
         #expect(allDone)
         for node in 0..<3 { world.crash(node) }
         for node in 0..<3 { world.start(node) }
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         for node in world.nodes {
             #expect(node.member?.table[servers[0]]?.admin == .drain)
             #expect(node.member?.table[servers[1]]?.weight == 3)
@@ -256,11 +256,11 @@ private func manyServers() -> ClusterSettings {
         world.proposeMany(Limits.logEntriesMax + 70, at: try world.someLeader())
         #expect(world.nodes[try world.someLeader()].member?.log.baseIndex ?? 0 > 0, "there must be a snapshot")
         world.start(away)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled }, "\(world.portrait)")
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged }, "\(world.portrait)")
         // What it has now is on its disk, too.
         world.crash(away)
         world.start(away)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled }, "\(world.portrait)")
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged }, "\(world.portrait)")
         #expect(world.violation == nil)
     }
 
@@ -279,10 +279,10 @@ private func manyServers() -> ClusterSettings {
                 if case .snapshotReply(_, _, let received) = $0.message { received > 1000 } else { false }
             }
         }
-        #expect(hasBegun && !world.isSettled)
+        #expect(hasBegun && !world.hasConverged)
         world.crash(away)
         world.start(away)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled }, "\(world.portrait)")
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged }, "\(world.portrait)")
     }
 
     @Test func aChangeWhoseCommitArrivesWithASnapshotIsAnswered() throws {

@@ -8,12 +8,12 @@ import Testing
 
 @Suite("Cluster by seeds") struct ClusterSeedTests {
     /// Each life is about 0.2 s of a core in a debug build.
-    static let lives = 192
+    static let runs = 192
     /// Lives per test case: enough cases for all cores.
     static let batch = 12
     static let seconds = 4
 
-    @Test("promises hold in every life", arguments: 0..<(lives / batch))
+    @Test("promises hold in every life", arguments: 0..<(runs / batch))
     func promisesHold(_ number: Int) {
         for seed in (number * Self.batch)..<((number + 1) * Self.batch) {
             live(seed: UInt64(seed), members: [3, 3, 3, 3, 1, 5, 3, 3][seed % 8], seconds: Self.seconds)
@@ -98,30 +98,30 @@ import Testing
         seed: UInt64, members: Int, seconds: Int, isMixed: Bool = false, hasSlowDisks: Bool = false,
         hasBadDisks: Bool = false, hasFiles: Bool = false, hasSingleServer: Bool = false, hasChecks: Bool = false
     ) -> Int {
-        var life = ClusterLife(seed: seed, members: members, seconds: seconds, hasFiles: hasFiles)
-        life.settings.isMixed = isMixed
-        if hasSlowDisks { life.settings.slowDisks(seed) }
-        life.settings.hasBadDisks = hasBadDisks
-        life.settings.hasSingleServer = hasSingleServer
-        life.settings.hasChecks = hasChecks
-        let end = life.run(teller: .remembers)
+        var simulation = ClusterRun(seed: seed, members: members, seconds: seconds, hasFiles: hasFiles)
+        simulation.settings.isMixed = isMixed
+        if hasSlowDisks { simulation.settings.slowDisks(seed) }
+        simulation.settings.hasBadDisks = hasBadDisks
+        simulation.settings.hasSingleServer = hasSingleServer
+        simulation.settings.hasChecks = hasChecks
+        let end = simulation.run(logging: .buffered)
         guard let violation = end.violation else { return end.switches }
         Issue.record(
             """
             seed \(seed), step \(end.steps), at \(end.nanoseconds / 1_000_000) ms: \(violation)
-            \(end.story.suffix(40).joined(separator: "\n"))
+            \(end.eventLog.suffix(40).joined(separator: "\n"))
             again: swift run simulator --seed \(seed) --nodes \(members) --seconds \(seconds)\(hasFiles ? "" : " --fixed")\(isMixed ? " --mixed" : "")\(hasSlowDisks ? " --slow-disks" : "")\(hasBadDisks ? " --bad-disks" : "")\(hasSingleServer ? " --single" : "")\(hasChecks ? " --checks" : "") --trace
             """)
         return end.switches
     }
 
     @Test("the same seed gives the same trace, another one another") func deterministic() {
-        func trace(_ seed: UInt64) -> UInt64 { ClusterLife(seed: seed, seconds: Self.seconds).run().trace }
+        func trace(_ seed: UInt64) -> UInt64 { ClusterRun(seed: seed, seconds: Self.seconds).run().trace }
         let first = trace(5)
         #expect(trace(5) == first)
         #expect(trace(6) != first)
         #expect(
-            ClusterLife(seed: 5, seconds: Self.seconds).run(teller: .remembers).trace == first, "telling changes it")
+            ClusterRun(seed: 5, seconds: Self.seconds).run(logging: .buffered).trace == first, "telling changes it")
     }
 
     @Test(
@@ -133,20 +133,21 @@ import Testing
             .switchesAtOnce, .forgetsSessionLeases,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
-        #expect(BreakageSearch(breakage).run(livesMax: 100) != nil)
+        #expect(BreakageSearch(breakage).run(runsMax: 100) != nil)
     }
 
     @Test("of a life that fails, the shrinker leaves what is needed") func shrinks() {
-        var life = ClusterLife(seed: 3, seconds: Self.seconds)
-        life.settings.breakage = .gateOutlivesLease
-        life.settings.fencing = .gate
-        life.settings.gated = [true, true, true]
-        let crash = Fault(episode: 0, at: 900_000_000, deed: .killAll(.leader, down: 500_000_000))
+        var simulation = ClusterRun(seed: 3, seconds: Self.seconds)
+        simulation.settings.breakage = .gateOutlivesLease
+        simulation.settings.fencing = .gate
+        simulation.settings.gated = [true, true, true]
+        let crash = Fault(episode: 0, at: 900_000_000, kind: .killAll(.leader, down: 500_000_000))
         let work = (0..<30).map { number in
-            Fault(episode: 0, at: UInt64(number) * 20_000_000, deed: .suspect(.node(0), server: number % 5))
+            Fault(episode: 0, at: UInt64(number) * 20_000_000, kind: .suspect(.node(0), server: number % 5))
         }
-        life = ClusterLife(seed: 3, settings: life.settings, schedule: life.schedule.with(work + [crash] + work))
-        #expect(life.run().violation?.hasPrefix("two owners") ?? false)
-        #expect(ClusterShrinker(life).shrink(from: nil) == [work.count])
+        simulation = ClusterRun(
+            seed: 3, settings: simulation.settings, schedule: simulation.schedule.with(work + [crash] + work))
+        #expect(simulation.run().violation?.hasPrefix("two owners") ?? false)
+        #expect(ClusterShrinker(simulation).shrink(from: nil) == [work.count])
     }
 }

@@ -64,7 +64,7 @@ import Testing
         let world = cluster(1)
         let owner = try world.someLeader()
         world.set(.hung, at: owner)
-        #expect(world.run(atMost: bound + .seconds(1)) { $0.leader != owner && $0.isSettled })
+        #expect(world.run(atMost: bound + .seconds(1)) { $0.leader != owner && $0.hasConverged })
     }
 
     @Test(arguments: 1...10 as ClosedRange<UInt64>) func afterACrashANodeThatPassesIsElected(seed: UInt64) throws {

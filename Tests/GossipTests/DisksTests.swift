@@ -62,7 +62,7 @@ extension ClusterWorld {
         world.run(.milliseconds(500))
         #expect(world.nodes.indices.allSatisfy { world.health(server, at: $0) == .down }, "agreed on at once")
         #expect(world.change(9, at: leader) == .done)
-        #expect(world.isSettled && world.ownership.count == changes && world.violation == nil)
+        #expect(world.hasConverged && world.ownership.count == changes && world.violation == nil)
     }
 
     @Test("who asked in vain for a change hears of the disk that fails") func namesTheDisk() throws {
@@ -154,7 +154,7 @@ extension ClusterWorld {
         world.run(.seconds(3))
         #expect(!world.hasLeader, "\(world.portrait)")
         world.start(leader)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled && $0.nodes[forgetful].member?.isRecovering == false })
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged && $0.nodes[forgetful].member?.isRecovering == false })
         #expect(world.violation == nil)
     }
 

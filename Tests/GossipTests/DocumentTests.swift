@@ -61,7 +61,7 @@ import Testing
 
     @Test("a follower writes one, and all nodes have it after a restart") func agreed() throws {
         let world = ClusterWorld.settled()
-        world.tellVersions()
+        world.reportVersions()
         let leader = try world.someLeader()
         let writer = (leader + 1) % 3
         let commands = staged(text, upload: 9) + [.publish(document: "site", upload: 9, replacing: 0)]

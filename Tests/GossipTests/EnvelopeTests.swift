@@ -173,8 +173,8 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         behind.raiseBoot(to: 101)
         #expect(b.open(behind.seal([3], to: members[1])) == .hello(from: members[0], boot: 101))
         #expect(behind.open(b.hello(to: members[0], boot: 101)) == .introduced(from: members[1], boot: 200))
-        let heard = b.open(behind.seal([4], to: members[1]))
-        #expect(heard == .message(from: members[0], boot: 101, payload: [4], fromFence: false))
+        let received = b.open(behind.seal([4], to: members[1]))
+        #expect(received == .message(from: members[0], boot: 101, payload: [4], fromFence: false))
         // What was recorded before opens no door.
         #expect(behind.open(recording) == .hello(from: members[1], boot: 200))
     }
@@ -219,8 +219,8 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         var (a, b) = acquainted()
         let datagrams = (0..<64).map { a.seal([UInt8($0)], to: members[1]) }
         for turn in 0..<2 {
-            for place in 0..<64 {
-                let index = place * 37 % 64
+            for position in 0..<64 {
+                let index = position * 37 % 64
                 let opened = b.open(datagrams[index])
                 #expect((opened == .dropped(.replayed)) == (turn == 1), "turn \(turn), datagram \(index)")
             }

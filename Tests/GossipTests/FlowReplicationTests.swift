@@ -22,7 +22,7 @@ import Testing
         var lossPercent: UInt64
         var delayStepsMax: UInt64
         var step: UInt64 = 0
-        var onTheWay: [(step: UInt64, bytes: [UInt8])] = []
+        var inFlight: [(step: UInt64, bytes: [UInt8])] = []
 
         mutating func list(_ numbers: some Sequence<Int>) {
             log.apply(slots.update(to: numbers.map(FlowReplicationTests.flow))[...])
@@ -31,15 +31,15 @@ import Testing
         mutating func send(_ message: FlowMessage) {
             #expect(message.bytes.count < Envelope.payloadBytesMax)
             for _ in 0..<(random.next() % 10 == 0 ? 2 : 1) where random.next() % 100 >= lossPercent {
-                onTheWay.append((step + random.next() % (delayStepsMax + 1), message.bytes))
+                inFlight.append((step + random.next() % (delayStepsMax + 1), message.bytes))
             }
         }
 
         mutating func advance() {
             step += 1
             for delta in sender.deltas(of: log, now: Instant(nanoseconds: step * 10_000_000)) { send(.delta(delta)) }
-            while let index = onTheWay.firstIndex(where: { $0.step <= step }) {
-                var reader = ByteReader(onTheWay.remove(at: index).bytes)
+            while let index = inFlight.firstIndex(where: { $0.step <= step }) {
+                var reader = ByteReader(inFlight.remove(at: index).bytes)
                 switch FlowMessage(from: &reader) {
                 case .received(let version): sender.acknowledge(upTo: version)
                 case .delta(let delta):
@@ -62,7 +62,7 @@ import Testing
             link.list(open + open.prefix(3))
             for _ in 0..<link.random.next() % 30 { link.advance() }
             // The peer restarts.
-            if round == 12 { (link.sender, link.replica, link.onTheWay) = (FlowSender(), FlowReplica(), []) }
+            if round == 12 { (link.sender, link.replica, link.inFlight) = (FlowSender(), FlowReplica(), []) }
         }
         link.settle()
         #expect(link.replica.records.sorted() == open.map(Self.flow).sorted())

@@ -39,7 +39,7 @@ import Testing
 
     @Test("all nodes have it, in one entry, and after a restart") func agreed() throws {
         let world = ClusterWorld.settled()
-        world.tellVersions()
+        world.reportVersions()
         let leader = try world.someLeader()
         for _ in 0..<3 { world.step(leader, .locate([LocatedServer(server, address: "10.0.0.1:80")])) }
         #expect(
@@ -49,7 +49,7 @@ import Testing
         #expect(world.nodes[leader].member?.log.entries.count { $0.command.wireVersion > 2 } == 1)
         for node in 0..<3 { world.crash(node) }
         for node in 0..<3 { world.start(node) }
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         #expect(world.nodes.allSatisfy { $0.member?.table[server]?.address == "10.0.0.1:80" })
     }
 }

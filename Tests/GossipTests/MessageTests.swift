@@ -124,8 +124,8 @@ private let messages: [Message] = [
         for _ in 0..<6000 {
             guard var bytes = random.pick(messages)?.encode() else { return }
             for _ in 0...random.below(3) {
-                let place = Int(random.below(UInt64(bytes.count)))
-                bytes[place] = UInt8(truncatingIfNeeded: random.next())
+                let position = Int(random.below(UInt64(bytes.count)))
+                bytes[position] = UInt8(truncatingIfNeeded: random.next())
             }
             // What still reads as a message is one: it goes back to bytes and reads the same.
             if let message = Message.decode(bytes) { #expect(Message.decode(message.encode()) == message) }
@@ -171,8 +171,9 @@ private let messages: [Message] = [
         var taken = 0
         for _ in 0..<8000 {
             guard var bytes = random.pick(spoken)?.encode() else { return }
-            let place = Int(random.below(UInt64(bytes.count)))
-            bytes[place] = random.happens(500) ? bytes[place] ^ 1 << UInt8(random.below(8)) : UInt8(random.below(256))
+            let position = Int(random.below(UInt64(bytes.count)))
+            bytes[position] =
+                random.happens(500) ? bytes[position] ^ 1 << UInt8(random.below(8)) : UInt8(random.below(256))
             guard let message = Message.decode(bytes) else { continue }
             taken += 1
             let (node, from) = (Int(random.below(3)), Int(random.below(3)))

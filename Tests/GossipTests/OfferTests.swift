@@ -51,7 +51,7 @@ private final class Pair {
         waiting.append((member, message))
     }
 
-    func say(_ message: Message, to member: Int, from sender: Int) {
+    func inject(_ message: Message, to member: Int, from sender: Int) {
         step(member, .message(message, from: MemberID(sender), boot: 1))
     }
 
@@ -62,7 +62,7 @@ private final class Pair {
             now = now.advanced(by: .milliseconds(1))
             let arrived = waiting
             (waiting, toTheThird) = ([], [])
-            for (member, message) in arrived { say(message, to: member, from: 1 - member) }
+            for (member, message) in arrived { inject(message, to: member, from: 1 - member) }
             step(Self.candidate, .tick)
         }
         return isOver(self)
@@ -89,8 +89,8 @@ private final class Pair {
             pair.run(atMost: .seconds(3)) { $0.log(Pair.candidate).lastIndex >= 101 },
             "after \(pair.offers) offers: \(pair.members[0].role), \(pair.log(0).lastIndex)")
         #expect(pair.offers > 5, "one offer brought it all, so this shows nothing")
-        let isTaken = Array(pair.log(Pair.candidate).entries.prefix(101)) == Self.voter
-        #expect(isTaken)
+        let isAdopted = Array(pair.log(Pair.candidate).entries.prefix(101)) == Self.voter
+        #expect(isAdopted)
         #expect(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .leader })
     }
 
@@ -103,22 +103,22 @@ private final class Pair {
             let offer = Offer(
                 previousIndex: previous?.index ?? 0, previousTerm: previous?.term ?? 0,
                 entries: Array(Self.voter[range]))
-            pair.say(.offer(offer), to: Pair.candidate, from: Pair.voter)
+            pair.inject(.offer(offer), to: Pair.candidate, from: Pair.voter)
         }
         offer(0..<30)
         offer(30..<60)
         offer(60..<100)
         #expect(pair.log(Pair.candidate).lastIndex == 41 && pair.log(Pair.candidate).lastTerm == 2)
         offer(100..<101)
-        let isTaken = pair.log(Pair.candidate).entries == Self.voter
-        #expect(isTaken)
+        let isAdopted = pair.log(Pair.candidate).entries == Self.voter
+        #expect(isAdopted)
     }
 
     @Test func aCandidateGivesUpWhenItsTermHasCommittedEntries() throws {
         let pair = Pair(candidate: [], voter: [])
         try #require(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .candidate })
         let entry = Entry(index: 1, term: pair.members[Pair.candidate].term, request: nil, command: .establish)
-        pair.say(.committed(Committed(entries: [entry])), to: Pair.candidate, from: Pair.voter)
+        pair.inject(.committed(Committed(entries: [entry])), to: Pair.candidate, from: Pair.voter)
         #expect(pair.members[Pair.candidate].role == .follower)
         #expect(pair.members[Pair.candidate].commitIndex == 1)
     }
@@ -127,7 +127,7 @@ private final class Pair {
         let pair = Pair(candidate: Self.candidate, voter: Self.voter)
         #expect(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .preCandidate })
         let offer = Offer(previousIndex: 100, previousTerm: 1, entries: [Self.voter[100]])
-        pair.say(.offer(offer), to: Pair.candidate, from: Pair.voter)
+        pair.inject(.offer(offer), to: Pair.candidate, from: Pair.voter)
         #expect(pair.log(Pair.candidate).lastIndex == 41 && pair.log(Pair.candidate).lastTerm == 2)
     }
 
@@ -139,13 +139,13 @@ private final class Pair {
         let pair = Pair(candidate: mine, voter: other)
         #expect(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .preCandidate })
         for entries in [mine[..<20], mine[20...]] {
-            pair.say(.committed(Committed(entries: Array(entries))), to: Pair.candidate, from: 2)
+            pair.inject(.committed(Committed(entries: Array(entries))), to: Pair.candidate, from: 2)
         }
         #expect(pair.members[Pair.candidate].commitIndex == 41)
         for previous in [39, 40] {
             let offer = Offer(
                 previousIndex: UInt64(previous), previousTerm: 1, entries: Array(other[previous...].prefix(3)))
-            pair.say(.offer(offer), to: Pair.candidate, from: Pair.voter)
+            pair.inject(.offer(offer), to: Pair.candidate, from: Pair.voter)
             let isUnchanged = pair.log(Pair.candidate).entries == mine
             #expect(isUnchanged)
         }
@@ -173,7 +173,7 @@ private final class Pair {
         let term = pair.members[Pair.candidate].term
         func reply(accepted: Bool, match: UInt64) {
             let reply = AppendReply(term: term, round: 0, accepted: accepted, match: match, released: 0)
-            pair.say(.appendReply(reply), to: Pair.candidate, from: 2)
+            pair.inject(.appendReply(reply), to: Pair.candidate, from: 2)
         }
         reply(accepted: true, match: 41)
         reply(accepted: false, match: 0)

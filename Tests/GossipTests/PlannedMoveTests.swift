@@ -28,24 +28,24 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         var move = leading()
         move.want(isAutomatic: true)
         #expect(move.deadline == at(300))
-        #expect(move.elapse(isOnItsWay: false, now: at(299)) == nil)
-        #expect(move.elapse(isOnItsWay: false, now: at(300)) == n1)
+        #expect(move.tick(isProgressing: false, now: at(299)) == nil)
+        #expect(move.tick(isProgressing: false, now: at(300)) == n1)
         #expect(move.handover == nil && move.failedTarget == n1 && !move.isAutomatic)
         #expect(!move.keepsFlows(of: 4, isHolding: true), "its connections are simply the owner's")
-        #expect(move.elapse(isOnItsWay: false, now: at(900)) == nil, "it fails once")
+        #expect(move.tick(isProgressing: false, now: at(900)) == nil, "it fails once")
     }
 
     @Test("a target whose disk writes gets more time, again and again") func waits() {
         var move = leading()
-        #expect(move.elapse(isOnItsWay: true, now: at(300)) == nil)
+        #expect(move.tick(isProgressing: true, now: at(300)) == nil)
         #expect(move.handover?.target == n1 && move.deadline == at(600))
-        #expect(move.elapse(isOnItsWay: true, now: at(600)) == nil)
-        #expect(move.elapse(isOnItsWay: false, now: at(900)) == n1)
+        #expect(move.tick(isProgressing: true, now: at(600)) == nil)
+        #expect(move.tick(isProgressing: false, now: at(900)) == n1)
     }
 
     @Test("whoever leads next has nothing to hold against the target that failed") func forgets() {
         var move = leading()
-        _ = move.elapse(isOnItsWay: false, now: at(300))
+        _ = move.tick(isProgressing: false, now: at(300))
         #expect(move.elected() == nil)
         #expect(move.failedTarget == nil)
     }
@@ -53,7 +53,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
     @Test("a deposed leader keeps its connections only if the move was to keep them", arguments: [true, false])
     func keeps(keepsFlows: Bool) {
         var move = leading(keepsFlows: keepsFlows)
-        move.follow()
+        move.cancelTransfer()
         #expect(move.handover == nil)
         #expect(move.keepsFlows(of: 4, isHolding: true) == keepsFlows)
         #expect(!move.keepsFlows(of: 4, isHolding: false), "the VIP is gone, and the connections with it")
@@ -63,7 +63,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
     @Test("who resigns keeps nothing") func resigns() {
         var move = leading()
         move.resign()
-        move.follow()
+        move.cancelTransfer()
         move.strand(for: .seconds(3))
         #expect(move.hasResigned && !move.isStranded && !move.keepsFlows(of: 4, isHolding: true))
     }
@@ -79,15 +79,15 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.elected() == nil)
 
         move.takeOver(transfer())
-        move.follow()
+        move.cancelTransfer()
         #expect(move.elected() == nil, "it campaigned in vain, and was elected later")
     }
 
     @Test("the old owner knows more of who drains than the last summaries") func knowsWhoDrains() {
-        let told = transfer(drained: [0, 0, 3])
-        #expect(told.drainedTerm(of: n0, known: 0) == 4, "the old owner itself")
-        #expect(told.drainedTerm(of: n2, known: 0) == 3)
-        #expect(told.drainedTerm(of: n2, known: 5) == 5)
+        let reported = transfer(drained: [0, 0, 3])
+        #expect(reported.drainedTerm(of: n0, known: 0) == 4, "the old owner itself")
+        #expect(reported.drainedTerm(of: n2, known: 0) == 3)
+        #expect(reported.drainedTerm(of: n2, known: 5) == 5)
         #expect(transfer().drainedTerm(of: n2, known: 2) == 2, "an earlier version says nothing of it")
         #expect(transfer(keepsFlows: false, drained: [0, 0, 3]).drainedTerm(of: n0, known: 0) == 0)
     }
@@ -96,7 +96,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
 
     @Test("kept connections drain, then packets are passed on until all have heard, then the VIP goes") func drains() {
         var move = leading()
-        move.follow()
+        move.cancelTransfer()
         move.strand(for: .seconds(3))
         move.relinquish(keeping: 4)
         #expect(move.drainedTerm == 4 && move.keepsFlows && move.deadline == nil)
@@ -113,7 +113,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
 
     @Test("who owns the VIP again owns what it drained; to be elected isn't enough") func ownsAgain() {
         var move = leading()
-        move.follow()
+        move.cancelTransfer()
         move.relinquish(keeping: 4)
         move.takeOver(transfer())
         _ = move.elected()

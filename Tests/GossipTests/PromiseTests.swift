@@ -35,7 +35,7 @@ private final class Voter {
 
     /// What it says in answer.
     @discardableResult
-    func hear(_ message: Message, from peer: Int) -> [Message] {
+    func receive(_ message: Message, from peer: Int) -> [Message] {
         var sent: [Message] = []
         func collect(_ event: Event) {
             member.step(event, now: now)
@@ -56,7 +56,7 @@ private final class Voter {
         let append = Append(
             term: term, round: 7, previousIndex: 0, previousTerm: 0, commit: 0, ownsVIP: true, isGated: false,
             entries: [])
-        return hear(.append(append), from: leader).contains {
+        return receive(.append(append), from: leader).contains {
             if case .appendReply(let reply) = $0 { reply.round == 7 } else { false }
         }
     }
@@ -65,18 +65,18 @@ private final class Voter {
         let request = VoteRequest(
             term: term, lastIndex: 100, lastTerm: term - 1, isPreVote: false, isTransfer: false,
             released: Array(repeating: 0, count: count))
-        return hear(.voteRequest(request), from: candidate).contains {
+        return receive(.voteRequest(request), from: candidate).contains {
             if case .voteReply(let reply) = $0 { reply.granted } else { false }
         }
     }
 
-    func isTold(ofTerm term: UInt64, by peer: Int) {
+    func learns(ofTerm term: UInt64, by peer: Int) {
         let reply = VoteReply(term: term, isPreVote: false, granted: false, answers: [])
-        hear(.voteReply(reply), from: peer)
+        receive(.voteReply(reply), from: peer)
     }
 
     func isAskedToTakeOver(from leader: Int, term: UInt64) {
-        hear(.timeoutNow(term: term, keepsFlows: false, isAutomatic: false, drained: []), from: leader)
+        receive(.timeoutNow(term: term, keepsFlows: false, isAutomatic: false, drained: []), from: leader)
     }
 }
 
@@ -88,7 +88,7 @@ private final class Voter {
         #expect(voter.answers(leader: 4, term: 1))
         voter.isAskedToTakeOver(from: 4, term: 1)
         #expect(voter.member.role == .candidate && voter.member.term == 2)
-        voter.isTold(ofTerm: 3, by: 3)
+        voter.learns(ofTerm: 3, by: 3)
         #expect(voter.member.role == .follower && voter.member.term == 3)
         voter.pass(.milliseconds(15))
         #expect(!voter.votes(for: 3, term: 3))
@@ -103,10 +103,10 @@ private final class Voter {
         #expect(voter.answers(leader: 1, term: 1))
         voter.pass(.milliseconds(50))
         #expect(voter.answers(leader: 2, term: 2))
-        voter.hear(.released(term: 2), from: 2)
+        voter.receive(.released(term: 2), from: 2)
         voter.pass(.milliseconds(50))
         #expect(!voter.votes(for: 2, term: 3))
-        voter.hear(.released(term: 1), from: 1)
+        voter.receive(.released(term: 1), from: 1)
         #expect(voter.votes(for: 2, term: 3))
     }
 
@@ -115,11 +115,11 @@ private final class Voter {
         #expect(voter.answers(leader: 1, term: 1))
         voter.isAskedToTakeOver(from: 1, term: 1)
         let vote = VoteReply(term: 2, isPreVote: false, granted: true, answers: [])
-        voter.hear(.voteReply(vote), from: 1)
+        voter.receive(.voteReply(vote), from: 1)
         #expect(voter.member.role == .leader && voter.member.term == 2)
         voter.pass(.milliseconds(150))
-        voter.hear(.summary(Self.summary), from: 2)
-        voter.isTold(ofTerm: 3, by: 2)
+        voter.receive(.summary(Self.summary), from: 2)
+        voter.learns(ofTerm: 3, by: 2)
         #expect(voter.member.role == .follower && voter.member.term == 3)
         #expect(!voter.votes(for: 2, term: 3))
         voter.pass(.milliseconds(50))

@@ -6,9 +6,9 @@ import Testing
 @testable import Simulation
 
 @Suite("Roster") struct RosterTests {
-    private static let bond = Timing.standard.bond
+    private static let leaseTerms = Timing.standard.leaseTerms
     private static func nodes(_ names: String...) -> [Roster.Node] { names.map { Roster.Node(name: $0, address: [1]) } }
-    private let three = Roster(founding: nodes("n1", "n2", "n3"), bond: bond)
+    private let three = Roster(founding: nodes("n1", "n2", "n3"), leaseTerms: leaseTerms)
 
     private func isMajority(_ roster: Roster, _ names: String...) -> Bool {
         roster.isMajority { names.contains(roster.name($0)) }
@@ -16,7 +16,7 @@ import Testing
 
     @Test func whileMembersChangeBothSetsHaveToAgree() {
         var roster = three
-        roster.seat(Self.nodes("n3", "n4", "n5"))
+        roster.addLearners(Self.nodes("n3", "n4", "n5"))
         #expect(isMajority(roster, "n1", "n2") && !isMajority(roster, "n3", "n4", "n5"), "who learns doesn't count")
         roster.beginChange(to: Self.nodes("n3", "n4", "n5"))
         #expect(!isMajority(roster, "n1", "n2") && !isMajority(roster, "n3", "n4", "n5"))
@@ -31,7 +31,7 @@ import Testing
         let matches = ["n1": 9, "n2": 7, "n3": 5, "n4": 2, "n5": 1]
         func agreed() -> Int? { roster.agreed { matches[roster.name($0)] } }
         #expect(agreed() == 7)
-        roster.seat(Self.nodes("n4", "n5"))
+        roster.addLearners(Self.nodes("n4", "n5"))
         roster.beginChange(to: Self.nodes("n1", "n2", "n3", "n4", "n5"))
         #expect(agreed() == 5)
     }
@@ -40,9 +40,9 @@ import Testing
         var roster = three
         roster.free(MemberID(1))
         #expect(!roster.isPlain && roster.member(named: "n3") == MemberID(2))
-        roster.seat(Self.nodes("n9"))
+        roster.addLearners(Self.nodes("n9"))
         #expect(roster.member(named: "n9") == MemberID(1))
-        #expect(roster.moves(from: Roster(founding: Self.nodes("a", "n1", "n3"), bond: Self.bond)))
+        #expect(roster.moves(from: Roster(founding: Self.nodes("a", "n1", "n3"), leaseTerms: Self.leaseTerms)))
         let back = try #require(Roster(roster.encode()))
         #expect(back == roster)
         #expect(Roster(roster.encode().dropLast()) == nil && Roster([]) == nil)
@@ -81,7 +81,7 @@ import Testing
         var next = three
         next.free(MemberID(1))
         apply(next.command, 3)
-        next.seat(Self.nodes("n9"))
+        next.addLearners(Self.nodes("n9"))
         apply(next.command, 4)
         apply(.setWeight(server, weight: 7), 5, by: RequestID(origin: MemberID(1), boot: 8, number: 1))
         #expect(table[server]?.weight == 7)
@@ -94,7 +94,7 @@ import Testing
         let long = (0..<7).map {
             Roster.Node(name: String(repeating: "n", count: 63) + "\($0)", address: Array(repeating: 1, count: 20))
         }
-        #expect(Roster(founding: long, bond: Self.bond).fits)
+        #expect(Roster(founding: long, leaseTerms: Self.leaseTerms).fits)
     }
 }
 
@@ -118,13 +118,13 @@ import Testing
         world.step(0, .forceLeader)
         #expect(world.run(atMost: .seconds(3)) { $0.owners.count == 1 && $0.leader != nil })
         world.heal()
-        #expect(world.run(atMost: .seconds(5)) { $0.isSettled && $0.nodes[2].member?.isRecovering == false })
+        #expect(world.run(atMost: .seconds(5)) { $0.hasConverged && $0.nodes[2].member?.isRecovering == false })
         #expect(world.violation == nil)
     }
 
     @Test func aNodeThatWasAwayWhileAllOthersWereReplacedFindsThem() {
         let world = world()
-        #expect(world.run(atMost: .seconds(3), until: \.isSettled))
+        #expect(world.run(atMost: .seconds(3), until: \.hasConverged))
         func use(_ names: [Int], at nodes: [Int]) {
             for node in nodes {
                 world.nodes[node].file.nodes = names.map { Roster.Node(name: "n\($0)") }

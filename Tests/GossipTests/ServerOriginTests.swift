@@ -34,7 +34,7 @@ import Testing
         // The power fails meanwhile; the nodes start with the file that names them again.
         for node in 0..<3 { world.crash(node) }
         for node in 0..<3 { world.start(node) }
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         for case let member? in world.nodes.map(\.member) {
             #expect(member.servers == servers.sorted())
             #expect(member.table[servers[0]]?.admin == .drain)

@@ -8,10 +8,10 @@ extension TranscriptWorld {
         let words = command.split(separator: " ").map(String.init)
         guard let verb = words.first else { throw TranscriptFailure(description: "an empty command") }
         let rest = Array(words.dropFirst())
-        if try !stage(verb, rest), try !pass(verb, rest), try !touch(verb, rest), try !look(verb, rest) {
+        if try !stage(verb, rest), try !pass(verb, rest), try !touch(verb, rest), try !inspect(verb, rest) {
             throw TranscriptFailure(description: "unknown command: \(command)")
         }
-        return takeLines()
+        return drainLines()
     }
 
     // MARK: The stage
@@ -76,7 +76,7 @@ extension TranscriptWorld {
         let fence = nodes[node].fence
         nodes[node].fence = TranscriptFence()
         guard fence.term > 0 else { return }
-        say("\(nodes[node].name)'s fence", "the VIP is gone")
+        emit("\(nodes[node].name)'s fence", "the VIP is gone")
         for other in nodes.indices where other != node { send(.released(term: fence.term), from: node, to: other) }
     }
 
@@ -90,8 +90,8 @@ extension TranscriptWorld {
         case "settle": try settle()
         case "deliver":
             if words == ["all"] { return try deliverAll() }
-            for item in try taken(words) { deliver(item) }
-        case "drop": _ = try taken(words)
+            for item in try removeInFlight(words) { deliver(item) }
+        case "drop": _ = try removeInFlight(words)
         case "fsync": for node in try nodes(words[...]) { sync(node) }
         case "fence": actFence(try node(words))
         default: return false
@@ -116,10 +116,10 @@ extension TranscriptWorld {
         if hasVIP { try run(["until", "owner"]) }
         // The word that the VIP is here goes round.
         try run(["60ms"])
-        _ = takeLines()
+        _ = drainLines()
         mail = []
         for node in nodes.indices { nodes[node].portrait = "" }
-        say("all", "settled after \(TranscriptText.milliseconds(Self.epoch.duration(to: now)))")
+        emit("all", "settled after \(TranscriptText.milliseconds(Self.epoch.duration(to: now)))")
     }
 
     private func condition(_ words: [String]) throws -> (TranscriptWorld) -> Bool {
@@ -157,7 +157,7 @@ extension TranscriptWorld {
     }
 
     /// Takes what is on its way now on these links.
-    private mutating func taken(_ words: [String]) throws -> [TranscriptMail] {
+    private mutating func removeInFlight(_ words: [String]) throws -> [TranscriptMail] {
         let chosen = words.isEmpty ? nil : try links(words)
         func belongs(_ item: TranscriptMail) -> Bool { chosen?.contains { $0 == (item.from, item.to) } ?? true }
         let items = mail.filter(belongs)
@@ -194,7 +194,7 @@ extension TranscriptWorld {
                 .fitness(answersClients: !faults.contains("clients"), reachesGateway: !faults.contains("gateway")))
         case "force":
             let node = try node(words)
-            if let problem = nodes[node].member?.forceProblem(now: now) { say(node, "refuses: \(problem)") }
+            if let problem = nodes[node].member?.forceProblem(now: now) { emit(node, "refuses: \(problem)") }
             step(node, .forceLeader)
         case "disk": try setDisk(node(words), Array(words.dropFirst()))
         default: return false
@@ -235,14 +235,14 @@ extension TranscriptWorld {
             }
             guard isApplied else { throw TranscriptFailure(description: "change \(number + 1) isn't committed") }
         }
-        _ = takeLines()
-        say(node, "got \(count) changes committed")
+        _ = drainLines()
+        emit(node, "got \(count) changes committed")
         for node in nodes.indices where nodes[node].member != nil { nodes[node].portrait = "" }
     }
 
     // MARK: Looking
 
-    private mutating func look(_ verb: String, _ words: [String]) throws -> Bool {
+    private mutating func inspect(_ verb: String, _ words: [String]) throws -> Bool {
         guard verb == "look" else { return false }
         if words.first == "nodes" {
             for node in nodes.indices where nodes[node].member != nil { nodes[node].portrait = "" }
@@ -252,19 +252,19 @@ extension TranscriptWorld {
         guard let member = nodes[node].member else { throw TranscriptFailure(description: "it isn't there") }
         switch words.first {
         case "table":
-            for record in member.table.records { say(node, text.tell(record)) }
-            if member.table.records.isEmpty { say(node, "nothing is agreed yet") }
+            for record in member.table.records { emit(node, text.describe(record)) }
+            if member.table.records.isEmpty { emit(node, "nothing is agreed yet") }
         case "views":
             for server in member.servers {
                 let views = nodes.indices.map { index in
                     "\(nodes[index].name) \(member.view(of: server, by: MemberID(index))?.health.rawValue ?? "unknown")"
                 }
-                say(node, "\(server) as seen by \(views.joined(separator: ", "))")
+                emit(node, "\(server) as seen by \(views.joined(separator: ", "))")
             }
         case "disk":
             let durable = nodes[node].disk.durable
             let entries = durable.entries.map { "\($0.index)@\($0.term)" }
-            say(
+            emit(
                 node,
                 "on disk: term \(durable.term), vote for \(durable.votedFor ?? "nobody"), "
                     + (durable.snapshot.map { "snapshot \($0.lastIndex)@\($0.lastTerm), " } ?? "")
@@ -273,7 +273,7 @@ extension TranscriptWorld {
         case "lease":
             let end = member.leaseEnd.map { TranscriptText.milliseconds(Self.epoch.duration(to: $0)) } ?? "never"
             let time = TranscriptText.milliseconds(Self.epoch.duration(to: now))
-            say(node, "lease ends at \(end), and it is \(time) now")
+            emit(node, "lease ends at \(end), and it is \(time) now")
         default: throw TranscriptFailure(description: "look at nodes, or at a node's table, views, disk or lease")
         }
         return true

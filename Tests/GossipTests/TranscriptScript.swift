@@ -35,7 +35,7 @@ struct TranscriptScript {
     }
 
     /// The file's text with what `run` says came out of each command.
-    func told(_ run: (Step) throws -> [String]) rethrows -> String {
+    func rendered(_ run: (Step) throws -> [String]) rethrows -> String {
         var lines: [String] = []
         for step in steps { lines += step.lead + ["> \(step.command)"] + (try run(step)).map { "  \($0)" } }
         return (lines + tail).joined(separator: "\n")

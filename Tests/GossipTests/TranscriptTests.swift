@@ -16,9 +16,9 @@ import Testing
         return names.filter { $0.hasSuffix(".txt") }.sorted()
     }()
 
-    static func tell(_ script: TranscriptScript, of name: String) throws -> String {
+    static func render(_ script: TranscriptScript, of name: String) throws -> String {
         var world = TranscriptWorld()
-        return try script.told { step in
+        return try script.rendered { step in
             do { return try world.perform(step.command) } catch let failure as TranscriptFailure {
                 throw TranscriptFailure(description: "\(name):\(step.line): > \(step.command): \(failure)")
             }
@@ -29,10 +29,10 @@ import Testing
         let url = Self.folder.appending(path: name)
         let written = String(decoding: try Data(contentsOf: url), as: UTF8.self)
         let script = TranscriptScript(written)
-        let told = try Self.tell(script, of: name)
-        guard let difference = TranscriptDifference(expected: written, actual: told) else { return }
+        let rendered = try Self.render(script, of: name)
+        guard let difference = TranscriptDifference(expected: written, actual: rendered) else { return }
         if ProcessInfo.processInfo.environment["TRIAD_REWRITE"] == "1" {
-            return try Data(told.utf8).write(to: url)
+            return try Data(rendered.utf8).write(to: url)
         }
         Issue.record(
             """
@@ -47,7 +47,7 @@ import Testing
         for name in Self.stories.prefix(4) {
             let text = String(decoding: try Data(contentsOf: Self.folder.appending(path: name)), as: UTF8.self)
             let script = TranscriptScript(text)
-            #expect(try Self.tell(script, of: name) == Self.tell(script, of: name))
+            #expect(try Self.render(script, of: name) == Self.render(script, of: name))
         }
     }
 
@@ -61,21 +61,21 @@ import Testing
 
     @Test func aLineThatChangedIsFound() throws {
         let text = "# One node.\n> nodes 1\n> start\n> run until leader\n"
-        let told = try Self.tell(TranscriptScript(text), of: "one")
-        #expect(told != text && told.hasPrefix("# One node.\n> nodes 1\n> start\n  = n1 follower"))
-        #expect(try Self.tell(TranscriptScript(told), of: "one") == told, "told again, nothing is left over")
-        let bent = told.replacing("term 0", with: "term 9", maxReplacements: 1)
-        let difference = try #require(TranscriptDifference(expected: bent, actual: told))
+        let rendered = try Self.render(TranscriptScript(text), of: "one")
+        #expect(rendered != text && rendered.hasPrefix("# One node.\n> nodes 1\n> start\n  = n1 follower"))
+        #expect(try Self.render(TranscriptScript(rendered), of: "one") == rendered, "told again, nothing is left over")
+        let bent = rendered.replacing("term 0", with: "term 9", maxReplacements: 1)
+        let difference = try #require(TranscriptDifference(expected: bent, actual: rendered))
         #expect(difference.line == 4)
         #expect(difference.description.contains("\n-  = n1 follower, term 9"))
         #expect(difference.description.contains("\n+  = n1 follower, term 0"))
-        #expect(TranscriptDifference(expected: told, actual: told) == nil)
+        #expect(TranscriptDifference(expected: rendered, actual: rendered) == nil)
     }
 
     @Test(arguments: ["dance", "deliver", "fsync n9", "run until leader", "observe n1 api up", "advance soon"])
     func whatMakesNoSenseFails(_ command: String) throws {
         #expect(throws: TranscriptFailure.self) {
-            try Self.tell(TranscriptScript("# x\n> nodes 3\n> \(command)"), of: "x")
+            try Self.render(TranscriptScript("# x\n> nodes 3\n> \(command)"), of: "x")
         }
     }
 }

@@ -22,7 +22,7 @@ struct TranscriptText {
     // MARK: Messages
 
     /// What `show` and `hide` call a message, and the message itself.
-    func tell(_ message: Message) -> (kind: String, text: String) {
+    func describe(_ message: Message) -> (kind: String, text: String) {
         election(message) ?? replication(message) ?? gossip(message) ?? ("other", "\(message)")
     }
 
@@ -56,11 +56,11 @@ struct TranscriptText {
         case .append(let body):
             let entries = body.entries.isEmpty ? "" : ": " + entries(body.entries)
             let owner = body.ownsVIP ? ", owner" : ""
-            let place = "after \(body.previousIndex)@\(body.previousTerm), commit \(body.commit)\(owner)"
+            let details = "after \(body.previousIndex)@\(body.previousTerm), commit \(body.commit)\(owner)"
             return (
                 body.entries.isEmpty ? "heartbeat" : "append",
                 "\(body.entries.isEmpty ? "heartbeat" : "append") of term \(body.term), round \(body.round), "
-                    + "\(place)\(entries)"
+                    + "\(details)\(entries)"
             )
         case .appendReply(let body):
             let round = body.round == 0 ? "no round" : "round \(body.round)"
@@ -69,7 +69,8 @@ struct TranscriptText {
             return ("reply", "to \(round) of term \(body.term): \(match)")
         case .request(let request, let command, let hops):
             return (
-                "request", "change \(request.number) of \(name(request.origin)), \(hops) hops left: \(tell(command))"
+                "request",
+                "change \(request.number) of \(name(request.origin)), \(hops) hops left: \(describe(command))"
             )
         case .committed(let body): return ("committed", "committed: \(entries(body.entries))")
         case .snapshot(let body):
@@ -108,7 +109,7 @@ struct TranscriptText {
 
     // MARK: Entries and commands
 
-    func tell(_ command: Command) -> String {
+    func describe(_ command: Command) -> String {
         switch command {
         case .establish: "establish"
         case .enlarge: "enlarge"
@@ -128,14 +129,14 @@ struct TranscriptText {
     }
 
     private func entries(_ entries: [Entry]) -> String {
-        let told = entries.prefix(4).map { "\($0.index)@\($0.term) \(tell($0.command))" }
+        let described = entries.prefix(4).map { "\($0.index)@\($0.term) \(describe($0.command))" }
         let rest = entries.count > 4 ? " and \(entries.count - 4) more" : ""
-        return told.joined(separator: ", ") + rest
+        return described.joined(separator: ", ") + rest
     }
 
     // MARK: Effects
 
-    func tell(_ operation: StorageOperation) -> String {
+    func describe(_ operation: StorageOperation) -> String {
         switch operation {
         case .vote(let term, let votedFor): "term \(term)\(votedFor.map { ", vote for \($0)" } ?? "")"
         case .append(let appended): "log \(entries(appended))"
@@ -146,7 +147,7 @@ struct TranscriptText {
         }
     }
 
-    func tell(_ outcome: Outcome) -> String {
+    func describe(_ outcome: Outcome) -> String {
         switch outcome {
         case .done: "done"
         case .refused(let reason): "refused: \(reason)"
@@ -166,7 +167,7 @@ struct TranscriptText {
             + "\(member.isForced ? " by force" : "")\(member.isDraining ? ", serves old connections" : "")"
     }
 
-    func tell(_ record: ServerRecord) -> String {
+    func describe(_ record: ServerRecord) -> String {
         var parts = ["\(record.id)"]
         if let address = record.address { parts.append("at \(address)") }
         if record.isRemoved { parts.append("removed") }

@@ -100,31 +100,31 @@ struct TranscriptWorld {
 
     // MARK: Telling
 
-    mutating func say(_ actor: String, _ text: String) {
+    mutating func emit(_ actor: String, _ text: String) {
         lines.append(Line(at: isTimed ? now : nil, actor: actor, text: text))
     }
 
-    mutating func say(_ node: Int, _ text: String) { say(nodes[node].name, text) }
+    mutating func emit(_ node: Int, _ text: String) { emit(nodes[node].name, text) }
 
-    private mutating func say(sent message: Message, from: Int, to: Int) {
-        let told = text.tell(message)
-        let matters = isRunning ? watched.contains(told.kind) : !hidden.contains(told.kind)
+    private mutating func emit(sent message: Message, from: Int, to: Int) {
+        let described = text.describe(message)
+        let matters = isRunning ? watched.contains(described.kind) : !hidden.contains(described.kind)
         guard matters else { return }
         let target = nodes[to].name + (cut[from][to] ? " (cut)" : "")
         let at = isTimed ? now : nil
         // The same to several at once is one line.
-        if let last = lines.last, !last.targets.isEmpty, last.actor == nodes[from].name, last.text == told.text,
+        if let last = lines.last, !last.targets.isEmpty, last.actor == nodes[from].name, last.text == described.text,
             last.at == at
         {
             lines[lines.count - 1].targets.append(target)
         } else {
-            lines.append(Line(at: at, actor: nodes[from].name, targets: [target], text: told.text))
+            lines.append(Line(at: at, actor: nodes[from].name, targets: [target], text: described.text))
         }
     }
 
     /// What happened since the last call, then who has become what.
-    mutating func takeLines() -> [String] {
-        var told = lines.map { line in
+    mutating func drainLines() -> [String] {
+        var described = lines.map { line in
             let time = line.at.map { "\(TranscriptText.milliseconds(Self.epoch.duration(to: $0)))  " } ?? ""
             let targets = line.targets.isEmpty ? "" : " -> \(line.targets.joined(separator: " "))"
             return "\(time)\(line.actor)\(targets): \(line.text)"
@@ -134,9 +134,9 @@ struct TranscriptWorld {
             let portrait = nodes[node].member.map { text.portrait($0) } ?? nodes[node].portrait
             guard portrait != nodes[node].portrait else { continue }
             nodes[node].portrait = portrait
-            told.append("= \(nodes[node].name) \(portrait)")
+            described.append("= \(nodes[node].name) \(portrait)")
         }
-        return told
+        return described
     }
 
     // MARK: Stepping
@@ -151,40 +151,41 @@ struct TranscriptWorld {
         case .send(let message, let to): send(message, from: node, to: to.index)
         case .persist(let operations, let ticket):
             nodes[node].disk.ask(operations, ticket: ticket, now: now)
-            if !isRunning { say(node, "writes \(operations.map { text.tell($0) }.joined(separator: "; "))") }
+            if !isRunning { emit(node, "writes \(operations.map { text.describe($0) }.joined(separator: "; "))") }
         case .hold(let until, let term, let order):
             // A renewal matters only where every step is told.
             if !isRunning || !nodes[node].fence.isPresent && nodes[node].fence.orderedAt == nil {
                 let end = TranscriptText.milliseconds(Self.epoch.duration(to: until))
-                say(node, "tells its fence: hold the VIP until \(end)")
+                emit(node, "tells its fence: hold the VIP until \(end)")
             }
-            tellFence(node, until: until, term: term, order: order)
+            orderFence(node, until: until, term: term, order: order)
         case .drop(let order):
-            say(node, "tells its fence: drop the VIP")
-            tellFence(node, until: nil, term: nodes[node].fence.term, order: order)
+            emit(node, "tells its fence: drop the VIP")
+            orderFence(node, until: nil, term: nodes[node].fence.term, order: order)
         case .yield(let order):
-            say(node, "tells its fence: yield the VIP, keep its connections")
-            tellFence(node, until: nil, term: nodes[node].fence.term, order: order)
+            emit(node, "tells its fence: yield the VIP, keep its connections")
+            orderFence(node, until: nil, term: nodes[node].fence.term, order: order)
             nodes[node].fence.yields = true
         case .forward(let route):
             var words = route.map { text.name($0.next) } ?? "nobody"
             for detour in route?.detours ?? [] {
                 words += "; from \(text.name(detour.from)) \(detour.to.map { "to \(text.name($0))" } ?? "nowhere")"
             }
-            say(node, "forwards unknown connections to \(words)")
+            emit(node, "forwards unknown connections to \(words)")
         case .tableChanged, .serverChanged, .documentsChanged, .membersChanged, .startAgain: break
-        case .answer(let request, let outcome): say(node, "answers change \(request.number): \(text.tell(outcome))")
-        case .note(let note): say(node, "\(note.kind.rawValue): \(note.text)")
-        case .probeNow(let server): say(node, "probes \(server) at once")
-        case .runChecks: say(node, "runs its checks at once")
+        case .answer(let request, let outcome):
+            emit(node, "answers change \(request.number): \(text.describe(outcome))")
+        case .note(let note): emit(node, "\(note.kind.rawValue): \(note.text)")
+        case .probeNow(let server): emit(node, "probes \(server) at once")
+        case .runChecks: emit(node, "runs its checks at once")
         case .handoverWanted(let target):
-            say(node, "is to hand over\(target.map { " to \(text.name($0))" } ?? ""): drains, then goes on")
+            emit(node, "is to hand over\(target.map { " to \(text.name($0))" } ?? ""): drains, then goes on")
             step(node, .handover(to: target))
         }
     }
 
     mutating func send(_ message: Message, from: Int, to: Int) {
-        say(sent: message, from: from, to: to)
+        emit(sent: message, from: from, to: to)
         guard !cut[from][to] else { return }
         mail.append(TranscriptMail(from: from, to: to, message: message, boot: nodes[from].boot, sentAt: now))
     }
@@ -199,7 +200,7 @@ struct TranscriptWorld {
 
     // MARK: Fences
 
-    private mutating func tellFence(_ node: Int, until: Instant?, term: UInt64, order: UInt64) {
+    private mutating func orderFence(_ node: Int, until: Instant?, term: UInt64, order: UInt64) {
         nodes[node].fence.until = until
         nodes[node].fence.yields = false
         nodes[node].fence.term = term
@@ -215,11 +216,11 @@ struct TranscriptWorld {
         if let until = fence.until, now < until {
             guard !fence.isPresent else { return }
             nodes[node].fence.isPresent = true
-            say("\(nodes[node].name)'s fence", "the VIP is here")
+            emit("\(nodes[node].name)'s fence", "the VIP is here")
             return step(node, .fence(.held))
         }
         if fence.isPresent {
-            say(
+            emit(
                 "\(nodes[node].name)'s fence",
                 fence.yields ? "nobody hears of the VIP here any more" : "the VIP is gone")
         }
@@ -247,20 +248,20 @@ struct TranscriptWorld {
     mutating func pass(to end: Instant, until condition: (TranscriptWorld) -> Bool = { _ in false }) throws -> Bool {
         isTimed = true
         defer { isTimed = false }
-        var inPlace = 0
+        var stepsWithoutProgress = 0
         while !condition(self) {
-            guard let (at, due, place) = earliest(), at <= end else {
+            guard let (at, due, position) = earliest(), at <= end else {
                 now = end
                 return condition(self)
             }
-            inPlace = at > now ? 0 : inPlace + 1
-            guard inPlace < 10_000 else { throw TranscriptFailure(description: "time stands still") }
+            stepsWithoutProgress = at > now ? 0 : stepsWithoutProgress + 1
+            guard stepsWithoutProgress < 10_000 else { throw TranscriptFailure(description: "time stands still") }
             now = max(now, at)
             switch due {
-            case .mail: deliver(mail.remove(at: place))
-            case .disk: sync(place)
-            case .fence: actFence(place)
-            case .tick: step(place, .tick)
+            case .mail: deliver(mail.remove(at: position))
+            case .disk: sync(position)
+            case .fence: actFence(position)
+            case .tick: step(position, .tick)
             }
         }
         return true

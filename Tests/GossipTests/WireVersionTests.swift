@@ -8,7 +8,7 @@ import Testing
 
 extension ClusterWorld {
     /// What each node's shell does once a second.
-    func tellVersions() {
+    func reportVersions() {
         for node in nodes.indices {
             for peer in nodes.indices where peer != node {
                 step(node, .speaks(MemberID(peer), boot: nodes[peer].boot, version: nodes[peer].wireVersion))
@@ -41,36 +41,36 @@ private func want(_ desired: Int) -> Event {
         #expect(world.nodes[leader].member?.wireVersion == 1)
         world.step(leader, want(3))
         world.restart(former, as: 1)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled })
-        world.tellVersions()
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
+        world.reportVersions()
         #expect(world.nodes[leader].member?.wireVersion == 1)
         #expect(world.nodes[leader].member?.wireVersion(of: MemberID(former)) == 1)
         world.step(leader, want(3))
         let change = world.propose(.setWeight(world.settings.servers[0], weight: 9), at: former)
-        #expect(world.run(atMost: .seconds(1)) { $0.isDone(change) && $0.isSettled })
+        #expect(world.run(atMost: .seconds(1)) { $0.isDone(change) && $0.hasConverged })
         #expect((0..<3).allSatisfy { world.scaled(at: $0) == nil })
         // It votes: with it alone another one is elected.
         world.killMain(leader)
         #expect(world.run(atMost: .seconds(4)) { $0.isServed })
         world.start(leader)
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         // Its upgrade is the last.
         world.restart(former, as: 2)
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
-        world.tellVersions()
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
+        world.reportVersions()
         let next = try world.someLeader()
         #expect(world.nodes[next].member?.wireVersion == 2)
         world.step(next, want(4))
         #expect(world.run(atMost: .seconds(1)) { world in (0..<3).allSatisfy { world.scaled(at: $0) == 4 } })
-        #expect(world.isSettled && world.violation == nil)
+        #expect(world.hasConverged && world.violation == nil)
     }
 
     @Test func whatIsNotDecidedAnyMoreLeavesNothingOnDisk() throws {
         let world = ClusterWorld.settled()
         // Else the log says who the members are, and goes on saying it.
         world.restart(0, as: 3)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled })
-        world.tellVersions()
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
+        world.reportVersions()
         let leader = try world.someLeader()
         world.step(leader, want(4))
         world.step(leader, want(4))
@@ -84,7 +84,7 @@ private func want(_ desired: Int) -> Event {
         }
         // A leader with a decision in its table is not held up by a node that hasn't said anything yet.
         world.restart((leader + 1) % 3, as: 2)
-        #expect(world.run(atMost: .seconds(3)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
         #expect(world.nodes[leader].member?.wireVersion == 2)
         world.step(leader, .scale(backend: "api", nil))
         #expect(world.run(atMost: .seconds(1)) { world in (0..<3).allSatisfy { world.scaled(at: $0) == nil } })
@@ -94,13 +94,13 @@ private func want(_ desired: Int) -> Event {
             #expect(disk.entries.allSatisfy { $0.command.wireVersion == 1 })
             #expect(disk.snapshot?.bytes.first == 1)
         }
-        #expect(world.isSettled && world.violation == nil)
+        #expect(world.hasConverged && world.violation == nil)
     }
 
     /// Somebody put the former version back without the way that the operations guide says: it is there, and stays behind.
     @Test func aNodeThatCanNotReadTheLogStillAnswersTheLeader() throws {
         let world = ClusterWorld.settled()
-        world.tellVersions()
+        world.reportVersions()
         let leader = try world.someLeader()
         let former = (leader + 1) % 3
         world.step(leader, want(4))
@@ -119,7 +119,7 @@ private func want(_ desired: Int) -> Event {
         }
         world.start(former)
         world.run(.seconds(1))
-        world.tellVersions()
+        world.reportVersions()
         // What is on its way arrives.
         world.run(.milliseconds(50))
         world.sieve = nil
@@ -135,7 +135,7 @@ private func want(_ desired: Int) -> Event {
 
     @Test func onlyTheLeaderDecides() throws {
         let world = ClusterWorld.settled()
-        world.tellVersions()
+        world.reportVersions()
         let leader = try world.someLeader()
         world.step((leader + 1) % 3, want(4))
         let request = world.propose(.scale(backend: "api", nil), at: leader)

@@ -109,7 +109,7 @@ import Testing
                 }
                 if ring.dropped == dropped { sent += 1 } else { break }
             }
-            while let record = ring.take(text: &text) {
+            while let record = ring.popFirst(text: &text) {
                 #expect(record.bytesIn == UInt64(taken) && Int(record.textBytes) == taken * 37 % 900)
                 #expect(text[..<Int(record.textBytes)].allSatisfy { $0 == UInt8(taken & 0xff) })
                 taken += 1

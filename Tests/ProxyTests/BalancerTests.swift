@@ -284,7 +284,7 @@ extension Balancer {
         var balancer = make([1, 2, 1])
         _ = balancer.next(5)
         balancer.virtualTime += 1 << 61
-        for place in balancer.heap.indices { balancer.heap[place].turn += 1 << 61 }
+        for position in balancer.heap.indices { balancer.heap[position].turn += 1 << 61 }
         for _ in 0..<3 { #expect(balancer.next(4) == [10: 1, 11: 2, 12: 1]) }
         #expect(balancer.virtualTime < 1 << 50)
     }
@@ -292,7 +292,7 @@ extension Balancer {
     @Test("the budget: some to begin with, a fifth per request, three per second") func budget() {
         func spend(_ budget: inout RetryBudget, _ nowMs: UInt64) -> Int {
             var count = 0
-            while budget.take(nowMs: nowMs) { count += 1 }
+            while budget.spend(nowMs: nowMs) { count += 1 }
             return count
         }
         var budget = RetryBudget(nowMs: 1_000)
@@ -405,7 +405,7 @@ extension Balancer {
         let generation = slab.generation(first)
         #expect(slab.isFull && slab[first] == 1 && slab[second] == 2)
         slab.remove(first)
-        #expect(!slab.isCurrent(first, generation) && !slab.isTaken(first) && slab.isTaken(second))
+        #expect(!slab.isCurrent(first, generation) && !slab.isOccupied(first) && slab.isOccupied(second))
         #expect(slab.insert(3) == first)
         #expect(!slab.isCurrent(first, generation) && slab[first] == 3 && slab.count == 2)
     }

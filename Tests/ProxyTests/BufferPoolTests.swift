@@ -7,10 +7,10 @@ import Testing
 @Suite struct BufferPoolTests {
     /// Takes so many buffers at once and gives them back.
     private func use(_ count: Int, of pool: borrowing BufferPool) {
-        let taken = (0..<count).map { _ in pool.take() }
+        let taken = (0..<count).map { _ in pool.acquire() }
         #expect(Set(taken).count == count)
         for buffer in taken { pool.store(7, buffer, pool.smallBytes - 1) }
-        for buffer in taken { pool.give(buffer) }
+        for buffer in taken { pool.release(buffer) }
     }
 
     @Test func whatIsUsedStays() {
@@ -40,7 +40,7 @@ import Testing
 
     @Test func buffersInUseAreLeftAlone() {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1_000)
-        let held = (0..<500).map { _ in pool.take() }
+        let held = (0..<500).map { _ in pool.acquire() }
         for buffer in held { pool.store(9, buffer, 0) }
         use(500, of: pool)
         for _ in 0..<12 { pool.trim() }

@@ -38,7 +38,7 @@ import Testing
         var pool = EncoderPool(workers: 8)
         func drain(_ encoding: ContentEncoding, isLongLived: Bool = false) -> [Encoder] {
             var taken: [Encoder] = []
-            while taken.count < 100, let encoder = pool.take(encoding, isLongLived: isLongLived) {
+            while taken.count < 100, let encoder = pool.acquire(encoding, isLongLived: isLongLived) {
                 taken.append(encoder)
             }
             return taken
@@ -46,11 +46,11 @@ import Testing
         let (streams, pages) = (drain(.zstd, isLongLived: true), drain(.zstd))
         #expect((streams.count, pages.count) == (7, 7))
         #expect(drain(.brotli).isEmpty)
-        for encoder in streams + pages { pool.give(encoder) }
+        for encoder in streams + pages { pool.release(encoder) }
         let others = drain(.gzip)
         let capacity = pool.capacity
         #expect(others.count == capacity)
-        for encoder in others { pool.give(encoder) }
+        for encoder in others { pool.release(encoder) }
     }
 
     @Test func aShortageOfCPUEndsWithItsCause() {
@@ -63,11 +63,11 @@ import Testing
         load.beginTurn(isFull: true)
         #expect(load.isShortOfCPU)
         load.beginTurn(isFull: false)
-        load.noteRest(totalNs: 100_000_000, nowMs: 1_000)
+        load.recordIdleTime(totalNs: 100_000_000, nowMs: 1_000)
         #expect(!load.isShortOfCPU)
-        load.noteRest(totalNs: 600_000_000, nowMs: 2_000)
+        load.recordIdleTime(totalNs: 600_000_000, nowMs: 2_000)
         #expect(load.isShortOfCPU)
-        load.noteRest(totalNs: 1_100_000_000, nowMs: 60_000)
+        load.recordIdleTime(totalNs: 1_100_000_000, nowMs: 60_000)
         #expect(!load.isShortOfCPU)
     }
 }

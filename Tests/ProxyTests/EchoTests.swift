@@ -38,20 +38,20 @@ import Testing
     @Test(arguments: [false, true], [false, true]) func itsOwnAnswerAnswersIt(_ isIPv6: Bool, _ isRaw: Bool) {
         let echo = echo(isIPv6: isIPv6, isRaw: isRaw)
         let answer = answer(echo)
-        let heard = isRaw && !isIPv6 ? packet(answer) : answer
-        #expect(echo.isAnswered(by: heard))
-        for end in heard.indices { #expect(!echo.isAnswered(by: Array(heard[..<end])), "cut to \(end) bytes") }
-        #expect(!echo.isAnswered(by: heard + [0]), "one byte more than was sent")
+        let received = isRaw && !isIPv6 ? packet(answer) : answer
+        #expect(echo.isAnswered(by: received))
+        for end in received.indices { #expect(!echo.isAnswered(by: Array(received[..<end])), "cut to \(end) bytes") }
+        #expect(!echo.isAnswered(by: received + [0]), "one byte more than was sent")
     }
 
     /// Every byte that tells an answer from others: type, code, identifier, sequence number and token.
     @Test func whatIsNoAnswerToItIsNotTaken() {
         let echo = echo()
         let answer = answer(echo)
-        for place in answer.indices where place != 2 && place != 3 {
+        for position in answer.indices where position != 2 && position != 3 {
             var other = answer
-            other[place] ^= 1
-            #expect(!echo.isAnswered(by: other), "byte \(place)")
+            other[position] ^= 1
+            #expect(!echo.isAnswered(by: other), "byte \(position)")
         }
         #expect(!echo.isAnswered(by: echo.bytes), "the echo itself, as a raw socket hears it on loopback")
         #expect(!echo.isAnswered(by: self.answer(self.echo(sequence: 0x0202))), "the one before's")

@@ -35,7 +35,7 @@ import Testing
     @Test("a server that closes before its response: repeated elsewhere if idempotent, else 502") func closing() throws
     {
         let good = try TestServer.saying("good")
-        let bad = try TestServer { wire, _, log in log.note(try wire.readMessage()) }
+        let bad = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let plane = try TestPlane([bad.route])
         let first = try plane.connect()
         try first.send(Self.post)
@@ -51,7 +51,7 @@ import Testing
 
     @Test("a repeated request arrives whole, body included") func replay() throws {
         let good = try TestServer.saying("good")
-        let bad = try TestServer { wire, _, log in log.note(try wire.readMessage()) }
+        let bad = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let plane = try TestPlane([good.route, bad.route])
         for _ in 0..<2 {
             let wire = try plane.connect()
@@ -101,7 +101,7 @@ import Testing
 
     @Test("a frozen server: 504 after the server timeout, and the client keeps its connection") func frozen() throws {
         let server = try TestServer { wire, number, log in
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             if number == 1 { _ = try? wire.readToEnd() } else { try wire.send(Self.ok) }
         }
         var settings: ProxySettings?
@@ -127,8 +127,8 @@ import Testing
         // A full backlog drops SYNs, as a dead host does.
         let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(listener) }
-        var patience = timeval(tv_sec: waitMsMax / 1_000, tv_usec: 0)
-        setsockopt(listener, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        var timeout = timeval(tv_sec: waitMsMax / 1_000, tv_usec: 0)
+        setsockopt(listener, SOL_SOCKET, SO_RCVTIMEO, &timeout, socklen_t(MemoryLayout<timeval>.size))
         let local = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
         try #require(local.withSockaddr { bind(listener, $0, $1) } == 0 && listen(listener, 0) == 0)
         let hole = TestServer.route(port: System.localPort(listener))
@@ -188,7 +188,7 @@ import Testing
 
     @Test("a pooled connection that the server closed meanwhile costs nothing") func stale() throws {
         let server = try TestServer { wire, _, log in
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             try wire.send(Self.ok)
             // Closes without saying so, as servers do that restart or run out of patience.
         }
@@ -208,9 +208,9 @@ import Testing
         throws
     {
         let server = try TestServer { wire, number, log in
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             try wire.send(Self.ok)
-            if number == 1 { log.note(try wire.readMessage()) }
+            if number == 1 { log.record(try wire.readMessage()) }
         }
         let plane = try TestPlane([server.route])
         let wire = try plane.connect()
@@ -266,7 +266,7 @@ import Testing
     @Test("a client that goes away takes its request to the server along") func clientGone() throws {
         let ended = Mutex(0)
         let server = try TestServer { wire, _, log in
-            log.note(try wire.readHead())
+            log.record(try wire.readHead())
             defer { ended.withLock { $0 += 1 } }
             _ = try wire.readToEnd()
         }

@@ -16,7 +16,7 @@ enum FixtureDivision: Sendable, CustomStringConvertible {
         switch self {
         case .whole: "in one piece"
         case .singleBytes: "byte by byte"
-        case .at(let place): "divided at \(place)"
+        case .at(let position): "divided at \(position)"
         }
     }
 }
@@ -43,11 +43,11 @@ private final class FixtureEnd {
         switch division {
         case .whole: send(bytes[...])
         case .singleBytes: for at in bytes.indices { send(bytes[at...at]) }
-        case .at(let place):
-            send(bytes[..<min(place, bytes.count)])
+        case .at(let position):
+            send(bytes[..<min(position, bytes.count)])
             // Long enough, nearly always, for the first part to be read by itself.
             usleep(300)
-            send(bytes[min(place, bytes.count)...])
+            send(bytes[min(position, bytes.count)...])
         }
     }
 
@@ -74,9 +74,9 @@ private final class FixtureEnd {
     /// Takes as many bytes as wanted, or what came before the end.
     /// - Parameter kept: the places of the bytes that count; nil while that isn't known of the last ones.
     func take(_ count: Int, kept: ([UInt8]) -> [Int]?) -> [UInt8] {
-        var places = kept(unread)
-        while (places?.count ?? 0) < count || places == nil, receive() { places = kept(unread) }
-        let taken = (places ?? Array(unread.indices)).prefix(count)
+        var positions = kept(unread)
+        while (positions?.count ?? 0) < count || positions == nil, receive() { positions = kept(unread) }
+        let taken = (positions ?? Array(unread.indices)).prefix(count)
         defer { unread.removeFirst((taken.last ?? -1) + 1) }
         return taken.map { unread[$0] }
     }
@@ -224,9 +224,9 @@ final class FixtureRunner {
         let server = try currentServer()
         while server.receive() {}
         let text = String(decoding: server.unread, as: UTF8.self)
-        let isWhole =
+        let isComplete =
             text.contains("0\r\n\r\n") || Self.length(text).map { text.hasSuffix($0 == 0 ? "\r\n\r\n" : "") } == true
-        if isWhole { throw fail("the server got what looks like a whole request\n  \(Self.shown(server.unread))") }
+        if isComplete { throw fail("the server got what looks like a whole request\n  \(Self.shown(server.unread))") }
     }
 
     // MARK: what becomes of the client's connection

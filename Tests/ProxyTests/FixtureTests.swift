@@ -25,7 +25,7 @@ import Testing
             Issue.record("\(item): begins with what the client sends, or can't be divided")
             return
         }
-        for place in 1..<bytes.count { run(item, .at(place)) }
+        for position in 1..<bytes.count { run(item, .at(position)) }
     }
 
     @Test("all are read, and no title stands twice in a file") func complete() throws {

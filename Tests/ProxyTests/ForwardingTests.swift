@@ -104,7 +104,7 @@ import Testing
             "HTTP/1.1 200 OK\r\nServer: s\r\nTransfer-Encoding: chunked\r\n\r\n5;e\r\nhello\r\n0\r\nT: v\r\n\r\n"
         let server = try TestServer { wire, _, log in
             for cut in 0... {
-                log.note(try wire.readMessage())
+                log.record(try wire.readMessage())
                 try wire.send(Array(response.utf8.prefix(cut % response.utf8.count)))
                 usleep(500)
                 try wire.send(Array(response.utf8.dropFirst(cut % response.utf8.count)))

@@ -73,7 +73,7 @@ import Testing
         while !rest.isEmpty, !framer.isDone, !framer.isBroken {
             let piece = ContiguousArray(rest.prefix(step))
             rest = rest.dropFirst(step)
-            let (buffer, start) = (pool.take(), BodyFramer.roomBytes)
+            let (buffer, start) = (pool.acquire(), BodyFramer.roomBytes)
             pool.store(piece, buffer, Int(start))
             var range = BufferRange(buffer: buffer, start: start, end: start + Int32(piece.count))
             var end = pool.bytes(range) { framer.advance($0) }
@@ -83,7 +83,7 @@ import Testing
             forwarded += pool.bytes(range.part(0..<end)) { bytes in
                 String(decoding: (0..<bytes.count).map { bytes[$0] }, as: UTF8.self)
             }
-            pool.give(buffer)
+            pool.release(buffer)
         }
         return forwarded
     }
@@ -148,7 +148,7 @@ import Testing
     func addresses(text: String) throws {
         let address = try #require(SocketAddress(address: text, port: 1))
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
-        let buffer = pool.take()
+        let buffer = pool.acquire()
         var writer = HeadWriter(pool, buffer)
         writer.append(pool, address)
         let written = pool.bytes(BufferRange(buffer: buffer, start: 0, end: Int32(writer.at))) { span in
@@ -159,7 +159,7 @@ import Testing
 
     @Test("a writer stops at its buffer's end and says so") func overflow() {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
-        let buffer = pool.take()
+        let buffer = pool.acquire()
         var writer = HeadWriter(pool, buffer, at: 4_090)
         writer.append(pool, "12345")
         #expect(!writer.overflowed && writer.at == 4_095)

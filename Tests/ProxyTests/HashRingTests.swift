@@ -121,10 +121,10 @@ import Testing
         ring.update([])
         #expect(ring.count == 0)
         ring.update([.init(slot: 5, key: 1, weight: 1)])
-        #expect(ring.count == 256 && ring.slot(ring.place(of: 99)) == 5)
+        #expect(ring.count == 256 && ring.slot(ring.position(of: 99)) == 5)
         ring.update(ContiguousArray((0..<4_096).map { .init(slot: $0, key: UInt64($0), weight: 256) }))
         #expect(ring.count <= HashRing.pointsMax + 4_096 && ring.count > 4_096)
-        #expect(Set((0..<200_000).map { ring.slot(ring.place(of: UInt64($0))) }).count == 4_096)
+        #expect(Set((0..<200_000).map { ring.slot(ring.position(of: UInt64($0))) }).count == 4_096)
     }
 
     @Test("cookies are found whatever stands around them") func cookies() {

@@ -15,12 +15,12 @@ import Testing
         let wire = try plane.connect()
         // A byte now and then doesn't move the deadline.
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\nX: ")
-        let isTold = eventually {
+        let isReported = eventually {
             if wire.hasArrivals(within: 10) { return true }
             try? wire.send("a")
             return false
         }
-        #expect(isTold)
+        #expect(isReported)
         let response = try wire.readMessage()
         #expect(response.status == 408 && response["connection"] == ["close"])
         let silent = try plane.connect()
@@ -57,7 +57,7 @@ import Testing
     @Test("a client that stops sending its body gets 408, and the server isn't told it was all") func stalledBody()
         throws
     {
-        let server = try TestServer { wire, _, log in log.note(try wire.readMessage()) }
+        let server = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let plane = try TestPlane([server.route]) { $0.timeouts.clientMs = 100 }
         let wire = try plane.connect()
         try wire.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhel")
@@ -85,7 +85,7 @@ import Testing
         let gate = Mutex(false)
         let server = try TestServer { wire, _, log in
             while true {
-                let request = log.note(try wire.readMessage())
+                let request = log.record(try wire.readMessage())
                 while request.startLine.contains("slow"), !gate.withLock({ $0 }) { usleep(1_000) }
                 try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
             }
@@ -118,7 +118,7 @@ import Testing
 
     @Test("who outlasts a drain is told, if it came by an address that goes") func abandoned() throws {
         let server = try TestServer { wire, _, log in
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             try wire.send("HTTP/1.1 200 OK\r\n\r\nhalf of what there is")
             _ = try wire.readMessage()
         }

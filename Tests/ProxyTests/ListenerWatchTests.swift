@@ -15,8 +15,11 @@ import Testing
         socket = try #require(try Listener.open(frontend, count: 2, port: 0, besideOurs: false).last)
     }
 
-    private func look(_ watch: inout ListenerWatch, listens: Bool = true, looks: Int) -> [DeafFrontend.Cause] {
-        watch.look(at: [("web", 0, [socket])]) { _, _ in .init(listens: listens, looks: looks) }.map(\.cause)
+    private func inspect(_ watch: inout ListenerWatch, listens: Bool = true, acceptAttempts: Int) -> [DeafFrontend
+        .Cause]
+    {
+        watch.inspect(at: [("web", 0, [socket])]) { _, _ in .init(listens: listens, acceptAttempts: acceptAttempts) }
+            .map(\.cause)
     }
 
     private func connect() throws -> Int32 {
@@ -36,24 +39,24 @@ import Testing
         let client = try connect()
         defer { System.close(client) }
         #expect(System.waitingClients(socket.descriptor) == 1)
-        #expect(look(&watch, looks: 5) == [])
-        #expect(look(&watch, looks: 5) == [.ignored])
-        #expect(look(&watch, looks: 6) == [], "the worker looked, and has more than it can take")
-        #expect(look(&watch, looks: 6) == [.ignored])
-        #expect(look(&watch, listens: false, looks: 6) == [], "it leaves them alone on purpose")
-        #expect(look(&watch, looks: 6) == [], "it has only just begun to look again")
+        #expect(inspect(&watch, acceptAttempts: 5) == [])
+        #expect(inspect(&watch, acceptAttempts: 5) == [.ignored])
+        #expect(inspect(&watch, acceptAttempts: 6) == [], "the worker looked, and has more than it can take")
+        #expect(inspect(&watch, acceptAttempts: 6) == [.ignored])
+        #expect(inspect(&watch, listens: false, acceptAttempts: 6) == [], "it leaves them alone on purpose")
+        #expect(inspect(&watch, acceptAttempts: 6) == [], "it has only just begun to look again")
         var peer = try #require(SocketAddress("127.0.0.1:0"))
         System.close(try #require(System.accept(socket.descriptor, &peer).descriptor))
-        #expect(look(&watch, looks: 6) == [])
-        #expect(look(&watch, looks: 6) == [], "nobody waits")
+        #expect(inspect(&watch, acceptAttempts: 6) == [])
+        #expect(inspect(&watch, acceptAttempts: 6) == [], "nobody waits")
     }
 
     @Test("a listener that was shut down listens again, and what it accepts is whole") func closed() throws {
         var watch = ListenerWatch()
         #expect(shutdown(socket.descriptor, Int32(SHUT_RDWR)) == 0)
-        #expect(look(&watch, looks: 1) == [.closed])
+        #expect(inspect(&watch, acceptAttempts: 1) == [.closed])
         #expect(socket.listenAgain())
-        #expect(look(&watch, looks: 1) == [])
+        #expect(inspect(&watch, acceptAttempts: 1) == [])
         let client = try connect()
         defer { System.close(client) }
         var peer = try #require(SocketAddress("127.0.0.1:0"))

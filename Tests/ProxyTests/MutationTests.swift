@@ -46,7 +46,7 @@ import Testing
     @Test("heads", arguments: [UInt64(1), 2, 3, 4]) func heads(seed: UInt64) {
         var random = Random(state: seed)
         let pool = BufferPool(smallBytes: 4_096, smallMax: 3)
-        let (buffer, target, names) = (pool.take(), pool.take(), pool.take())
+        let (buffer, target, names) = (pool.acquire(), pool.acquire(), pool.acquire())
         pool.store(ContiguousArray("srv".utf8), names, 0)
         let cookie = BufferRange(buffer: names, start: 0, end: 3)
         var fields = FieldTable(max: 20)

@@ -119,7 +119,7 @@ import Testing
         ])
     func dates(seconds: Int) {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
-        let range = BufferRange(buffer: pool.take(), start: 7, end: Int32(7 + DateText.bytes))
+        let range = BufferRange(buffer: pool.acquire(), start: 7, end: Int32(7 + DateText.bytes))
         DateText.write(seconds, pool, into: range)
         let written = pool.bytes(range) { span in (0..<span.count).map { span[$0] } }
         var (time, parts) = (time_t(seconds), tm())

@@ -61,19 +61,19 @@ import Testing
     @Test("a server that takes requests and breaks its connections is set aside, though it accepts") func breaks()
         throws
     {
-        let bad = try TestServer { wire, _, log in log.note(try wire.readMessage()) }
+        let bad = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let good = try Self.telling { 200 }
         let plane = try TestPlane([bad.route, good.route]) {
             $0.backends[0].outlier = OutlierSettings(errors: 3)
         }
         let wire = try plane.connect()
-        let isTold = try eventually {
+        let isReported = try eventually {
             try wire.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
             _ = try wire.readMessage()
             return plane.plane.takeSuspicions().contains { $0.id == bad.route.id && $0.isOutlier }
         }
         let metrics = plane.plane.metrics.servers[bad.route.id]
-        #expect(isTold && metrics?[.errors] == 3 && metrics?[.outlier] == 1)
+        #expect(isReported && metrics?[.errors] == 3 && metrics?[.outlier] == 1)
         // From now on that it accepts is no reason to trust it.
         let (begun, before) = (System.bootNanoseconds(), bad.requests.count)
         for _ in 0..<100 {
@@ -108,7 +108,7 @@ import Testing
     /// Takes a whole request and closes, and one that says how much it got.
     private static func pair() throws -> (breaking: TestServer, counting: TestServer) {
         (
-            try TestServer { wire, _, log in log.note(try wire.readMessage()) },
+            try TestServer { wire, _, log in log.record(try wire.readMessage()) },
             try TestServer.answering { request in
                 let text = "\(request.body.count) \(request.body.reduce(0) { ($0 &* 31 &+ Int($1)) & 0xffff })"
                 return "HTTP/1.1 200 OK\r\nContent-Length: \(text.utf8.count)\r\n\r\n\(text)"

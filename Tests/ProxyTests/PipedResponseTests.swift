@@ -91,7 +91,7 @@ import Testing
         var third = PipedBytes()
         let isThere = first.prepare(&pool, nowMs: 0) && second.prepare(&pool, nowMs: 0)
         let isMore = third.prepare(&pool, nowMs: 0)
-        #expect(isThere && !isMore && pool.taken == 2)
+        #expect(isThere && !isMore && pool.inUse == 2)
 
         var sockets: [Int32] = [-1, -1]
         #expect(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &sockets) == 0)
@@ -102,11 +102,11 @@ import Testing
         let filled = first.fill(from: &channel, atMost: 100, pool)
         #expect(filled == .moved(3) && first.count == 3)
         first.release(&pool)
-        #expect(pool.taken == 1 && first.isEmpty && !first.hasPipe)
+        #expect(pool.inUse == 1 && first.isEmpty && !first.hasPipe)
 
         // The one made in its place is empty.
         let isAgain = third.prepare(&pool, nowMs: 0)
-        #expect(isAgain && pool.taken == 2)
+        #expect(isAgain && pool.inUse == 2)
         #expect(write(sockets[0], &bytes, 2) == 2)
         let refilled = third.fill(from: &channel, atMost: 100, pool)
         let sent = third.drain(into: &channel, more: false, pool)
@@ -115,6 +115,6 @@ import Testing
         #expect(read(sockets[0], &back, 8) == 2 && back[..<2] == [97, 98])
         second.release(&pool)
         third.release(&pool)
-        #expect(pool.taken == 0)
+        #expect(pool.inUse == 0)
     }
 }

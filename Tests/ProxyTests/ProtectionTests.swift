@@ -162,14 +162,14 @@ import Testing
             let wire = try plane.connect()
             try wire.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\n")
             var drops = 0
-            let isTold = eventually {
+            let isReported = eventually {
                 if wire.hasArrivals(within: 5) { return true }
                 try? wire.send("x")
                 drops += 1
                 return false
             }
             let status = try wire.readMessage().status
-            #expect(isTold && status == 408)
+            #expect(isReported && status == 408)
             bodies += 1
             return drops > 1
         }

@@ -150,7 +150,7 @@ import Testing
 
     private func written(_ version: ProxyVersion, from: String, to: String) throws -> [UInt8] {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
-        var writer = HeadWriter(pool, pool.take())
+        var writer = HeadWriter(pool, pool.acquire())
         let addresses = try ProxyHeader.Addresses(
             source: #require(SocketAddress(from)), destination: #require(SocketAddress(to)))
         ProxyHeader.append(version, addresses, pool, to: &writer)

@@ -160,7 +160,7 @@ import Testing
             let header = try wire.readLine()
             var request = try wire.readMessage()
             request.fields.append((name: "header", value: header))
-            log.note(request)
+            log.record(request)
             try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
             _ = try wire.readToEnd()
         }
@@ -188,7 +188,7 @@ import Testing
         let first = try TestServer { wire, _, _ in wire.resetOnClose() }
         let second = try TestServer { wire, _, log in
             #expect(try wire.readLine().hasPrefix("PROXY TCP4 127.0.0.1 "))
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
         }
         let plane = try plane(first, .http, sends: .v1)

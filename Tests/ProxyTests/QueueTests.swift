@@ -47,7 +47,7 @@ final class Gate: Sendable {
     private static func holding(_ gate: Gate) throws -> TestServer {
         try TestServer { wire, _, log in
             while true {
-                log.note(try wire.readMessage())
+                log.record(try wire.readMessage())
                 gate.pass()
                 try wire.send(ok)
             }
@@ -190,7 +190,7 @@ final class Gate: Sendable {
     func streams() throws {
         let server = try TestServer { wire, _, log in
             let text = String(decoding: try wire.readToEnd(), as: UTF8.self)
-            log.note(WireMessage(startLine: text))
+            log.record(WireMessage(startLine: text))
             try wire.send("got \(text)")
         }
         let plane = try TestPlane([Self.limited(server, to: 1)]) {
@@ -354,7 +354,7 @@ final class Gate: Sendable {
         limits.limit(.server(3), to: 5)
         #expect(!limits.isFull(.server(3)) && !limits.isFull(.server(4)))
         DispatchQueue.concurrentPerform(iterations: 8) { _ in
-            for _ in 0..<5_000 where table.limits.take(.server(3)) {
+            for _ in 0..<5_000 where table.limits.acquire(.server(3)) {
                 counts.withLock {
                     $0.given += 1
                     $0.most = max($0.most, $0.given)
@@ -364,10 +364,10 @@ final class Gate: Sendable {
             }
         }
         #expect(counts.withLock { $0.most } <= 5 && counts.withLock { $0.given } == 0)
-        for _ in 0..<5 { #expect(limits.take(.server(3))) }
-        #expect(!limits.take(.server(3)) && limits.isFull(.server(3)))
+        for _ in 0..<5 { #expect(limits.acquire(.server(3))) }
+        #expect(!limits.acquire(.server(3)) && limits.isFull(.server(3)))
         limits.limit(.server(3), to: 0)
-        #expect(limits.take(.server(3)))
+        #expect(limits.acquire(.server(3)))
         withExtendedLifetime(table) {}
     }
 

@@ -104,7 +104,7 @@ import Testing
         let gate = Mutex(false)
         let server = try TestServer { wire, _, log in
             while true {
-                let request = log.note(try wire.readMessage())
+                let request = log.record(try wire.readMessage())
                 while request.startLine.contains("slow"), !gate.withLock({ $0 }) { usleep(1_000) }
                 try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
             }

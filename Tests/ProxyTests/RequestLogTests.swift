@@ -75,7 +75,7 @@ private final class LogFile {
     @Test("what ends before its response is said with how far it was and whose doing it was") func failures() throws {
         let file = try LogFile()
         let silent = try TestServer { wire, _, log in
-            log.note(try wire.readHead())
+            log.record(try wire.readHead())
             _ = try wire.readToEnd()
         }
         func plane(_ change: (inout ProxyTimeouts) -> Void) throws -> TestPlane {

@@ -20,12 +20,12 @@ private struct Draws {
         arguments: [Balance.roundRobin, .leastConnections, .random, .first])
     func reweigh(balance: Balance) {
         var draws = Draws(state: 7)
-        var told = Balancer(balance, seed: 1)
+        var updated = Balancer(balance, seed: 1)
         var one = Balancer(balance, seed: 1)
         var servers = (0..<60).map {
             Balancer.Server(slot: $0, key: UInt64($0), weight: 1 + $0 % 4, isBackup: $0 % 20 == 19)
         }
-        told.use(servers)
+        updated.use(servers)
         one.use(servers)
         var done = 0
         for step in 0..<4_000 {
@@ -33,35 +33,35 @@ private struct Draws {
             if draws.next(4) == 0 {
                 servers[index].weight = draws.next(6)
                 for other in servers.indices {
-                    guard let candidate = told.index(of: other) else { continue }
-                    servers[other].inFlight = told.candidates[candidate].inFlight
+                    guard let candidate = updated.index(of: other) else { continue }
+                    servers[other].inFlight = updated.candidates[candidate].inFlight
                 }
-                told.use(servers)
+                updated.use(servers)
                 if one.reweigh(servers[index], nowMs: 0, wallMs: 0) { done += 1 } else { one.use(servers) }
             }
             var tried = TriedServers()
             if draws.next(5) == 0 { tried.insert(Int32(index)) }
-            let chosen = told.choose(nowMs: 0, tried: tried)
+            let chosen = updated.choose(nowMs: 0, tried: tried)
             let other = one.choose(nowMs: 0, tried: tried)
             #expect(other == chosen, "\(balance), step \(step)")
             guard let chosen else { continue }
-            told.count(chosen, 1)
+            updated.count(chosen, 1)
             one.count(chosen, 1)
             let ended = draws.next(60)
-            guard let candidate = told.index(of: ended), told.candidates[candidate].inFlight > 0 else { continue }
-            told.count(ended, -1)
+            guard let candidate = updated.index(of: ended), updated.candidates[candidate].inFlight > 0 else { continue }
+            updated.count(ended, -1)
             one.count(ended, -1)
         }
         #expect(done > 300)
-        #expect(one.shareSum == told.shareSum)
+        #expect(one.shareSum == updated.shareSum)
     }
 
     @Test("one that came up starts slowly also when it is told by itself") func slowStart() {
         var balancer = Balancer(.roundRobin)
         balancer.setSlowStart(ms: 10_000)
         balancer.use([.init(slot: 1, key: 1), .init(slot: 2, key: 2)], nowMs: 0, wallMs: 50_000)
-        let isTold = balancer.reweigh(.init(slot: 2, key: 2, upSinceMs: 60_000), nowMs: 10_000, wallMs: 60_000)
-        #expect(isTold && balancer.shareSum == 110)
+        let isReported = balancer.reweigh(.init(slot: 2, key: 2, upSinceMs: 60_000), nowMs: 10_000, wallMs: 60_000)
+        #expect(isReported && balancer.shareSum == 110)
         #expect(abs(balancer.next(110, nowMs: 10_000)[2, default: 0] - 10) <= 1)
         #expect(balancer.next(100, nowMs: 20_000)[2, default: 0] >= 49)
     }

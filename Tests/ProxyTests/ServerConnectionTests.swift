@@ -21,7 +21,7 @@ import Testing
         try TestServer { wire, _, log in
             var user: String?
             while true {
-                let request = try log.note(wire.readMessage())
+                let request = try log.record(wire.readMessage())
                 user = request["authorization"].first.map { String($0.split(separator: " ")[1]) } ?? user
                 if let user {
                     try wire.send(answer(user))
@@ -103,10 +103,10 @@ import Testing
     }
 
     @Test("an idle connection ends before the server ends it: its own word, or the setting", arguments: [true, false])
-    func idle(isSaid: Bool) throws {
-        let hint = isSaid ? "Keep-Alive: max=9, timeout=1\r\n" : ""
+    func idle(isAnnounced: Bool) throws {
+        let hint = isAnnounced ? "Keep-Alive: max=9, timeout=1\r\n" : ""
         let server = try TestServer.answering { _ in Self.answer("ok", hint) }
-        let plane = try TestPlane([server.route]) { if !isSaid { $0.timeouts.idleServerMs = 400 } }
+        let plane = try TestPlane([server.route]) { if !isAnnounced { $0.timeouts.idleServerMs = 400 } }
         let client = try plane.connect()
         for count in 1...2 {
             try client.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
@@ -119,7 +119,7 @@ import Testing
     @Test("a server that is found down: with onDown reset its sessions end at once, and requests go elsewhere")
     func down() throws {
         let silent = try TestServer { wire, _, log in
-            while true { log.note(try wire.readMessage()) }
+            while true { log.record(try wire.readMessage()) }
         }
         let other = try TestServer.saying("other")
         for resets in [false, true] {
@@ -169,9 +169,9 @@ import Testing
     func leaving() throws {
         for aborts in [false, true] {
             let server = try TestServer { wire, _, log in
-                log.note(try wire.readMessage())
+                log.record(try wire.readMessage())
                 // What comes next is the end, when the client has left.
-                if (try? wire.readToEnd()) != nil { log.note(WireMessage(startLine: "taken back")) }
+                if (try? wire.readToEnd()) != nil { log.record(WireMessage(startLine: "taken back")) }
             }
             let plane = try TestPlane([server.route]) { $0.backends[0].abortsOnClose = aborts }
             let client = try plane.connect()

@@ -8,35 +8,35 @@ import Testing
     /// What the server says, piece by piece; nil ends the connection.
     private func talk(
         _ check: ServiceCheck, isSecure: Bool = false, _ answers: [[UInt8]?]
-    ) -> (said: [[UInt8]], end: Conversation.Step) {
+    ) -> (sent: [[UInt8]], end: Conversation.Step) {
         let own = SocketAddress(address: "10.0.0.11", port: 40_000)
         var conversation = Conversation(check, from: own, isSecure: isSecure)
-        var (said, answers) = ([[UInt8]](), answers[...])
+        var (sent, answers) = ([[UInt8]](), answers[...])
         while true {
             switch conversation.next() {
-            case .say(let bytes): said.append(bytes)
-            case .secure(let bytes): said.append(bytes + Array("TLS".utf8))
+            case .say(let bytes): sent.append(bytes)
+            case .secure(let bytes): sent.append(bytes + Array("TLS".utf8))
             case .listen:
-                guard let answer = answers.popFirst() else { return (said, .listen) }
-                if let answer { conversation.hear(answer) } else { conversation.end() }
-            case let end: return (said, end)
+                guard let answer = answers.popFirst() else { return (sent, .listen) }
+                if let answer { conversation.receive(answer) } else { conversation.end() }
+            case let end: return (sent, end)
             }
         }
     }
 
-    private func talk(_ check: ServiceCheck, _ answers: [String?]) -> (said: [String], end: Conversation.Step) {
-        let (said, end) = talk(check, answers.map { $0.map { Array($0.utf8) } })
-        return (said.map { String(decoding: $0, as: UTF8.self) }, end)
+    private func talk(_ check: ServiceCheck, _ answers: [String?]) -> (sent: [String], end: Conversation.Step) {
+        let (sent, end) = talk(check, answers.map { $0.map { Array($0.utf8) } })
+        return (sent.map { String(decoding: $0, as: UTF8.self) }, end)
     }
 
     @Test func text() {
         var check = ServiceCheck(.text)
         (check.send, check.receive) = ("PING\r\n", "PONG")
-        let (said, end) = talk(check, ["+PO", "NG\r\n"])
-        #expect(said == ["PING\r\n"] && end == .passed("responded as expected"))
+        let (sent, end) = talk(check, ["+PO", "NG\r\n"])
+        #expect(sent == ["PING\r\n"] && end == .passed("responded as expected"))
         #expect(talk(check, ["-ERR\r\n", nil]).end == .failed("the response doesn't contain \"PONG\""))
         check.send = nil
-        #expect(talk(check, ["PONG"]).said.isEmpty)
+        #expect(talk(check, ["PONG"]).sent.isEmpty)
     }
 
     @Test func steps() {
@@ -44,9 +44,9 @@ import Testing
         check.steps = [("", "OK"), ("STAT\n", "ready"), ("", "OK"), ("QUIT\n", "")].map {
             ServiceCheck.Step(send: Array($0.utf8), receive: Array($1.utf8))
         }
-        let (said, end) = talk(check, ["OK\n", "OK rea", "dy\n"])
-        #expect(said == ["STAT\n", "QUIT\n"] && end == .passed("responded as expected"))
-        #expect(talk(check, ["wait\n"]).said.isEmpty)
+        let (sent, end) = talk(check, ["OK\n", "OK rea", "dy\n"])
+        #expect(sent == ["STAT\n", "QUIT\n"] && end == .passed("responded as expected"))
+        #expect(talk(check, ["wait\n"]).sent.isEmpty)
         // The greeting's OK doesn't count for a later step.
         #expect(talk(check, ["OK\n", "ready\n", nil]).end == .failed("the response doesn't contain \"OK\""))
     }
@@ -61,9 +61,9 @@ import Testing
             ("300c020101", .listen), ("3003020101", .failed("the server doesn't speak the LDAP protocol")),
         ] as [(String, Conversation.Step)])
     func ldap(response: String, expected: Conversation.Step) {
-        let (said, end) = talk(ServiceCheck(.ldap), [[UInt8](hexadecimal: response)])
-        #expect(end == expected && said[0].hexadecimal() == "300c020101600702010304008000")
-        #expect((said.last?.hexadecimal() == "30050201024200") == (expected == .passed("LDAP responds")))
+        let (sent, end) = talk(ServiceCheck(.ldap), [[UInt8](hexadecimal: response)])
+        #expect(end == expected && sent[0].hexadecimal() == "300c020101600702010304008000")
+        #expect((sent.last?.hexadecimal() == "30050201024200") == (expected == .passed("LDAP responds")))
     }
 
     @Test func dns() {
@@ -75,20 +75,20 @@ import Testing
         #expect(talk(check, [header(code: 0, id: 9)]).end == stranger)
         #expect(talk(check, [DNSCheck(name: nil, id: 0).query]).end == stranger, "an echo isn't a response")
         (check.query, check.usesTCP) = ("a.bc", true)
-        let (said, end) = talk(check, [[0, 12], header(code: 0)])
-        #expect(said.map { $0.hexadecimal() } == ["001600000100000100000000000001610262630000010001"])
+        let (sent, end) = talk(check, [[0, 12], header(code: 0)])
+        #expect(sent.map { $0.hexadecimal() } == ["001600000100000100000000000001610262630000010001"])
         #expect(end == .passed("DNS responds"))
         #expect(talk(check, [[0, 12], header(code: 3)]).end == .failed("DNS: NXDOMAIN for a.bc"))
     }
 
     @Test func smtp() {
         let check = ServiceCheck(.smtp)
-        let (said, end) = talk(
+        let (sent, end) = talk(
             check, ["220-mail.example\r\n", "220 ESMTP\r\n", "250-SIZE\r\n250 HELP\r\n", "221 2.0.0 Bye\r\n"])
-        #expect(said == ["EHLO [10.0.0.11]\r\n", "QUIT\r\n"] && end == .passed("SMTP answers"))
+        #expect(sent == ["EHLO [10.0.0.11]\r\n", "QUIT\r\n"] && end == .passed("SMTP answers"))
         #expect(talk(check, ["220 a\r\n", "250 HELP\r\n", nil]).end == .passed("SMTP answers"))
         let old = talk(check, ["220 a\r\n", "502 what?\r\n", "250 a\r\n", nil])
-        #expect(old.said[1] == "HELO [10.0.0.11]\r\n" && old.end == .passed("SMTP answers"))
+        #expect(old.sent[1] == "HELO [10.0.0.11]\r\n" && old.end == .passed("SMTP answers"))
         #expect(talk(check, ["220 a\r\n", "502 what?\r\n", "502 no\r\n"]).end == .failed("SMTP: 502 no"))
         #expect(talk(check, ["421 too busy\r\n"]).end == .failed("SMTP: 421 too busy"))
         #expect(talk(check, [String?]([nil])).end == .failed("the server closed the connection"))
@@ -97,8 +97,8 @@ import Testing
     @Test func redis() {
         var check = ServiceCheck(.redis)
         let replica = "*5\r\n$5\r\nslave\r\n$8\r\n10.0.0.1\r\n:6379\r\n$9\r\nconnected\r\n:0\r\n"
-        let (said, end) = talk(check, ["+PONG\r\n*3\r\n$6", "\r\nmaster\r\n:0\r\n*0\r\n"])
-        #expect(said == ["*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nROLE\r\n"] && end == .passed("Redis is a master"))
+        let (sent, end) = talk(check, ["+PONG\r\n*3\r\n$6", "\r\nmaster\r\n:0\r\n*0\r\n"])
+        #expect(sent == ["*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nROLE\r\n"] && end == .passed("Redis is a master"))
         #expect(talk(check, ["+PONG\r\n", replica]).end == .failed("Redis is a replica"))
         #expect(talk(check, ["-NOPERM\r\n", replica]).end == .failed("Redis is a replica"))
         #expect(talk(check, ["-LOADING data\r\n", replica]).end == .failed("Redis: LOADING data"))
@@ -123,8 +123,8 @@ import Testing
         let check = ServiceCheck(.postgresql)
         // SCRAM-SHA-256 is asked for.
         let password: [UInt8] = [0x52, 0, 0, 0, 23, 0, 0, 0, 10] + Array("SCRAM-SHA-256\0\0".utf8)
-        let (said, end) = talk(check, [Array(password[..<7]), Array(password[7...])])
-        #expect(said.count == 1 && said[0][..<8] == [0, 0, 0, 41, 0, 3, 0, 0] && said[0].count == 41)
+        let (sent, end) = talk(check, [Array(password[..<7]), Array(password[7...])])
+        #expect(sent.count == 1 && sent[0][..<8] == [0, 0, 0, 41, 0, 3, 0, 0] && sent[0].count == 41)
         #expect(end == .passed("PostgreSQL answers"))
         // Let in without one: it says goodbye.
         let trusted: [UInt8] = [0x52, 0, 0, 0, 8, 0, 0, 0, 0]
@@ -147,9 +147,9 @@ import Testing
     @Test("TLS begins where the protocol has it begin") func tls() {
         var check = ServiceCheck(.postgresql)
         check.database = "app"
-        let (said, end) = talk(check, isSecure: true, [[0x53], [0x52, 0, 0, 0, 8, 0, 0, 0, 5]])
-        #expect(said[0] == [0, 0, 0, 8, 4, 210, 22, 47] && said[1] == Array("TLS".utf8))
-        #expect(said[2].holds("database\0app\0".utf8) && end == .passed("PostgreSQL answers"))
+        let (sent, end) = talk(check, isSecure: true, [[0x53], [0x52, 0, 0, 0, 8, 0, 0, 0, 5]])
+        #expect(sent[0] == [0, 0, 0, 8, 4, 210, 22, 47] && sent[1] == Array("TLS".utf8))
+        #expect(sent[2].holds("database\0app\0".utf8) && end == .passed("PostgreSQL answers"))
         #expect(talk(check, isSecure: true, [[0x4e]]).end == .failed("PostgreSQL refused TLS"))
         let greeting = packet([10] + Array("8.0.36\0".utf8) + [UInt8](repeating: 1, count: 50), 0)
         let (words, isIn) = talk(ServiceCheck(.mysql), isSecure: true, [greeting, packet([0, 0, 0], 3), nil])
@@ -173,9 +173,9 @@ import Testing
     @Test func mysql() {
         let check = ServiceCheck(.mysql)
         let greeting = packet([10] + Array("8.0.36\0".utf8) + [UInt8](repeating: 1, count: 50), 0)
-        let (said, end) = talk(check, [greeting, packet([0, 0, 0, 2, 0, 0, 0], 2), nil])
-        #expect(said.count == 2 && said[1] == [1, 0, 0, 0, 1] && end == .passed("MySQL answers"))
-        #expect(said[0][3] == 1 && said[0].holds(Array("triad\0\0mysql_native_password\0".utf8)))
+        let (sent, end) = talk(check, [greeting, packet([0, 0, 0, 2, 0, 0, 0], 2), nil])
+        #expect(sent.count == 2 && sent[1] == [1, 0, 0, 0, 1] && end == .passed("MySQL answers"))
+        #expect(sent[0][3] == 1 && sent[0].holds(Array("triad\0\0mysql_native_password\0".utf8)))
         let other = packet([0xfe] + Array("caching_sha2_password\0".utf8) + [UInt8](repeating: 7, count: 21), 2)
         let (words, isIn) = talk(check, [greeting, other, packet([0, 0, 0], 4), nil])
         #expect(words[1] == [1, 0, 0, 3, 0] && isIn == .passed("MySQL answers"))

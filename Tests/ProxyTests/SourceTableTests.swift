@@ -85,13 +85,13 @@ import Testing
         let counts = table.counts
         let rate = SourceRate(events: 1, seconds: 1, burst: 1)
         for source in UInt64(1)...8 {
-            #expect(counts.take(source << 32, .requests, rate, nowNs: source * Self.second) == nil)
+            #expect(counts.charge(source << 32, .requests, rate, nowNs: source * Self.second) == nil)
         }
         // Two newcomers to a full set: both see that its first place was used longest ago.
         let (slow, quick) = (UInt64(20) << 32, UInt64(21) << 32)
         let claim = try #require(counts.claim(0, for: slow))
         let connection = try open(counts, quick, max: 1)
-        #expect(counts.settle(claim) == 0)
+        #expect(counts.reset(claim) == 0)
         #expect(counts.connections(quick) == 1 && counts.open(quick, max: 1, nowNs: 1) == .refused)
         counts.close(connection)
         let next = try open(counts, quick, max: 1)
@@ -106,7 +106,7 @@ import Testing
         let source = UInt64(20) << 32
         let claim = try #require(counts.claim(3, for: source))
         let connection = try open(counts, source, max: 1)
-        #expect(counts.settle(claim) == 3)
+        #expect(counts.reset(claim) == 3)
         #expect(counts.open(source, max: 1, nowNs: 1) == .refused)
         counts.close(connection)
         #expect(counts.connections(source) == 0)
@@ -119,14 +119,14 @@ import Testing
         let rate = SourceRate(events: 1, seconds: 1, burst: 1)
         _ = try open(counts, 1 << 32, max: 1)
         for source in UInt64(2)...8 {
-            #expect(counts.take(source << 32, .requests, rate, nowNs: source * Self.second) == nil)
+            #expect(counts.charge(source << 32, .requests, rate, nowNs: source * Self.second) == nil)
         }
         #expect(table.used == 8)
         let now = 8 * Self.second + 1
-        #expect(counts.take(8 << 32, .requests, rate, nowNs: now) != nil)
+        #expect(counts.charge(8 << 32, .requests, rate, nowNs: now) != nil)
         // The newcomer takes the place of 2, and the last one's debt is remembered.
-        #expect(counts.take(9 << 32, .requests, rate, nowNs: now) == nil)
-        #expect(counts.take(8 << 32, .requests, rate, nowNs: now) != nil)
+        #expect(counts.charge(9 << 32, .requests, rate, nowNs: now) == nil)
+        #expect(counts.charge(8 << 32, .requests, rate, nowNs: now) != nil)
         #expect(counts.open(1 << 32, max: 1, nowNs: now) == .refused)
     }
 
@@ -143,10 +143,10 @@ import Testing
         var refusedOffender = 0
         for number in UInt64(0)..<100_000 {
             let now = Self.second + number * 10_000
-            if counts.take(source(number), .requests, rate, nowNs: now) != nil { refusedInnocents += 1 }
+            if counts.charge(source(number), .requests, rate, nowNs: now) != nil { refusedInnocents += 1 }
             if number % 10 == 0 {
                 // 10,000 a second of one source.
-                if counts.take(source(1 << 30), .requests, rate, nowNs: now) != nil { refusedOffender += 1 }
+                if counts.charge(source(1 << 30), .requests, rate, nowNs: now) != nil { refusedOffender += 1 }
             }
         }
         #expect(refusedInnocents == 0)
@@ -177,7 +177,7 @@ import Testing
                     let source = UInt64(random.next(24) + 1) << 32 | UInt64(random.next(2))
                     let connection = counts.open(source, max: 1_000, nowNs: UInt64(round)).connection
                     if let connection { counts.close(connection) }
-                    _ = counts.take(
+                    _ = counts.charge(
                         source, .requests, SourceRate(events: 1, seconds: 1, burst: 5), nowNs: UInt64(round))
                 }
                 done.withLock { $0 += 1 }
@@ -189,17 +189,17 @@ import Testing
         }
     }
 
-    @Test("patience: at the minimum rate for ever, below it for the span and what was moved") func patience() {
+    @Test("patience: at the minimum rate for ever, below it for the span and what was moved") func minimumRate() {
         func lasts(bytes: Int, everyMs: UInt64) -> UInt64 {
-            var patience = MinimumRate(spanMs: 1_000)
+            var minimumRate = MinimumRate(spanMs: 1_000)
             var now: UInt64 = 5_000_000_000
-            patience.wait(nowMs: now)
+            minimumRate.wait(nowMs: now)
             for _ in 0..<1_000 {
                 // The deadline comes before the next byte.
-                if UInt64(patience.leftMs) < everyMs { break }
+                if UInt64(minimumRate.leftMs) < everyMs { break }
                 now += everyMs
-                patience.moved(bytes, rate: 100, spanMs: 1_000, nowMs: now)
-                patience.wait(nowMs: now)
+                minimumRate.moved(bytes, rate: 100, spanMs: 1_000, nowMs: now)
+                minimumRate.wait(nowMs: now)
             }
             return now - 5_000_000_000
         }
@@ -208,14 +208,14 @@ import Testing
         #expect(lasts(bytes: 1, everyMs: 100) < 1_200)
         #expect(lasts(bytes: 5, everyMs: 100) < 2_200)
         // Megabytes at the start pay for nothing later.
-        var patience = MinimumRate(spanMs: 1_000)
-        patience.wait(nowMs: 0)
-        patience.moved(10_000_000, rate: 100, spanMs: 1_000, nowMs: 10)
-        #expect(patience.leftMs == 1_000)
+        var minimumRate = MinimumRate(spanMs: 1_000)
+        minimumRate.wait(nowMs: 0)
+        minimumRate.moved(10_000_000, rate: 100, spanMs: 1_000, nowMs: 10)
+        #expect(minimumRate.leftMs == 1_000)
         // The clock stands while something else is waited for.
-        patience.rest(nowMs: 20)
-        patience.wait(nowMs: 60_000)
-        #expect(patience.leftMs == 990)
+        minimumRate.rest(nowMs: 20)
+        minimumRate.wait(nowMs: 60_000)
+        #expect(minimumRate.leftMs == 990)
     }
 }
 

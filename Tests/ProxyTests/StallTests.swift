@@ -78,7 +78,7 @@ private let releases = Atomic(0)
     @Test("and so did a server's answer") func answer() throws {
         let gate = Atomic(0)
         let server = try TestServer { wire, number, log in
-            log.note(try wire.readMessage())
+            log.record(try wire.readMessage())
             while gate.load(ordering: .relaxed) < number { usleep(1_000) }
             try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
         }

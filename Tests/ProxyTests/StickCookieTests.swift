@@ -105,7 +105,7 @@ import Testing
     /// What a server gets of these field lines.
     private static func request(_ lines: String) throws -> String {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 3)
-        let (source, target, names) = (pool.take(), pool.take(), pool.take())
+        let (source, target, names) = (pool.acquire(), pool.acquire(), pool.acquire())
         let bytes = ContiguousArray("GET / HTTP/1.1\r\nHost: a\r\n\(lines)\r\n".utf8)
         pool.store(bytes, source, 0)
         pool.store(ContiguousArray("srv".utf8), names, 0)
@@ -148,7 +148,7 @@ import Testing
 
     private static func response(_ lines: String, status: Int = 200, isSecure: Bool = false) throws -> (String, Int) {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 3)
-        let (source, target, names) = (pool.take(), pool.take(), pool.take())
+        let (source, target, names) = (pool.acquire(), pool.acquire(), pool.acquire())
         let bytes = ContiguousArray("HTTP/1.1 \(status) OK\r\n\(lines)\r\n".utf8)
         pool.store(bytes, source, 0)
         let name = String(repeating: "n", count: StickCookie.nameBytesMax)

@@ -169,7 +169,7 @@ private final class Visitor {
     {
         let servers = try (0..<2).map { number in
             try TestServer { wire, _, log in
-                let message = try log.note(wire.readMessage())
+                let message = try log.record(wire.readMessage())
                 // Holds its request until the client ends the other one.
                 if message.startLine.contains("/hold") { _ = wire.isClosed(within: 4 * waitMsMax) }
                 try wire.send("HTTP/1.1 200 OK\r\nX-Server: s\(number)\r\nContent-Length: 2\r\n\r\nok")
@@ -244,7 +244,7 @@ private final class Visitor {
 
     @Test("a WebSocket's 101 carries the cookie, and what follows passes untouched") func upgrade() throws {
         let server = try TestServer { wire, _, log in
-            try log.note(wire.readMessage())
+            try log.record(wire.readMessage())
             try wire.send("HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
             while true { try wire.send("you said " + wire.readLine() + "\r\n") }
         }

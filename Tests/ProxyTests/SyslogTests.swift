@@ -67,7 +67,7 @@ import Testing
         let first = try TestServer { wire, _, log in
             var message = WireMessage()
             message.startLine = try wire.readLine()
-            log.note(message)
+            log.record(message)
         }
         let address = try #require(SocketAddress("127.0.0.1:\(first.port)"))
         var options = SyslogOptions()

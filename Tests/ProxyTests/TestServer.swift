@@ -24,7 +24,7 @@ final class ServerLog: Sendable {
 
     deinit { close(listener) }
 
-    @discardableResult func note(_ request: WireMessage) -> WireMessage {
+    @discardableResult func record(_ request: WireMessage) -> WireMessage {
         state.withLock { $0.requests.append(request) }
         return request
     }
@@ -85,7 +85,7 @@ final class TestServer: Sendable {
     ) throws -> TestServer {
         try TestServer(port: port) { wire, _, log in
             while true {
-                let request = try log.note(wire.readMessage())
+                let request = try log.record(wire.readMessage())
                 try wire.send(answer(request))
             }
         }

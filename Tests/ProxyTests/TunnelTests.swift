@@ -235,11 +235,11 @@ extension Wire {
         #expect(try plane.connect().rest() == "|ended")
         #expect(plane.metrics { $0[.errors] == refused + 2 }[.errors] == refused + 2)
         // Nor does what the client says make a reset of it, unless it is silent for a second first, as it may be on a busy machine.
-        let isHeardOut = try eventually {
+        let isDrained = try eventually {
             let wire = try plane.connect()
             return (try? wire.send([UInt8](repeating: 7, count: 300_000))) != nil && wire.rest() == "|ended"
         }
-        #expect(isHeardOut)
+        #expect(isDrained)
     }
 
     @Test("a connection on which nothing moves is reset on both sides") func idle() throws {

@@ -31,12 +31,12 @@ struct ActionQueue {
         }
         let key = Key(at: time, order: planned, slot: slot)
         keys.append(key)
-        var place = keys.count - 1
-        while place > 0, key.isBefore(keys[(place - 1) / 2]) {
-            keys[place] = keys[(place - 1) / 2]
-            place = (place - 1) / 2
+        var position = keys.count - 1
+        while position > 0, key.isBefore(keys[(position - 1) / 2]) {
+            keys[position] = keys[(position - 1) / 2]
+            position = (position - 1) / 2
         }
-        keys[place] = key
+        keys[position] = key
     }
 
     /// The next action, unless it is planned for later than `end`.
@@ -51,16 +51,16 @@ struct ActionQueue {
 
     /// Puts a key in from the top.
     private mutating func sink(_ key: Key) {
-        var place = 0
+        var position = 0
         while true {
-            var child = 2 * place + 1
+            var child = 2 * position + 1
             guard child < keys.count else { break }
             if child + 1 < keys.count, keys[child + 1].isBefore(keys[child]) { child += 1 }
             guard keys[child].isBefore(key) else { break }
-            keys[place] = keys[child]
-            place = child
+            keys[position] = keys[child]
+            position = child
         }
-        keys[place] = key
+        keys[position] = key
     }
 }
 

@@ -8,7 +8,7 @@
     package struct BreakageSearch {
         package struct Found {
             /// Lives until a promise broke.
-            package let lives: Int
+            package let runs: Int
             package let seed: UInt64
             package let violation: String
         }
@@ -29,15 +29,15 @@
         private static let ofFiles: [Breakage] = [.fileDecides, .ownTimingBinds, .foundsByMajority]
 
         /// Lives from the first seed on until one breaks a promise; nil when none of so many does.
-        package func run(livesMax: Int) -> Found? {
-            for seed in 0..<UInt64(livesMax) {
-                var life = ClusterLife(
+        package func run(runsMax: Int) -> Found? {
+            for seed in 0..<UInt64(runsMax) {
+                var simulation = ClusterRun(
                     seed: seed, members: members, seconds: seconds, hasFiles: Self.ofFiles.contains(breakage))
-                life.settings.breakage = breakage
-                life.settings.hasBadDisks = breakage == .leaderNeedsDisk
-                life.settings.hasSingleServer = [.switchesAtOnce, .forgetsSessionLeases].contains(breakage)
-                if let violation = life.run().violation {
-                    return Found(lives: Int(seed) + 1, seed: seed, violation: violation)
+                simulation.settings.breakage = breakage
+                simulation.settings.hasBadDisks = breakage == .leaderNeedsDisk
+                simulation.settings.hasSingleServer = [.switchesAtOnce, .forgetsSessionLeases].contains(breakage)
+                if let violation = simulation.run().violation {
+                    return Found(runs: Int(seed) + 1, seed: seed, violation: violation)
                 }
             }
             return nil
@@ -47,18 +47,18 @@
 
 extension SimulatorCommand {
     /// Looks for each deliberate fault; the exit status.
-    func searchBreakages(livesMax: Int, _ print: (String) -> Void) -> Int32 {
+    func searchBreakages(runsMax: Int, _ print: (String) -> Void) -> Int32 {
         #if TRIAD_BREAKAGES
             var missed = 0
             for breakage in Breakage.allCases where only == nil || only == breakage.rawValue {
                 let search = BreakageSearch(breakage)
-                if let found = search.run(livesMax: livesMax) {
+                if let found = search.run(runsMax: runsMax) {
                     print(
-                        "\(breakage.rawValue): found after \(found.lives) lives (seed \(found.seed)): \(found.violation)"
+                        "\(breakage.rawValue): found after \(found.runs) lives (seed \(found.seed)): \(found.violation)"
                     )
                 } else {
                     missed += 1
-                    print("\(breakage.rawValue): NOT FOUND in \(livesMax) lives")
+                    print("\(breakage.rawValue): NOT FOUND in \(runsMax) lives")
                 }
             }
             return missed == 0 ? 0 : 1

@@ -34,7 +34,7 @@ struct ClusterChecks {
     /// In which term each was, by the first node to know; a leader of an earlier one, woken late, need not have it.
     fileprivate var committedIn: [UInt64] = []
     /// Where requests were committed.
-    private var places: [RequestID: UInt64] = [:]
+    private var positions: [RequestID: UInt64] = [:]
     /// The table made of the committed entries, and its digest after each; by index.
     private var reference = BackendTable()
     private var digests: [UInt64] = [0]
@@ -64,9 +64,9 @@ struct ClusterChecks {
     mutating func acknowledge(_ request: RequestID) { acknowledged.append(request) }
 
     /// Where a request was committed; nil when it wasn't, or only snapshots tell.
-    func index(of request: RequestID) -> UInt64? { places[request] }
+    func index(of request: RequestID) -> UInt64? { positions[request] }
 
-    mutating func note(leader node: Int, term: UInt64) {
+    mutating func record(leader node: Int, term: UInt64) {
         while leaders.count < Int(term) { leaders.append(nil) }
         if let other = leaders[Int(term) - 1], other != node {
             fail("n\(node) and n\(other) both lead in term \(term)")
@@ -75,10 +75,10 @@ struct ClusterChecks {
     }
 
     /// Log matching: what has the same index and term is the same, and so is all before it.
-    mutating func note(written entry: Entry, after previousTerm: UInt64, node: Int) {
-        let place = Int(entry.index) - 1
-        while written.count <= place { written.append([]) }
-        if let known = written[place].first(where: { $0.entry.term == entry.term }) {
+    mutating func record(written entry: Entry, after previousTerm: UInt64, node: Int) {
+        let position = Int(entry.index) - 1
+        while written.count <= position { written.append([]) }
+        if let known = written[position].first(where: { $0.entry.term == entry.term }) {
             if known.entry != entry {
                 fail("n\(node) writes \(entry), but another has \(known.entry) with the same index and term")
             } else if known.previousTerm != previousTerm {
@@ -87,22 +87,23 @@ struct ClusterChecks {
                         + "another after one of term \(known.previousTerm)")
             }
         } else {
-            written[place].append(Written(entry: entry, previousTerm: previousTerm))
+            written[position].append(Written(entry: entry, previousTerm: previousTerm))
         }
     }
 
     /// Returns true when nobody has committed there before.
-    mutating func note(committed index: UInt64, _ entry: Entry?, node: Int, term: UInt64) -> Bool {
-        let place = Int(index - 1)
-        if place < committed.count {
-            if let known = committed[place], let entry, known != entry {
+    mutating func record(committed index: UInt64, _ entry: Entry?, node: Int, term: UInt64) -> Bool {
+        let position = Int(index - 1)
+        if position < committed.count {
+            if let known = committed[position], let entry, known != entry {
                 fail("n\(node) commits another entry at \(index): \(entry), not \(known)")
             }
             return false
         }
         // Gone into a snapshot in the same step: there is only one that it can be, unless terms fought over the place.
-        let entry = entry ?? (written.count > place && written[place].count == 1 ? written[place][0].entry : nil)
-        while committed.count < place {
+        let entry =
+            entry ?? (written.count > position && written[position].count == 1 ? written[position][0].entry : nil)
+        while committed.count < position {
             committed.append(nil)
             committedIn.append(.max)
         }
@@ -111,14 +112,14 @@ struct ClusterChecks {
         if let last = committed.dropLast().last, let last, let entry, last.term > entry.term {
             fail("the entry at \(index) is of term \(entry.term), older than the one before it")
         }
-        if let request = entry?.request, places[request] == nil { places[request] = index }
-        guard let entry, digests.count == place + 1 else { return true }
+        if let request = entry?.request, positions[request] == nil { positions[request] = index }
+        guard let entry, digests.count == position + 1 else { return true }
         _ = reference.apply(entry)
         digests.append(reference.digest)
         return true
     }
 
-    mutating func note(digest: UInt64, at index: UInt64, node: Int) {
+    mutating func record(digest: UInt64, at index: UInt64, node: Int) {
         guard index < digests.count, digests[Int(index)] != digest else { return }
         fail("n\(node)'s table at index \(index) is not what the committed entries make")
     }
@@ -149,12 +150,12 @@ extension ClusterWorld {
             checks.fail("n\(node) goes back from term \(checks.seen[node].term) to \(term)")
         }
         if role == .leader, checks.seen[node].role != .leader || checks.seen[node].term != term {
-            checks.note(leader: node, term: term)
+            checks.record(leader: node, term: term)
             if nodes[node].disk.durable.term < term {
                 checks.fail("n\(node) leads in term \(term) without its own vote on disk")
             }
             checkCompleteness(node, term: term)
-            tell("n\(node) leads in term \(term)")
+            logEvent("n\(node) leads in term \(term)")
         }
     }
 
@@ -180,7 +181,7 @@ extension ClusterWorld {
         for index in seen + 1...commit {
             let entry = nodes[node].member?.log[index]
             let term = nodes[node].member?.term ?? 0
-            guard checks.note(committed: index, entry, node: node, term: term), let entry else { continue }
+            guard checks.record(committed: index, entry, node: node, term: term), let entry else { continue }
             if index == commit, entry.term != nodes[node].member?.term, nodes[node].member?.role == .leader {
                 checks.fail("n\(node) commits entry \(index) of term \(entry.term) by counting, in a later term")
             }
@@ -197,7 +198,7 @@ extension ClusterWorld {
 
     private func checkApplied(_ node: Int, _ applied: UInt64, commit: UInt64) {
         if applied > commit { checks.fail("n\(node) applied \(applied), but \(commit) are committed") }
-        if let digest = nodes[node].member?.table.digest { checks.note(digest: digest, at: applied, node: node) }
+        if let digest = nodes[node].member?.table.digest { checks.record(digest: digest, at: applied, node: node) }
     }
 
     /// Told to the operator as done: then it is committed. (That a majority's disks hold it was checked when it was.)
@@ -207,14 +208,14 @@ extension ClusterWorld {
     }
 
     /// What a member asks its disk for.
-    func notePersist(_ node: Int, _ operations: [StorageOperation]) {
+    func recordPersist(_ node: Int, _ operations: [StorageOperation]) {
         for operation in operations {
             switch operation {
             case .append(let entries):
                 for entry in entries {
                     let previous = nodes[node].member?.log.term(at: entry.index - 1)
                     guard let previous, nodes[node].member?.log.term(at: entry.index) == entry.term else { continue }
-                    checks.note(written: entry, after: previous, node: node)
+                    checks.record(written: entry, after: previous, node: node)
                     if case .verdict(let server, let health, _, _) = entry.command,
                         nodes[node].member?.role == .leader
                     {
@@ -223,7 +224,7 @@ extension ClusterWorld {
                 }
             case .vote(let term, let votedFor):
                 if let votedFor, let candidate = Int(votedFor.dropFirst()) {
-                    noteVote(node, term: term, for: candidate)
+                    recordVote(node, term: term, for: candidate)
                 }
             case .snapshot, .joined, .forgotten: break
             }

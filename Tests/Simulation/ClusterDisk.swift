@@ -31,11 +31,11 @@ struct ClusterDisk {
     var lastTicket: UInt64? { pending.last?.ticket }
 
     /// Returns when the operations will be durable.
-    mutating func submit(_ operations: [StorageOperation], ticket: UInt64, now: UInt64, takes: UInt64) -> UInt64 {
+    mutating func submit(_ operations: [StorageOperation], ticket: UInt64, now: UInt64, latency: UInt64) -> UInt64 {
         pending.append((ticket, operations))
         if lasting != nil, now < nextBegins { return busyUntil }
         nextBegins = max(busyUntil, now)
-        busyUntil = nextBegins + takes
+        busyUntil = nextBegins + latency
         return busyUntil
     }
 
@@ -87,8 +87,8 @@ struct ClusterDisk {
     func holds(_ entry: Entry) -> Bool {
         if entry.index <= durable.snapshot?.lastIndex ?? 0 { return true }
         guard let first = durable.entries.first?.index, entry.index >= first else { return false }
-        let place = Int(entry.index - first)
-        return place < durable.entries.count && durable.entries[place] == entry
+        let position = Int(entry.index - first)
+        return position < durable.entries.count && durable.entries[position] == entry
     }
 }
 
@@ -130,14 +130,14 @@ extension ClusterWorld {
     }
 
     private static var silenceMax: UInt64 { 5_000_000_000 }
-    private static var look: UInt64 { 50_000_000 }
+    private static var pollInterval: UInt64 { 50_000_000 }
 
     private func hang(_ node: Int, ticket: UInt64) {
         let since = nodes[node].disk.hangingSince ?? now
         nodes[node].disk.hangingSince = since
-        plan(.stored(node: node, incarnation: nodes[node].incarnation, ticket: ticket), at: now + Self.look)
-        let wasTold = now >= since + Self.silenceMax + Self.look
-        if now >= since + Self.silenceMax, !wasTold {
+        plan(.stored(node: node, incarnation: nodes[node].incarnation, ticket: ticket), at: now + Self.pollInterval)
+        let wasReported = now >= since + Self.silenceMax + Self.pollInterval
+        if now >= since + Self.silenceMax, !wasReported {
             step(node, .storageFailed(reason: "the disk has not answered for 5 s"))
         }
     }

@@ -58,7 +58,7 @@ struct FenceModel {
     /// The main process has heard whether it has a gate.
     fileprivate var hasSpoken = false
     /// Grows with each start and end of a fence; what was planned for an earlier one is stale.
-    fileprivate(set) var life = 0
+    fileprivate(set) var generation = 0
     fileprivate var backlog: [FenceCommand] = []
     /// Commands through one pipe are carried out in order, as are lines; and reports come back in order.
     fileprivate var busyUntil: UInt64 = 0
@@ -72,7 +72,7 @@ struct FenceModel {
     fileprivate var boots: [UInt64] = []
     fileprivate var boot: UInt64 = 0
     fileprivate var envelope: Envelope?
-    fileprivate var seats: [Int?] = []
+    fileprivate var slots: [Int?] = []
     /// The main process's end: what a new fence is told, and what it is told of an old one.
     fileprivate var wantedRoute: FlowRoute?
     fileprivate var lastOrder: UInt64 = 0
@@ -84,7 +84,7 @@ extension ClusterWorld {
 
     /// The main process starts a fence. It sweeps first, and says what it can do before it holds anything.
     func startFence(_ node: Int) {
-        nodes[node].fence.life += 1
+        nodes[node].fence.generation += 1
         nodes[node].fence.isDead = false
         nodes[node].fence.hasSpoken = !settings.fencing.allowsGate
         nodes[node].fence.isFrozen = false
@@ -107,18 +107,18 @@ extension ClusterWorld {
     }
 
     private func planFence(_ node: Int, _ command: FenceCommand, at time: UInt64) {
-        plan(.fence(node: node, life: nodes[node].fence.life, command), at: time)
+        plan(.fence(node: node, generation: nodes[node].fence.generation, command), at: time)
     }
 
-    func noteFenceSpoke(_ node: Int) { nodes[node].fence.hasSpoken = true }
+    func recordFenceMessage(_ node: Int) { nodes[node].fence.hasSpoken = true }
 
     /// What the main process says to its fence.
     func commandFence(_ node: Int, _ command: FenceCommand) {
         mark(node, 4)
-        if tellsMessages { tell("n\(node) to its fence: \(command)") }
+        if logsMessages { logEvent("n\(node) to its fence: \(command)") }
         nodes[node].fence.boots = nodes[node].knownBoots
         nodes[node].fence.boot = nodes[node].boot
-        nodes[node].fence.seats = nodes[node].seats
+        nodes[node].fence.slots = nodes[node].slots
         if let envelope = nodes[node].envelope { nodes[node].fence.boots = envelope.knownBoots }
         switch command {
         case .hold(let until, _, let order):
@@ -208,7 +208,7 @@ extension ClusterWorld {
     private func planLine(_ node: Int, _ command: KernelCommand, after late: UInt64) {
         let at = max(nodes[node].fence.lineUntil, now + late)
         nodes[node].fence.lineUntil = at
-        plan(.kernel(node: node, life: nodes[node].fence.life, command), at: at)
+        plan(.kernel(node: node, generation: nodes[node].fence.generation, command), at: at)
     }
 
     private func report(_ node: Int, _ report: FenceReport) {
@@ -232,23 +232,23 @@ extension ClusterWorld {
     private func forward(_ node: Int, to route: FlowRoute?) {
         guard nodes[node].fence.route != route else { return }
         nodes[node].fence.route = route
-        tell("n\(node) forwards what it doesn't know to \(route.map { "n\($0.next.index)" } ?? "nobody")")
+        logEvent("n\(node) forwards what it doesn't know to \(route.map { "n\($0.next.index)" } ?? "nobody")")
         checkForwarding(node)
     }
 
     private func tellReleased(_ node: Int, rest: Int) {
         let fence = nodes[node].fence
         guard rest > 0, fence.term > 0, fence.isOrphaned else { return }
-        checks.noteReleased(node, fence.term)
+        checks.recordReleased(node, fence.term)
         let payload = Message.released(term: fence.term).encode()
         for peer in nodes.indices where peer != node {
-            guard let seat = fence.seats.firstIndex(of: peer) else { continue }
+            guard let slot = fence.slots.firstIndex(of: peer) else { continue }
             if settings.sealed {
-                guard let bytes = nodes[node].fence.envelope?.seal(payload, to: MemberID(seat)) else { continue }
+                guard let bytes = nodes[node].fence.envelope?.seal(payload, to: MemberID(slot)) else { continue }
                 transmit(Datagram(from: node, to: peer, content: .sealed(bytes)))
             } else {
                 let content = Datagram.Content.plain(payload: payload, boot: fence.boot, named: fence.boots[peer])
-                transmit(Datagram(from: node, to: peer, content: content, seats: fence.seats))
+                transmit(Datagram(from: node, to: peer, content: content, slots: fence.slots))
             }
         }
         planFence(node, .tellReleased(rest: rest - 1), at: now + 5_000_000)
@@ -261,25 +261,25 @@ extension ClusterWorld {
         nodes[node].fence.hasGate ? UInt64(nodes[node].timing.lineGrace.nanoseconds) : 31_000_000
     }
 
-    func performKernel(_ node: Int, life: Int, _ command: KernelCommand) {
-        if nodes[node].isStalled { return nodes[node].stalledKernel.append((life, command)) }
+    func performKernel(_ node: Int, generation: Int, _ command: KernelCommand) {
+        if nodes[node].isStalled { return nodes[node].stalledKernel.append((generation, command)) }
         switch command {
         case .open(let until, let writtenAt, let order):
             // Late lines are killed with their `nft` or `ip`.
-            guard nodes[node].fence.life == life, now <= writtenAt + lineGraceNs(node) else { return }
-            let isNews = !nodes[node].fence.isPresent
+            guard nodes[node].fence.generation == generation, now <= writtenAt + lineGraceNs(node) else { return }
+            let isNew = !nodes[node].fence.isPresent
             renew(node, until: until, writtenAt: writtenAt)
             if nodes[node].fence.isFrozen, !nodes[node].fence.hasGate {
                 nodes[node].fence.endsAt = now + random.within(1_000_000_000...1_260_000_000)
                 planEnd(node)
             }
-            if isNews {
+            if isNew {
                 setPresent(node, true)
                 if !nodes[node].fence.isFrozen { report(node, .held) }
             }
             mark(node, 6, more: order)
         case .close(let order):
-            guard nodes[node].fence.life == life else { return }
+            guard nodes[node].fence.generation == generation else { return }
             setPresent(node, false)
             report(node, .dropped(order: order))
         case .end:
@@ -308,7 +308,7 @@ extension ClusterWorld {
         let end = nodes[node].fence.endsAt
         guard end < .max, nodes[node].fence.endPlannedAt == 0 || nodes[node].fence.endPlannedAt > end else { return }
         nodes[node].fence.endPlannedAt = end
-        plan(.kernel(node: node, life: nodes[node].fence.life, .end), at: end)
+        plan(.kernel(node: node, generation: nodes[node].fence.generation, .end), at: end)
     }
 
     private func setPresent(_ node: Int, _ present: Bool) {
@@ -316,7 +316,7 @@ extension ClusterWorld {
         nodes[node].fence.isPresent = present
         ownership.append((now, node, present))
         mark(node, 6)
-        tell("n\(node) \(present ? "answers for the VIP" : "is silent about the VIP")")
+        logEvent("n\(node) \(present ? "answers for the VIP" : "is silent about the VIP")")
         checkOwners()
         checkOwnership(node)
     }
@@ -344,7 +344,7 @@ extension ClusterWorld {
         guard !nodes[node].fence.isDead else { return }
         // One that stood still hasn't renewed anything since then either.
         if !nodes[node].fence.isFrozen { leaveToKernel(node) }
-        nodes[node].fence.life += 1
+        nodes[node].fence.generation += 1
         nodes[node].fence.isDead = true
         nodes[node].fence.isFrozen = false
         nodes[node].fence.isYielding = false
@@ -359,19 +359,19 @@ extension ClusterWorld {
         guard nodes[node].member != nil, !nodes[node].fence.isDead, !nodes[node].fence.isFrozen,
             settings.fencing != .trust
         else { return }
-        tell("n\(node)'s fence is killed")
+        logEvent("n\(node)'s fence is killed")
         loseFence(node)
         let incarnation = nodes[node].incarnation
         after(.nanoseconds(Int64(pause))) { world in
             guard world.nodes[node].incarnation == incarnation, world.nodes[node].fence.isDead else { return }
-            world.tell("n\(node) starts another fence")
+            world.logEvent("n\(node) starts another fence")
             world.startFence(node)
         }
     }
 
     /// Without power there is neither process nor kernel.
     func cutPower(_ node: Int) {
-        nodes[node].fence.life += 1
+        nodes[node].fence.generation += 1
         nodes[node].fence.isDead = true
         nodes[node].fence.isFrozen = false
         nodes[node].fence.isYielding = false

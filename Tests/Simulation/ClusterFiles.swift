@@ -2,7 +2,7 @@
 // is a VIP, how long things take. A new file goes from node to node in any order, with a restart or without one, and perhaps not to all; the next one may come
 // before that is done.
 //
-// Drawn apart, so that lives without it stay as they are. What a member's number means depends on whose it is: seats are given to
+// Drawn apart, so that lives without it stay as they are. What a member's number means depends on whose it is: slots are given to
 // others, and a node that has nothing on its disk counts by its file.
 
 import Gossip
@@ -44,7 +44,7 @@ extension ClusterSchedule {
         var drawn: [Fault] = []
         var at = random.within(100_000_000...1_500_000_000)
         while at < trouble {
-            drawn.append(Fault(episode: episode, at: at, deed: .files(random.next())))
+            drawn.append(Fault(episode: episode, at: at, kind: .files(random.next())))
             at += random.within(300_000_000...3_000_000_000)
         }
         return drawn
@@ -56,23 +56,23 @@ extension ClusterWorld {
 
     /// Whom a node means by that number; nil: nobody.
     func node(_ member: MemberID, of node: Int) -> Int? {
-        nodes[node].seats.indices.contains(member.index) ? nodes[node].seats[member.index] : nil
+        nodes[node].slots.indices.contains(member.index) ? nodes[node].slots[member.index] : nil
     }
 
     /// Which number a node has for another one; nil: it doesn't know it.
     func member(_ other: Int, of node: Int) -> MemberID? {
-        nodes[node].seats.firstIndex(of: other).map { MemberID($0) }
+        nodes[node].slots.firstIndex(of: other).map { MemberID($0) }
     }
 
     static func node(named name: String) -> Int? { Int(name.dropFirst()) }
 
     /// A process has just started, or members have changed for it.
-    func learnSeats(_ node: Int) {
+    func updateSlots(_ node: Int) {
         guard let roster = nodes[node].member?.configuration.roster else { return }
         nodes[node].roster = roster
         // Who has another one's number hasn't said anything yet. Shells say it again each second.
-        nodes[node].toldVersions = Array(repeating: 0, count: nodes.count)
-        nodes[node].seats = (0..<roster.count).map { Self.node(named: roster.name(MemberID($0))) }
+        nodes[node].reportedVersions = Array(repeating: 0, count: nodes.count)
+        nodes[node].slots = (0..<roster.count).map { Self.node(named: roster.name(MemberID($0))) }
         guard var envelope = nodes[node].envelope else { return }
         name(&envelope, of: node)
         nodes[node].envelope = envelope
@@ -93,18 +93,18 @@ extension ClusterWorld {
             electionTimeoutMin: timing.electionTimeoutMin)
     }
 
-    /// Who should lead, by these seats. `settings` say it by nodes.
+    /// Who should lead, by these slots. `settings` say it by nodes.
     func rules(_ roster: Roster) -> LeadershipRules {
         var rules = settings.leadership
         if rules.votesOnly.isEmpty { return rules }
-        rules.votesOnly = (0..<roster.count).map { seat in
-            Self.node(named: roster.name(MemberID(seat))).map { settings.leadership.votesOnly(MemberID($0)) } ?? true
+        rules.votesOnly = (0..<roster.count).map { slot in
+            Self.node(named: roster.name(MemberID(slot))).map { settings.leadership.votesOnly(MemberID($0)) } ?? true
         }
         return rules
     }
 
     /// As shells do when members have changed.
-    func tellRules(_ node: Int) {
+    func updateRules(_ node: Int) {
         guard !settings.leadership.votesOnly.isEmpty, let roster = nodes[node].roster else { return }
         let event = Event.reconfigured(servers: settings.servers, digest: 7, sections: [], leadership: rules(roster))
         plan(.event(node: node, incarnation: nodes[node].incarnation, event), at: now)
@@ -157,14 +157,14 @@ extension ClusterWorld {
         let timing = random.happens(400) ? random.pick(ClusterFile.timings) : nil
         let missed: UInt64 = random.happens(300) ? 500 : 0
         let span = random.within(1_000_000...2_500_000_000)
-        tell("a new file: \(names.map(\.name).joined(separator: " "))\(timing.map { ", lease \($0.lease)" } ?? "")")
+        logEvent("a new file: \(names.map(\.name).joined(separator: " "))\(timing.map { ", lease \($0.lease)" } ?? "")")
         if random.happens(250) { removeVIPs(&random) }
         for node in nodes.indices where !random.happens(missed) {
             let file = ClusterFile(nodes: names, timing: timing ?? nodes[node].file.timing)
             let restarts = random.happens(500)
             let down = random.within(1_000_000...60_000_000)
             after(.nanoseconds(Int64(random.below(span)))) { world in
-                if !world.isMended { world.give(file, to: node, restartsFor: restarts ? down : nil) }
+                if !world.isRepaired { world.give(file, to: node, restartsFor: restarts ? down : nil) }
             }
         }
     }
@@ -175,8 +175,8 @@ extension ClusterWorld {
             let goes = random.below(300_000_000)
             for (at, hasAny) in [(goes, false), (goes + random.below(1_500_000_000), true)] {
                 after(.nanoseconds(Int64(at))) { world in
-                    guard !world.isMended else { return }
-                    world.tell("n\(node) knows of \(hasAny ? "a" : "no") VIP")
+                    guard !world.isRepaired else { return }
+                    world.logEvent("n\(node) knows of \(hasAny ? "a" : "no") VIP")
                     world.step(node, .vips(hasAny: hasAny))
                 }
             }
@@ -209,24 +209,24 @@ extension ClusterWorld {
         if goesByFile(node) { return }
         nodes[node].file = file
         guard nodes[node].member != nil else { return }
-        tell("n\(node) has the file: \(file.summary)")
+        logEvent("n\(node) has the file: \(file.summary)")
         guard let down, !nodes[node].isFrozen else { return step(node, .wanted(file.nodes)) }
         killMain(node)
         after(.nanoseconds(Int64(down))) { $0.start(node) }
     }
 
     /// All nodes get the same file; often the one that names those who belong to the cluster already.
-    func mendFiles() {
+    func repairFiles() {
         guard settings.spares > 0 else { return }
         upgradeAll()
         let known = voters.first.flatMap { nodes[$0].roster?.nodes } ?? nodes[0].file.nodes
         let names = random.happens(500) ? known : drawNodes(&random) ?? known
         for node in nodes.indices { nodes[node].file.nodes = names }
-        tell("all have one file: \(nodes[0].file.summary)")
+        logEvent("all have one file: \(nodes[0].file.summary)")
     }
 
     /// Those that the files name belong to the cluster, by the word of all of them, and nobody else votes.
-    var areMembersSettled: Bool {
+    var haveMembersConverged: Bool {
         guard settings.spares > 0, !filesDecide else { return true }
         let file = nodes[0].file.nodes
         guard let leader, file.contains(where: { $0.name == "n\(leader)" }) else { return false }

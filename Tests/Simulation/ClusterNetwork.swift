@@ -17,7 +17,7 @@ struct Datagram {
     let to: Int
     var content: Content
     /// Which nodes the sender means by which numbers; what is sealed says so itself.
-    var seats: [Int?] = []
+    var slots: [Int?] = []
     /// A bit of it was changed on the way.
     var isDamaged = false
 
@@ -48,7 +48,7 @@ extension ClusterWorld {
         } else {
             let content = Datagram.Content.plain(
                 payload: payload, boot: nodes[from].boot, named: nodes[from].knownBoots[to])
-            transmit(Datagram(from: from, to: to, content: content, seats: nodes[from].seats))
+            transmit(Datagram(from: from, to: to, content: content, slots: nodes[from].slots))
         }
     }
 
@@ -85,7 +85,7 @@ extension ClusterWorld {
                 return transmit(Datagram(from: node, to: datagram.from, content: hello))
             }
             nodes[node].knownBoots[datagram.from] = boot
-            let countsAlike = datagram.seats == nodes[node].seats
+            let countsAlike = datagram.slots == nodes[node].slots
             receive(payload, from: datagram.from, boot: boot, at: node, countsAlike: countsAlike)
         case .hello(let boot, let named):
             guard named == nodes[node].boot, boot >= nodes[node].knownBoots[datagram.from] else { return }
@@ -117,13 +117,13 @@ extension ClusterWorld {
         }
         guard reads(message, at: node) else { return }
         mark(from, node, 1, more: payload.reduce(UInt64(payload.count)) { $0 &* 31 &+ UInt64($1) })
-        noteArrived(message, from: from, at: node)
-        if tellsMessages { tell("n\(node) hears from n\(from): \(message)") }
+        recordArrived(message, from: from, at: node)
+        if logsMessages { logEvent("n\(node) hears from n\(from): \(message)") }
         guard let message = countsAlike ? message : message.withoutNumbers else { return }
         step(node, .message(message, from: sender, boot: boot))
         let needsVersions = settings.spares > 0 || settings.hasSingleServer || settings.hasChecks
-        guard needsVersions, nodes[node].toldVersions[from] != boot else { return }
-        nodes[node].toldVersions[from] = boot
+        guard needsVersions, nodes[node].reportedVersions[from] != boot else { return }
+        nodes[node].reportedVersions[from] = boot
         step(node, .speaks(sender, boot: boot, version: nodes[from].wireVersion))
     }
 }

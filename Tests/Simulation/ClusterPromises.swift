@@ -45,7 +45,7 @@ struct ClusterPromises {
         leads[node] = Lead(answered: Array(repeating: nil, count: members))
     }
 
-    mutating func noteRound(_ node: Int, term: UInt64, round: UInt64, at now: Instant) {
+    mutating func recordRound(_ node: Int, term: UInt64, round: UInt64, at now: Instant) {
         if leads[node].term != term {
             leads[node] = Lead(term: term, answered: Array(repeating: nil, count: members))
         }
@@ -55,7 +55,7 @@ struct ClusterPromises {
         leads[node].answered[node] = now
     }
 
-    mutating func noteAnswerArrived(_ node: Int, from: Int, term: UInt64, round: UInt64) {
+    mutating func recordAnswerArrived(_ node: Int, from: Int, term: UInt64, round: UInt64) {
         guard leads[node].term == term, round > 0,
             let sentAt = leads[node].rounds.last(where: { $0.round == round })?.sentAt
         else { return }
@@ -69,7 +69,7 @@ struct ClusterPromises {
 }
 
 extension ClusterChecks {
-    mutating func noteReleased(_ node: Int, _ term: UInt64) {
+    mutating func recordReleased(_ node: Int, _ term: UInt64) {
         promises.released[node] = max(promises.released[node], term)
     }
 }
@@ -80,46 +80,46 @@ extension ClusterWorld {
     func checkSent(_ message: Message, from: Int, to: Int) {
         switch message {
         case .append(let append):
-            checks.promises.noteRound(from, term: append.term, round: append.round, at: local(from))
+            checks.promises.recordRound(from, term: append.term, round: append.round, at: local(from))
         case .appendReply(let reply):
             if reply.round > 0 {
                 checks.promises.answers[from][to] = (reply.term, local(from), checks.promises.asked[from][to])
             }
-            checks.noteReleased(from, reply.released)
-        case .summary(let summary): checks.noteReleased(from, summary.released)
+            checks.recordReleased(from, reply.released)
+        case .summary(let summary): checks.recordReleased(from, summary.released)
         case .released(let term):
-            checks.noteReleased(from, term)
-            tell("n\(from) tells n\(to) that it let go, up to term \(term)")
+            checks.recordReleased(from, term)
+            logEvent("n\(from) tells n\(to) that it let go, up to term \(term)")
         case .timeoutNow(let term, _, _, _):
             checks.promises.offers[to] = max(checks.promises.offers[to], term)
-            tell("n\(from) asks n\(to) to take over from term \(term)")
+            logEvent("n\(from) asks n\(to) to take over from term \(term)")
         case .voteReply(let reply) where reply.granted && !reply.isPreVote: checkVoteSent(reply, from: from, to: to)
         case .voteRequest(let request):
-            tell("n\(from) asks n\(to) for a \(request.isPreVote ? "pre-vote" : "vote") in term \(request.term)")
+            logEvent("n\(from) asks n\(to) for a \(request.isPreVote ? "pre-vote" : "vote") in term \(request.term)")
         default: break
         }
     }
 
-    func noteArrived(_ message: Message, from: Int, at node: Int) {
+    func recordArrived(_ message: Message, from: Int, at node: Int) {
         if case .append(let append) = message {
-            checks.promises.asked[node][from] = append.bond?.promise ?? nodes[node].timing.electionTimeoutMin
+            checks.promises.asked[node][from] = append.leaseTerms?.promise ?? nodes[node].timing.electionTimeoutMin
         }
         guard case .appendReply(let reply) = message else { return }
-        checks.promises.noteAnswerArrived(node, from: from, term: reply.term, round: reply.round)
+        checks.promises.recordAnswerArrived(node, from: from, term: reply.term, round: reply.round)
     }
 
     // MARK: votes
 
     private func checkVoteSent(_ reply: VoteReply, from: Int, to: Int) {
-        tell("n\(from) votes for n\(to) in term \(reply.term)")
+        logEvent("n\(from) votes for n\(to) in term \(reply.term)")
         let durable = nodes[from].disk.durable
         if durable.term < reply.term || (durable.term == reply.term && durable.votedFor != "n\(to)") {
             checks.fail("n\(from) tells n\(to) of a vote in term \(reply.term) that its disk doesn't hold")
         }
-        noteGiven(from, term: reply.term, for: to)
+        recordGiven(from, term: reply.term, for: to)
     }
 
-    private func noteGiven(_ node: Int, term: UInt64, for candidate: Int) {
+    private func recordGiven(_ node: Int, term: UInt64, for candidate: Int) {
         var given = checks.promises.votes[term] ?? Array(repeating: nil, count: nodes.count)
         if let earlier = given[node], earlier != candidate {
             checks.fail("n\(node) votes for n\(candidate) in term \(term), where it had voted for n\(earlier)")
@@ -131,7 +131,7 @@ extension ClusterWorld {
     /// A member decides on a vote: not within the time it promised to any leader of an earlier term, unless one asked for
     /// it or that one let go. What it promised itself as a leader doesn't count: a leader that is deposed owes itself
     /// nothing, since its vote tells of its own rounds, and the new leader waits for them.
-    func noteVote(_ node: Int, term: UInt64, for candidate: Int) {
+    func recordVote(_ node: Int, term: UInt64, for candidate: Int) {
         // Unless too few of the nodes that its file names remember anything.
         let named = nodes[node].file.nodes.compactMap { Self.node(named: $0.name) }
         let remembering = named.count { nodes[$0].disk.durable.votesFromTerm != nil }
@@ -229,21 +229,21 @@ extension ClusterWorld {
         }
     }
 
-    private var hasForwardingLoop: Bool { nodes.indices.contains { packetWay(from: $0).isCircle } }
+    private var hasForwardingLoop: Bool { nodes.indices.contains { packetPath(from: $0).isCircle } }
 
     /// Where a packet of no connection there passes that a client sends to a node: every node that gets it, in order.
-    package func packetWay(from start: Int) -> (nodes: [Int], isCircle: Bool) {
-        var way = [start]
+    package func packetPath(from start: Int) -> (nodes: [Int], isCircle: Bool) {
+        var path = [start]
         var hops: Set<[Int]> = []
         // Without a gate nothing is forwarded; one that stands still can't be told otherwise.
-        while let place = way.last, let route = nodes[place].fence.route, nodes[place].fence.hasGate,
-            !nodes[place].fence.isDead, !nodes[place].fence.isFrozen
+        while let hop = path.last, let route = nodes[hop].fence.route, nodes[hop].fence.hasGate,
+            !nodes[hop].fence.isDead, !nodes[hop].fence.isFrozen
         {
-            let sender = way.dropLast().last
+            let sender = path.dropLast().last
             guard let next = route.next(from: sender.map { MemberID($0) }) else { break }
-            if !hops.insert([place, next.index, sender ?? -1]).inserted { return (way, true) }
-            way.append(next.index)
+            if !hops.insert([hop, next.index, sender ?? -1]).inserted { return (path, true) }
+            path.append(next.index)
         }
-        return (way, false)
+        return (path, false)
     }
 }

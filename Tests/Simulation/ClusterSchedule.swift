@@ -45,7 +45,7 @@ struct Noise: Equatable {
 }
 
 /// Spans are in nanoseconds.
-enum Deed: Equatable {
+enum FaultKind: Equatable {
     case killMain(Aim, down: UInt64)
     /// The main process meets a fault at its next event, and is back with what it promised.
     case fault(Aim, down: UInt64)
@@ -80,7 +80,7 @@ enum Deed: Equatable {
 struct Fault: Equatable {
     let episode: Int
     let at: UInt64
-    let deed: Deed
+    let kind: FaultKind
 }
 
 struct ClusterSchedule {
@@ -107,19 +107,19 @@ struct ClusterSchedule {
             var drawn: [Fault] = []
             var at = random.within(40_000_000...400_000_000)
             while at < trouble {
-                let deed = Self.draw(&random, members: members, rest: trouble - at)
-                drawn.append(Fault(episode: episode, at: at, deed: deed))
+                let kind = Self.draw(&random, members: members, rest: trouble - at)
+                drawn.append(Fault(episode: episode, at: at, kind: kind))
                 if random.happens(120) {
-                    for (later, deed) in Self.drawTrap(&random, members: members) where at + later < trouble {
-                        drawn.append(Fault(episode: episode, at: at + later, deed: deed))
+                    for (later, kind) in Self.drawTrap(&random, members: members) where at + later < trouble {
+                        drawn.append(Fault(episode: episode, at: at + later, kind: kind))
                     }
                 }
                 at += random.within(40_000_000...600_000_000)
             }
             at = random.within(2_000_000...60_000_000)
             while at < trouble {
-                let deed = Self.drawWork(&random, members: members, servers: servers)
-                drawn.append(Fault(episode: episode, at: at, deed: deed))
+                let kind = Self.drawWork(&random, members: members, servers: servers)
+                drawn.append(Fault(episode: episode, at: at, kind: kind))
                 at += random.within(2_000_000...90_000_000)
             }
             if hasFaults { drawn += Self.drawFaults(&others, episode: episode, members: members, trouble: trouble) }
@@ -127,7 +127,7 @@ struct ClusterSchedule {
             faults += drawn.sorted { $0.at < $1.at }
             if members > 1, random.happens(600) {
                 let cut = Self.drawPersistent(&random, members: members)
-                faults.append(Fault(episode: episode, at: trouble, deed: .persist(cut)))
+                faults.append(Fault(episode: episode, at: trouble, kind: .persist(cut)))
             }
         }
     }
@@ -139,8 +139,8 @@ struct ClusterSchedule {
         var at = random.within(20_000_000...800_000_000)
         while at < trouble {
             let down = random.within(1_000_000...(random.happens(800) ? 80_000_000 : 500_000_000))
-            let deed = random.happens(300) ? Deed.faultAll(down: down) : .fault(aim(&random, members), down: down)
-            drawn.append(Fault(episode: episode, at: at, deed: deed))
+            let kind = random.happens(300) ? FaultKind.faultAll(down: down) : .fault(aim(&random, members), down: down)
+            drawn.append(Fault(episode: episode, at: at, kind: kind))
             at += random.within(20_000_000...900_000_000)
         }
         return drawn
@@ -157,7 +157,7 @@ struct ClusterSchedule {
         random.happens(500) ? .leader : .node(Int(random.below(UInt64(members))))
     }
 
-    private static func draw(_ random: inout SplitMix64, members: Int, rest: UInt64) -> Deed {
+    private static func draw(_ random: inout SplitMix64, members: Int, rest: UInt64) -> FaultKind {
         let aim = aim(&random, members)
         let span = min(random.within(10_000_000...(random.happens(500) ? 400_000_000 : 2_000_000_000)), rest)
         switch random.below(27) {
@@ -189,15 +189,15 @@ struct ClusterSchedule {
     }
 
     /// Faults that do most harm close upon each other, with the time from the first.
-    private static func drawTrap(_ random: inout SplitMix64, members: Int) -> [(UInt64, Deed)] {
+    private static func drawTrap(_ random: inout SplitMix64, members: Int) -> [(UInt64, FaultKind)] {
         let other = Int(random.below(UInt64(members)))
         switch random.below(3) {
         case 0:
             // Someone wants to be elected all the time, and whoever answers the leader forgets that it did.
-            let cut = Deed.cut(.link(.leader, .other(other)), span: 1_500_000_000)
+            let cut = FaultKind.cut(.link(.leader, .other(other)), span: 1_500_000_000)
             let restarts = (1...3).map { number in
                 let down = random.within(2_000_000...60_000_000)
-                return (UInt64(number) * 400_000_000, Deed.killMain(.other(other + 1), down: down))
+                return (UInt64(number) * 400_000_000, FaultKind.killMain(.other(other + 1), down: down))
             }
             return [(0, cut)] + restarts
         case 1:
@@ -247,13 +247,13 @@ struct ClusterSchedule {
 
     private static func shuffled(_ random: inout SplitMix64, _ members: Int) -> [Int] {
         var order = Array(0..<members)
-        for place in stride(from: members - 1, to: 0, by: -1) {
-            order.swapAt(place, Int(random.below(UInt64(place + 1))))
+        for position in stride(from: members - 1, to: 0, by: -1) {
+            order.swapAt(position, Int(random.below(UInt64(position + 1))))
         }
         return order
     }
 
-    private static func drawWork(_ random: inout SplitMix64, members: Int, servers: [ServerID]) -> Deed {
+    private static func drawWork(_ random: inout SplitMix64, members: Int, servers: [ServerID]) -> FaultKind {
         let aim = Aim.node(Int(random.below(UInt64(members))))
         let server = Int(random.below(UInt64(servers.count)))
         switch random.below(8) {

@@ -61,14 +61,14 @@ extension ClusterWorld {
         guard var random = selections?.random else { return }
         defer { selections?.random = random }
         after(.nanoseconds(Int64(random.within(100_000_000...900_000_000)))) { $0.disturbSelection() }
-        guard !isMended else { return }
+        guard !isRepaired else { return }
         let node = Int(random.below(UInt64(nodes.count)))
         switch random.below(8) {
         case 0:
             let file = Int(random.below(4))
             for node in nodes.indices where random.happens(800) {
                 after(.nanoseconds(Int64(random.below(500_000_000)))) {
-                    if !$0.isMended { $0.give(file: file, to: node) }
+                    if !$0.isRepaired { $0.give(file: file, to: node) }
                 }
             }
         case 1: selections?.nodes[node].busyUntil = now + random.below(4_000_000_000)
@@ -101,7 +101,7 @@ extension ClusterWorld {
 
     private func installSelections(_ node: Int, incarnation: Int) {
         guard nodes[node].incarnation == incarnation, let known = selections?.nodes[node] else { return }
-        if !isMended, now < known.busyUntil || nodes[node].isStalled {
+        if !isRepaired, now < known.busyUntil || nodes[node].isStalled {
             return after(.milliseconds(100)) { $0.installSelections(node, incarnation: incarnation) }
         }
         selections?.nodes[node].installed = known.posted
@@ -122,7 +122,7 @@ extension ClusterWorld {
     private func checkSessions(of node: Int) {
         guard let own = served(by: node) else { return }
         if own != selections?.lastServed {
-            tell("n\(node) sends clients to \(own)")
+            logEvent("n\(node) sends clients to \(own)")
             selections?.switches += 1
             selections?.lastServed = own
         }
@@ -133,13 +133,13 @@ extension ClusterWorld {
     }
 
     /// Gives all nodes the usual configuration.
-    func mendSelections() {
+    func repairSelections() {
         guard selections != nil else { return }
         for node in nodes.indices { give(file: 0, to: node) }
     }
 
     /// If a server is eligible and all nodes can agree on it, all voters use an eligible one.
-    var areSelectionsSettled: Bool {
+    var haveSelectionsConverged: Bool {
         guard selections != nil else { return true }
         guard let leader, let member = nodes[leader].member else { return false }
         if voters.contains(where: { nodes[$0].wireVersion < WireVersion.selections }) { return true }

@@ -39,13 +39,13 @@ extension ClusterWorld {
     }
 
     func set(_ service: ServiceModel.Service, at node: Int) {
-        tell("n\(node)'s service is \(service)")
+        logEvent("n\(node)'s service is \(service)")
         services?.nodes[node].service = service
     }
 
     /// Gives random nodes, or all at once, a random fault until everything is mended.
     func disturbServices() {
-        guard !isMended, var random = services?.random else { return }
+        guard !isRepaired, var random = services?.random else { return }
         let flapping = ServiceModel.Service.flapping(
             periodNs: random.within(200_000_000...4_000_000_000), offsetNs: random.below(4_000_000_000))
         let service = random.pick([.healthy, .healthy, .dead, .hung, .failsAsOwner, flapping]) ?? .healthy
@@ -55,7 +55,7 @@ extension ClusterWorld {
         services?.random = random
     }
 
-    func mendServices() {
+    func repairServices() {
         for node in nodes.indices where hasCheck(node) {
             set(.healthy, at: node)
             services?.nodes[node].result = .passing(at: nil)

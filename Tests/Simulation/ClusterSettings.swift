@@ -20,7 +20,7 @@ struct ClusterSettings {
     var isMixed = false
     /// How long writes take on nodes whose disks are slow for all their life; nil: on that node they aren't.
     var slowDisks: [ClosedRange<UInt64>?] = []
-    /// Disks are full, fail and hang, some or all (ClusterStandstill).
+    /// Disks are full, fail and hang, some or all (ClusterDiskStalls).
     var hasBadDisks = false
     /// The backend uses one server at a time (ClusterSelections).
     var hasSingleServer = false

@@ -5,38 +5,38 @@
 
 struct ClusterShrinker {
     private static let runsMax = 600
-    private let life: ClusterLife
+    private let simulation: ClusterRun
 
-    init(_ life: ClusterLife) { self.life = life }
+    init(_ simulation: ClusterRun) { self.simulation = simulation }
 
     /// Places in the schedule; leaving any one of them out, nothing breaks (unless that took too many runs to show).
     func shrink(from kept: [Int]?) -> [Int] {
         var runs = 0
-        func breaks(_ places: [Int]) -> Bool {
+        func breaks(_ positions: [Int]) -> Bool {
             runs += 1
-            return life.run(keeping: places).violation != nil
+            return simulation.run(keeping: positions).violation != nil
         }
-        var places = kept ?? Array(life.schedule.faults.indices)
-        for episode in 0..<life.schedule.episodes {
-            let rest = places.filter { life.schedule.faults[$0].episode != episode }
-            if breaks(rest) { places = rest }
+        var positions = kept ?? Array(simulation.schedule.faults.indices)
+        for episode in 0..<simulation.schedule.episodes {
+            let rest = positions.filter { simulation.schedule.faults[$0].episode != episode }
+            if breaks(rest) { positions = rest }
         }
         var parts = 2
-        while places.count > 1, runs < Self.runsMax {
-            let size = (places.count + parts - 1) / parts
+        while positions.count > 1, runs < Self.runsMax {
+            let size = (positions.count + parts - 1) / parts
             var isSmaller = false
-            for start in stride(from: 0, to: places.count, by: size) where runs < Self.runsMax {
-                let rest = Array(places[..<start] + places[min(places.count, start + size)...])
+            for start in stride(from: 0, to: positions.count, by: size) where runs < Self.runsMax {
+                let rest = Array(positions[..<start] + positions[min(positions.count, start + size)...])
                 guard breaks(rest) else { continue }
-                places = rest
+                positions = rest
                 parts = max(2, parts - 1)
                 isSmaller = true
                 break
             }
             if isSmaller { continue }
             if size == 1 { break }
-            parts = min(places.count, parts * 2)
+            parts = min(positions.count, parts * 2)
         }
-        return places
+        return positions
     }
 }

@@ -13,7 +13,7 @@ struct ClusterVerdicts {
     /// What nodes saw at any time. Only asked for single ones, never gone through.
     private var sights: Set<Sight> = []
 
-    mutating func note(_ node: Int, _ server: ServerID, _ health: Health) {
+    mutating func record(_ node: Int, _ server: ServerID, _ health: Health) {
         sights.insert(Sight(node: node, server: server, health: health))
     }
 
@@ -23,8 +23,8 @@ struct ClusterVerdicts {
 }
 
 extension ClusterChecks {
-    mutating func noteObserved(_ server: ServerID, _ health: Health, _ node: Int) {
-        verdicts.note(node, server, health)
+    mutating func recordObserved(_ server: ServerID, _ health: Health, _ node: Int) {
+        verdicts.record(node, server, health)
     }
 }
 
@@ -40,10 +40,10 @@ extension ClusterWorld {
             let passes = [.up, .drain].contains(member.view(of: server, by: voter)?.health)
             return member.isAlive(voter, now: clock) && (passes || !member.configuration.leadership.votesOnly(voter))
         }
-        var (looked, agreeing) = (0, 0)
+        var (observers, agreeing) = (0, 0)
         for voter in live {
             guard let seen = member.view(of: server, by: voter)?.health, seen != .unknown else { continue }
-            looked += 1
+            observers += 1
             guard seen == health else { continue }
             agreeing += 1
             guard let other = self.node(voter, of: node) else { continue }
@@ -52,7 +52,7 @@ extension ClusterWorld {
             }
         }
         let known = member.table[server]?.health ?? .unknown
-        let voters = known == .unknown ? looked : live.count
+        let voters = known == .unknown ? observers : live.count
         if agreeing * 2 <= voters {
             checks.fail("n\(node) judges \(server) \(health), which \(agreeing) of \(voters) see")
         }

@@ -31,7 +31,7 @@ extension ClusterWorld {
         guard let mine = nodes[one].roster, let theirs = nodes[other].roster, mine.isPlain, theirs.isPlain else {
             return false
         }
-        return nodes[one].seats == nodes[other].seats && nodes[one].timing == nodes[other].timing
+        return nodes[one].slots == nodes[other].slots && nodes[one].timing == nodes[other].timing
     }
 
     func upgradeAll() {
@@ -44,7 +44,7 @@ extension ClusterWorld {
 
     private func upgrade(_ node: Int) {
         nodes[node].wireVersion = WireVersion.current
-        tell("n\(node) is upgraded")
+        logEvent("n\(node) is upgraded")
     }
 
     private func goOnMixed() {
@@ -58,12 +58,14 @@ extension ClusterWorld {
             let desired = Int(mixed?.below(6) ?? 0)
             let scaling = desired == 0 ? nil : Scaling(desired: desired, reason: "drawn", atMs: 1)
             // Nobody proposes what it can't read itself.
-            if nodes[node].wireVersion > 1, !isMended { step(node, .scale(backend: "api", scaling)) }
+            if nodes[node].wireVersion > 1, !isRepaired { step(node, .scale(backend: "api", scaling)) }
             let server = settings.servers[Int(mixed?.below(UInt64(settings.servers.count)) ?? 0)]
             let address = desired == 0 ? nil : "10.0.0.\(desired):80"
-            if nodes[node].wireVersion > 2, !isMended { step(node, .locate([LocatedServer(server, address: address)])) }
-            if nodes[node].wireVersion > 3, !isMended { write(desired, at: node) }
-            if nodes[node].wireVersion >= WireVersion.bans, !isMended, desired == 1 {
+            if nodes[node].wireVersion > 2, !isRepaired {
+                step(node, .locate([LocatedServer(server, address: address)]))
+            }
+            if nodes[node].wireVersion > 3, !isRepaired { write(desired, at: node) }
+            if nodes[node].wireVersion >= WireVersion.bans, !isRepaired, desired == 1 {
                 let change = BanChange(.ban(durationMs: 1_000, note: ""), ["192.0.2.\(node % 2)"], owner: "n\(node)")
                 propose(.bans(change), at: node)
             }

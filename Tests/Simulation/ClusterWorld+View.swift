@@ -18,15 +18,15 @@ extension ClusterWorld {
     var followers: [Int] { nodes.indices.filter { nodes[$0].member != nil && $0 != leader } }
 
     /// A leader known to all running nodes, an owner (with a VIP), and the same table everywhere.
-    var isSettled: Bool {
+    var hasConverged: Bool {
         guard let leader else { return false }
         let term = nodes[leader].member?.term
         let applied = nodes[leader].member?.appliedIndex
         let digest = nodes[leader].member?.table.digest
         if settings.hasVIP, owners != [leader] || nodes[leader].member?.holdsAddress != true { return false }
         let members = settings.spares > 0 ? voters : Array(nodes.indices)
-        return members.allSatisfy { place in
-            let node = nodes[place]
+        return members.allSatisfy { position in
+            let node = nodes[position]
             return node.member == nil
                 || (node.member?.term == term && node.member?.appliedIndex == applied
                     && node.member?.commitIndex == applied && node.member?.table.digest == digest)

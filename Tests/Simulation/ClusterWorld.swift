@@ -13,18 +13,18 @@ enum ClusterAction {
     case stored(node: Int, incarnation: Int, ticket: UInt64)
     /// The disk tries again what it refused.
     case retry(node: Int, incarnation: Int)
-    case fence(node: Int, life: Int, FenceCommand)
-    case kernel(node: Int, life: Int, KernelCommand)
+    case fence(node: Int, generation: Int, FenceCommand)
+    case kernel(node: Int, generation: Int, KernelCommand)
     case event(node: Int, incarnation: Int, Event)
     case call(Int)
 }
 
-/// What becomes of the story.
-enum Teller {
+/// Where the event log goes.
+enum EventLogging {
     case silent
     /// Its latest part is kept, for a failure's message.
-    case remembers
-    case speaks((String) -> Void)
+    case buffered
+    case streamed((String) -> Void)
 }
 
 /// One machine: a member or none, and what outlives it.
@@ -46,9 +46,9 @@ final class ClusterNode {
     var timing: Timing { startFile.timing }
     /// Who belongs to the cluster, for its process; and by their numbers the nodes that it means.
     var roster: Roster?
-    var seats: [Int?] = []
+    var slots: [Int?] = []
     /// By node: the life that it was told the wire version of.
-    var toldVersions: [UInt64]
+    var reportedVersions: [UInt64]
     /// The main process doesn't run; what arrives waits.
     var isFrozen = false
     var backlog: [ClusterAction] = []
@@ -63,9 +63,9 @@ final class ClusterNode {
     var isStalled = false
     /// Its kernel's timers run late, before it answers anyone.
     var isWaking = false
-    var stalledKernel: [(life: Int, command: KernelCommand)] = []
+    var stalledKernel: [(generation: Int, command: KernelCommand)] = []
     var wakeAt: UInt64 = .max
-    var ticksInPlace = 0
+    var ticksWithoutProgress = 0
     var lastRequest: UInt64 = 0
     /// Requests that wait for their answer, with the time of asking.
     var asked: [(request: RequestID, at: UInt64)] = []
@@ -77,7 +77,7 @@ final class ClusterNode {
     init(boot: UInt64, machines: Int, clockOffset: UInt64, clockPpm: Int64, file: ClusterFile) {
         self.boot = boot
         knownBoots = Array(repeating: 0, count: machines)
-        toldVersions = knownBoots
+        reportedVersions = knownBoots
         self.clockOffset = clockOffset
         self.clockPpm = clockPpm
         (self.file, startFile) = (file, file)
@@ -117,7 +117,7 @@ final class ClusterWorld {
     /// Who belonged to the cluster, for the node that is stepped, before the step.
     var rosterBefore: Roster?
     /// Nothing is wrong now, and nobody asks for anything that a check would find under way.
-    var isMended = false
+    var isRepaired = false
     /// The last hand-over that a leader wanted, and when.
     var lastHandover: (node: Int, at: UInt64)?
     /// A node may come back with an empty disk.
@@ -129,10 +129,10 @@ final class ClusterWorld {
     /// How many actions were carried out.
     private(set) var steps = 0
     /// What happens in words: the latest of it, or all when it is told as it happens. Costs time, so only on demand.
-    private(set) var story: [String] = []
-    var teller: Teller
+    private(set) var eventLog: [String] = []
+    var logging: EventLogging
     /// Every message that arrives is told, too.
-    var tellsMessages = false
+    var logsMessages = false
     var answers: [(request: RequestID, outcome: Outcome)] = []
     /// When which node got or lost the address.
     var ownership: [(at: UInt64, node: Int, isPresent: Bool)] = []
@@ -144,9 +144,9 @@ final class ClusterWorld {
 
     private var queue = ActionQueue()
 
-    init(seed: UInt64, _ settings: ClusterSettings = ClusterSettings(), teller: Teller = .remembers) {
+    init(seed: UInt64, _ settings: ClusterSettings = ClusterSettings(), logging: EventLogging = .buffered) {
         self.settings = settings
-        self.teller = teller
+        self.logging = logging
         usualNoise = settings.noise
         let count = settings.members + settings.spares
         losesGate = Array(repeating: false, count: count)
@@ -159,7 +159,7 @@ final class ClusterWorld {
         checks = ClusterChecks(members: count)
         for _ in 0..<count {
             let ppm = Int64(random.below(UInt64(2 * settings.clockDriftPpm + 1))) - settings.clockDriftPpm
-            // A request is named by seat and boot, and seats are given to others.
+            // A request is named by slot and boot, and slots are given to others.
             let boot = 1000 + random.below(1000) + (settings.spares > 0 ? UInt64(nodes.count) * 1_000_000 : 0)
             nodes.append(
                 ClusterNode(
@@ -237,13 +237,13 @@ final class ClusterWorld {
         case .retry(let node, let incarnation):
             guard nodes[node].incarnation == incarnation else { return }
             retryDisk(node)
-        case .fence(let node, let life, let command):
-            guard nodes[node].fence.life == life else { return }
+        case .fence(let node, let generation, let command):
+            guard nodes[node].fence.generation == generation else { return }
             performFence(node, command)
-        case .kernel(let node, let life, let command): performKernel(node, life: life, command)
+        case .kernel(let node, let generation, let command): performKernel(node, generation: generation, command)
         case .event(let node, let incarnation, let event):
             guard nodes[node].incarnation == incarnation else { return }
-            if case .fence(.gate) = event { noteFenceSpoke(node) }
+            if case .fence(.gate) = event { recordFenceMessage(node) }
             step(node, event)
         case .call(let index): callbacks[index](self)
         }
@@ -255,8 +255,8 @@ final class ClusterWorld {
         nodes[node].wakeAt = .max
         guard let deadline = nodes[node].member?.deadlineInPlace() else { return }
         if local(node) < deadline { return planWake(node) }
-        nodes[node].ticksInPlace += 1
-        if nodes[node].ticksInPlace > 50, let member = nodes[node].member {
+        nodes[node].ticksWithoutProgress += 1
+        if nodes[node].ticksWithoutProgress > 50, let member = nodes[node].member {
             let clock = local(node)
             checks.fail(
                 "n\(node) (\(member.role)) asks for one tick after another: its deadline was "
@@ -268,7 +268,7 @@ final class ClusterWorld {
     private func planWake(_ node: Int) {
         guard let deadline = nodes[node].member?.deadlineInPlace() else { return }
         let at = world(node, deadline)
-        if at > now { nodes[node].ticksInPlace = 0 }
+        if at > now { nodes[node].ticksWithoutProgress = 0 }
         guard at < nodes[node].wakeAt else { return }
         nodes[node].wakeAt = at
         plan(.wake(node: node, incarnation: nodes[node].incarnation), at: at)
@@ -297,10 +297,10 @@ final class ClusterWorld {
         case .send(let message, let to):
             if let receiver = self.node(to, of: node) { send(message, from: node, to: receiver) }
         case .persist(let operations, let ticket):
-            let takes = random.within(nodes[node].disk.slowness ?? nodes[node].disk.lasting ?? settings.diskNs)
-            let done = nodes[node].disk.submit(operations, ticket: ticket, now: now, takes: takes)
+            let latency = random.within(nodes[node].disk.slowness ?? nodes[node].disk.lasting ?? settings.diskNs)
+            let done = nodes[node].disk.submit(operations, ticket: ticket, now: now, latency: latency)
             mark(node, 3, ticket)
-            notePersist(node, operations)
+            recordPersist(node, operations)
             plan(.stored(node: node, incarnation: nodes[node].incarnation, ticket: ticket), at: done)
         case .hold(let until, let term, let order):
             commandFence(node, .hold(until: until, term: term, order: order))
@@ -309,23 +309,23 @@ final class ClusterWorld {
         case .forward(let route): commandFence(node, .forward(to: self.route(route, of: node)))
         case .tableChanged, .serverChanged, .documentsChanged: break
         case .membersChanged:
-            learnSeats(node)
-            tellRules(node)
+            updateSlots(node)
+            updateRules(node)
         case .startAgain:
-            tell("n\(node) has to start again: members have other seats")
+            logEvent("n\(node) has to start again: members have other seats")
             let incarnation = nodes[node].incarnation
             after(.microseconds(100)) { world in
                 guard world.nodes[node].incarnation == incarnation else { return }
                 world.killMain(node)
                 world.start(node)
-                guard world.isMended else { return }
+                guard world.isRepaired else { return }
                 for server in world.settings.servers { world.observe(server, .up, at: node) }
             }
         case .answer(let request, let outcome): answered(request, outcome, node)
         case .note(let note):
             if note.kind == .termStarted { campaigns += 1 }
             nodes[node].notes.append(note)
-            tell("n\(node): \(note.kind.rawValue): \(note.text)")
+            logEvent("n\(node): \(note.kind.rawValue): \(note.text)")
         case .probeNow(let server): nodes[node].probes.append(server)
         case .runChecks: recheck(node)
         case .handoverWanted(let target):
@@ -341,10 +341,10 @@ final class ClusterWorld {
 
     private func answered(_ request: RequestID, _ outcome: Outcome, _ node: Int) {
         mark(node, 5, request.number)
-        guard let place = nodes[node].asked.firstIndex(where: { $0.request == request }) else {
+        guard let position = nodes[node].asked.firstIndex(where: { $0.request == request }) else {
             return checks.fail("n\(node) answers \(request), which nobody waits for")
         }
-        nodes[node].asked.remove(at: place)
+        nodes[node].asked.remove(at: position)
         answers.append((request, outcome))
         if outcome == .done { checks.acknowledge(request) }
     }
@@ -357,17 +357,17 @@ final class ClusterWorld {
 
     private func mark(_ node: Int, _ kind: Int, _ more: UInt64) { mark(node, kind, more: more) }
 
-    func tell(_ line: @autoclosure () -> String) {
-        switch teller {
+    func logEvent(_ line: @autoclosure () -> String) {
+        switch logging {
         case .silent: return
-        case .remembers:
-            story.append(told(line()))
-            if story.count > 200 { story.removeFirst(100) }
-        case .speaks(let say): say(told(line()))
+        case .buffered:
+            eventLog.append(timestamped(line()))
+            if eventLog.count > 200 { eventLog.removeFirst(100) }
+        case .streamed(let output): output(timestamped(line()))
         }
     }
 
-    private func told(_ line: String) -> String {
+    private func timestamped(_ line: String) -> String {
         let micros = String(now / 1000 % 1_000_000)
         return "\(now / 1_000_000_000).\(String(repeating: "0", count: 6 - micros.count))\(micros) s  \(line)"
     }
@@ -402,7 +402,7 @@ final class ClusterWorld {
         nodes[node].incarnation += 1
         nodes[node].boot += 1 + random.below(5)
         nodes[node].knownBoots = Array(repeating: 0, count: nodes.count)
-        nodes[node].toldVersions = nodes[node].knownBoots
+        nodes[node].reportedVersions = nodes[node].knownBoots
         nodes[node].lastRequest = 0
         nodes[node].wakeAt = .max
         nodes[node].startFile = nodes[node].file
@@ -413,11 +413,11 @@ final class ClusterWorld {
                 memberCount: settings.spares > 0 ? Limits.seatsMax : settings.members, boot: nodes[node].boot,
                 keys: Self.keys)
         }
-        tell("n\(node) starts, boot \(nodes[node].boot)")
+        logEvent("n\(node) starts, boot \(nodes[node].boot)")
         nodes[node].member = Member(
             configuration, recovered: nodes[node].disk.durable, boot: nodes[node].boot, seed: random.next(),
             now: local(node), kept: nodes[node].returns ? nodes[node].kept : nil)
-        learnSeats(node)
+        updateSlots(node)
         checks.started(node)
         forgetFence(node, returns: nodes[node].returns)
         nodes[node].returns = false
@@ -430,7 +430,7 @@ final class ClusterWorld {
     func killMain(_ node: Int) {
         // Nothing gets at the processes of a machine that stands still.
         guard nodes[node].member != nil, !nodes[node].isStalled else { return }
-        tell("n\(node)'s main process is killed")
+        logEvent("n\(node)'s main process is killed")
         endMain(node)
         fenceLosesMain(node)
     }
@@ -439,7 +439,7 @@ final class ClusterWorld {
     func killAll(_ node: Int) {
         // Nothing gets at the processes of a machine that stands still.
         guard nodes[node].member != nil, !nodes[node].isStalled else { return }
-        tell("n\(node)'s processes are killed")
+        logEvent("n\(node)'s processes are killed")
         endMain(node)
         loseFence(node)
     }
@@ -447,21 +447,21 @@ final class ClusterWorld {
     /// Power is gone: no process, no address.
     func crash(_ node: Int) {
         guard nodes[node].member != nil else { return }
-        tell("n\(node) crashes")
+        logEvent("n\(node) crashes")
         endMain(node)
         cutPower(node)
     }
 
     /// The main process meets a fault at the next event, whatever that is.
     func meetFault(_ node: Int, down: UInt64) {
-        guard nodes[node].member != nil, !nodes[node].isFrozen, !nodes[node].isStopping, !isMended else { return }
+        guard nodes[node].member != nil, !nodes[node].isFrozen, !nodes[node].isStopping, !isRepaired else { return }
         nodes[node].faultDown = down
     }
 
     /// In the middle of a step: what that would have promised is kept or not, and nothing of it is sent.
     private func fault(_ node: Int, down: UInt64) {
         let isKept = random.happens(500)
-        tell("n\(node) meets a fault" + (isKept ? ", and has kept its last promise" : ""))
+        logEvent("n\(node) meets a fault" + (isKept ? ", and has kept its last promise" : ""))
         if isKept { keepPromises(node) }
         endMain(node)
         fenceLosesMain(node)
@@ -492,7 +492,7 @@ final class ClusterWorld {
     /// Stops the main process from running, and with `whole` the fence too.
     func freeze(_ node: Int, whole: Bool) {
         guard nodes[node].member != nil, !nodes[node].isFrozen else { return }
-        tell("n\(node) freezes" + (whole ? " whole" : ""))
+        logEvent("n\(node) freezes" + (whole ? " whole" : ""))
         nodes[node].isFrozen = true
         if whole { freezeFence(node) }
     }
@@ -502,7 +502,7 @@ final class ClusterWorld {
         guard nodes[node].member != nil, !nodes[node].isFrozen else { return }
         // When it wakes its address is there until the fence runs, which `trust` doesn't wait for.
         if settings.fencing == .trust { return freeze(node, whole: false) }
-        tell("n\(node) stalls")
+        logEvent("n\(node) stalls")
         nodes[node].isFrozen = true
         freezeFence(node)
         nodes[node].isStalled = true
@@ -510,7 +510,7 @@ final class ClusterWorld {
 
     func thaw(_ node: Int) {
         guard nodes[node].isFrozen else { return }
-        tell("n\(node) thaws")
+        logEvent("n\(node) thaws")
         nodes[node].isFrozen = false
         // The kernel's timers run before any process, and before any packet is answered.
         let kernel = nodes[node].stalledKernel
@@ -518,7 +518,7 @@ final class ClusterWorld {
         if nodes[node].isStalled {
             nodes[node].isStalled = false
             nodes[node].isWaking = true
-            for (life, command) in kernel { performKernel(node, life: life, command) }
+            for (generation, command) in kernel { performKernel(node, generation: generation, command) }
             nodes[node].isWaking = false
             checkOwners()
         }
@@ -543,7 +543,7 @@ final class ClusterWorld {
     }
 
     func observe(_ server: ServerID, _ health: Health, at node: Int, reason: String = "seen") {
-        checks.noteObserved(server, health, node)
+        checks.recordObserved(server, health, node)
         step(node, .observed([Observation(server: server, health: health, reason: reason)]))
     }
 

@@ -28,8 +28,8 @@ package struct SimulatorCommand {
     private var count: UInt64 = 1
     private var nodes = 3
     private var seconds = 60
-    private var tells = false
-    private var tellsMessages = false
+    private var logsEvents = false
+    private var logsMessages = false
     private var shrinks = false
     private var isFixed = false
     private var isMixed = false
@@ -51,8 +51,8 @@ package struct SimulatorCommand {
         var rest = arguments[...]
         while let option = rest.popFirst() {
             switch option {
-            case "--trace": tells = true
-            case "--messages": (tells, tellsMessages) = (true, true)
+            case "--trace": logsEvents = true
+            case "--messages": (logsEvents, logsMessages) = (true, true)
             case "--shrink": shrinks = true
             case "--fixed": isFixed = true
             case "--mixed": isMixed = true
@@ -70,12 +70,12 @@ package struct SimulatorCommand {
                     problem = "\(option) is not an option, or lacks its number"
                     return
                 }
-                take(option, value)
+                setOption(option, value)
             }
         }
     }
 
-    private mutating func take(_ option: String, _ value: UInt64) {
+    private mutating func setOption(_ option: String, _ value: UInt64) {
         switch option {
         case "--seeds": count = value
         case "--seed": first = value
@@ -92,24 +92,24 @@ package struct SimulatorCommand {
             print("simulator: \(problem)\n\(Self.usage)")
             return 2
         }
-        if searches { return searchBreakages(livesMax: count > 1 ? Int(count) : 1000, print) }
+        if searches { return searchBreakages(runsMax: count > 1 ? Int(count) : 1000, print) }
         let start = clock()
         var steps = 0
         var trace: UInt64 = 0
         for seed in first..<first + count {
-            var life = ClusterLife(seed: seed, members: nodes, seconds: seconds, hasFiles: !isFixed)
-            life.tellsMessages = tellsMessages
-            life.settings.isMixed = isMixed
-            life.settings.hasSingleServer = hasSingleServer
-            life.settings.hasChecks = hasChecks
-            if hasSlowDisks { life.settings.slowDisks(seed) }
-            life.settings.hasBadDisks = hasBadDisks
-            if hasWitness { life.settings.leadership.votesOnly = (0..<nodes).map { $0 == Int(seed) % nodes } }
-            let end = life.run(keeping: kept, teller: tells ? .speaks(print) : .silent)
+            var simulation = ClusterRun(seed: seed, members: nodes, seconds: seconds, hasFiles: !isFixed)
+            simulation.logsMessages = logsMessages
+            simulation.settings.isMixed = isMixed
+            simulation.settings.hasSingleServer = hasSingleServer
+            simulation.settings.hasChecks = hasChecks
+            if hasSlowDisks { simulation.settings.slowDisks(seed) }
+            simulation.settings.hasBadDisks = hasBadDisks
+            if hasWitness { simulation.settings.leadership.votesOnly = (0..<nodes).map { $0 == Int(seed) % nodes } }
+            let end = simulation.run(keeping: kept, logging: logsEvents ? .streamed(print) : .silent)
             steps += end.steps
             trace = trace &* 31 &+ end.trace
             guard let violation = end.violation else { continue }
-            report(life, end, violation, print)
+            report(simulation, end, violation, print)
             return 1
         }
         let took = Double((clock() - start) / 1_000_000) / 1000
@@ -119,25 +119,29 @@ package struct SimulatorCommand {
         return 0
     }
 
-    private func report(_ life: ClusterLife, _ end: ClusterLife.End, _ violation: String, _ print: (String) -> Void) {
-        print("seed \(life.seed), step \(end.steps), at \(Double(end.nanoseconds / 1000) / 1_000_000) s: \(violation)")
-        print(life.settings.summary)
-        var places = kept
-        if shrinks {
-            let shrunk = ClusterShrinker(life).shrink(from: kept)
-            print("\(shrunk.count) of \(life.schedule.faults.count) entries are needed:")
-            for place in shrunk {
-                let fault = life.schedule.faults[place]
-                print("  \(place): episode \(fault.episode), \(Double(fault.at / 1000) / 1_000_000) s: \(fault.deed)")
-            }
-            places = shrunk
-        }
-        if !tells {
-            print(life.run(keeping: places, teller: .remembers).story.suffix(60).joined(separator: "\n"))
-        }
-        let keep = places.map { " --keep " + $0.map { "\($0)" }.joined(separator: ",") } ?? ""
+    private func report(_ simulation: ClusterRun, _ end: ClusterRun.End, _ violation: String, _ print: (String) -> Void)
+    {
         print(
-            "again: swift run -c release simulator --seed \(life.seed) --nodes \(nodes) --seconds \(seconds)"
+            "seed \(simulation.seed), step \(end.steps), at \(Double(end.nanoseconds / 1000) / 1_000_000) s: \(violation)"
+        )
+        print(simulation.settings.summary)
+        var positions = kept
+        if shrinks {
+            let shrunk = ClusterShrinker(simulation).shrink(from: kept)
+            print("\(shrunk.count) of \(simulation.schedule.faults.count) entries are needed:")
+            for position in shrunk {
+                let fault = simulation.schedule.faults[position]
+                print(
+                    "  \(position): episode \(fault.episode), \(Double(fault.at / 1000) / 1_000_000) s: \(fault.kind)")
+            }
+            positions = shrunk
+        }
+        if !logsEvents {
+            print(simulation.run(keeping: positions, logging: .buffered).eventLog.suffix(60).joined(separator: "\n"))
+        }
+        let keep = positions.map { " --keep " + $0.map { "\($0)" }.joined(separator: ",") } ?? ""
+        print(
+            "again: swift run -c release simulator --seed \(simulation.seed) --nodes \(nodes) --seconds \(seconds)"
                 + "\(isFixed ? " --fixed" : "")\(isMixed ? " --mixed" : "")\(hasSlowDisks ? " --slow-disks" : "")\(hasBadDisks ? " --bad-disks" : "")\(hasWitness ? " --witness" : "")\(hasSingleServer ? " --single" : "")\(hasChecks ? " --checks" : "")\(keep) --trace"
         )
     }

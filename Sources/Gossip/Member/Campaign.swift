@@ -7,7 +7,7 @@ struct ElectionTimer: Sendable {
     private let timing: Timing
     private(set) var endsAt: Instant
     /// The current timeout was already extended for another member's campaign.
-    private var hasMadeWay = false
+    private var hasYielded = false
     /// Since when this member has deferred to members that can serve clients.
     private var deferredSince: Instant?
 
@@ -20,7 +20,7 @@ struct ElectionTimer: Sendable {
 
     /// Draws a new random timeout.
     mutating func restart(now: Instant) {
-        hasMadeWay = false
+        hasYielded = false
         endsAt = now.advanced(by: random.duration(timing.electionTimeoutMin, timing.electionTimeoutMax))
     }
 
@@ -28,9 +28,9 @@ struct ElectionTimer: Sendable {
 
     /// Extends the timeout for a candidate that asked first. Only once per timeout, because that candidate may never
     /// receive a reply.
-    mutating func makeWay(until instant: Instant) {
-        guard !hasMadeWay else { return }
-        hasMadeWay = true
+    mutating func yieldToCandidate(until instant: Instant) {
+        guard !hasYielded else { return }
+        hasYielded = true
         endsAt = max(endsAt, instant)
     }
 

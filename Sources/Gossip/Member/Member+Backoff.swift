@@ -63,11 +63,11 @@ extension Member {
         guard role != .leader, currentLeader == nil, let candidate = vote.candidate, candidate != me else {
             return nil
         }
-        return isCampaigning(candidate, in: term, now: now) && isHearing(candidate) ? candidate : nil
+        return isCampaigning(candidate, in: term, now: now) && isReceiving(candidate) ? candidate : nil
     }
 
     /// The peer's last summary shows that it receives this member's messages, so a vote would reach it.
-    func isHearing(_ peer: MemberID) -> Bool {
+    func isReceiving(_ peer: MemberID) -> Bool {
         guard let summary = peers[peer.index].summary else { return false }
         return summary.echo > 0 && summary.echoAge < timing.summary.times(3)
     }
@@ -84,15 +84,15 @@ extension Member {
     /// pre-vote request. A candidate that was cut off doesn't know what it lacks, so it can't defer by itself.
     func goesFirst(before candidate: MemberID, now: Instant) -> Bool {
         guard fitness.informed.worse.contains(candidate), mayCampaign,
-            toldCondition.ownerGrade >= peers[candidate.index].summary?.condition.ownerGrade ?? 3
+            advertisedCondition.ownerGrade >= peers[candidate.index].summary?.condition.ownerGrade ?? 3
         else { return false }
         return role == .follower || role == .preCandidate && ballot.isOpen(candidate)
     }
 
     /// As leader: the successor is making progress. It is writing the last entries or its vote, or waiting for votes.
-    func isOnItsWay(_ handover: PlannedMove.Handover, now: Instant) -> Bool {
+    func isProgressing(_ handover: PlannedMove.Handover, now: Instant) -> Bool {
         let target = peers[handover.target.index]
-        guard isHeard(handover.target, now: now), let summary = target.summary else { return false }
+        guard hasRecentContact(handover.target, now: now), let summary = target.summary else { return false }
         if summary.role == .candidate, summary.term > term {
             return now < handover.startedAt.advanced(by: Self.writingMax)
         }
@@ -116,7 +116,7 @@ extension Member {
     /// How long to wait for a reachable member that would serve clients better as the VIP's owner; nil if there is none.
     private func deference(now: Instant) -> Duration? {
         guard configuration.hasVIP else { return nil }
-        let mine = toldCondition.ownerGrade
+        let mine = advertisedCondition.ownerGrade
         return successors(to: nil, now: now).compactMap { peer -> Duration? in
             // A peer whose last summary says leader is either gone or about to report its new role.
             guard let summary = peers[peer.index].summary, summary.role != .leader, !summary.isRecovering else {

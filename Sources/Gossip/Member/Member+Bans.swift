@@ -25,13 +25,13 @@ extension Member {
     }
 
     /// Whether the table still lacks entries that this member had stored before its start.
-    public var isBehindStoredLog: Bool { appliedIndex < min(toldIndex, log.lastIndex) }
+    public var isBehindStoredLog: Bool { appliedIndex < min(reportedIndex, log.lastIndex) }
 
     /// The bans to enforce. A restarted member doesn't know which stored entries are committed, and may serve clients
     /// before a leader tells it. So until then it counts them all.
     public var enforcedBans: BanTable {
         var bans = table.bans
-        for entry in unapplied.prefix(while: { $0.index <= toldIndex }) {
+        for entry in unapplied.prefix(while: { $0.index <= reportedIndex }) {
             if case .bans(let change) = entry.command { _ = bans.apply(change) }
         }
         return bans
@@ -75,10 +75,10 @@ extension Member {
     /// Follows the clock of an applied entry, and reports an operator's change.
     mutating func appliedBans(_ entry: Entry, _ outcome: Outcome, now: Instant) {
         // Entries from the disk are history.
-        guard case .bans(let change) = entry.command, entry.index > toldIndex else { return }
+        guard case .bans(let change) = entry.command, entry.index > reportedIndex else { return }
         if role != .leader || entry.term != term { banClock = BanClock(timeMs: change.clockMs, at: now) }
         guard outcome == .done, !change.networks.isEmpty else { return }
-        note(.ban, change.text)
+        logEvent(.ban, change.text)
     }
 }
 

@@ -121,7 +121,7 @@ extension Member {
     /// Hands over if this member leads and fails its checks, as soon as a follower confirms that it passes.
     mutating func tendChecks(now: Instant) {
         guard checks.result == .failing, role == .leader, mayMoveOn else { return checks.search = nil }
-        let mine = toldCondition
+        let mine = advertisedCondition
         let candidates = successors(to: nil, now: now).filter { peer in
             peers[peer.index].summary.map { !$0.condition.failsChecks && mine < $0.condition } ?? false
         }
@@ -143,7 +143,7 @@ extension Member {
         if search.startedAt.duration(to: now) < timing.summary, awaited.contains(where: { rank(best) < rank($0) }) {
             return
         }
-        note(.handover, "\(configuration.name(me)) hands over leadership: it fails a leadership check")
+        logEvent(.handover, "\(configuration.name(me)) hands over leadership: it fails a leadership check")
         wantHandover(to: best, isAutomatic: true)
         // If the handover doesn't begin, search again after a pause.
         let again = now.advanced(by: timing.electionTimeoutMax * 2)

@@ -19,7 +19,7 @@ struct CommitWatch: Sendable {
 
     /// - Parameter isWaiting: the log has uncommitted entries.
     /// - Returns: true at the moment when commits become stuck.
-    mutating func look(isWaiting: Bool, now: Instant) -> Bool {
+    mutating func update(isWaiting: Bool, now: Instant) -> Bool {
         guard isWaiting else {
             self = CommitWatch()
             return false
@@ -52,7 +52,7 @@ extension Member {
     public func disksProblem(now: Instant) -> String? {
         guard lacksDisks else { return nil }
         let late = configuration.roster.voters.filter {
-            $0 == me ? log.durableIndex < log.lastIndex : isHeard($0, now: now) && isLate($0)
+            $0 == me ? log.durableIndex < log.lastIndex : hasRecentContact($0, now: now) && isLate($0)
         }
         let names = (commits.isStuck ? late : failingDisks).map { configuration.name($0) }
         let whose =
@@ -66,7 +66,7 @@ extension Member {
     // MARK: This member's disk
 
     mutating func diskFailed(_ reason: String, now: Instant) {
-        note(.storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again")
+        logEvent(.storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again")
         if role == .leader, !breaks(.leaderNeedsDisk) {
             guard move.handover == nil else { return }
             // This entry is committed only if the other members' disks work.
@@ -81,7 +81,7 @@ extension Member {
 
     /// Called in every step of a leader.
     mutating func watchCommits(now: Instant) {
-        if commits.look(isWaiting: commitIndex < log.lastIndex, now: now) { dueVerdicts.insertAll() }
+        if commits.update(isWaiting: commitIndex < log.lastIndex, now: now) { dueVerdicts.insertAll() }
         // The log has caught up with the members' views of every server.
         if !commits.isStuck, dueVerdicts.isEmpty, appliedIndex == log.lastIndex { endPresumptions() }
     }
@@ -104,7 +104,7 @@ extension Member {
             table.presume(server, health, reason: reason, atMs: wallClockMs)
             fitness.reachChanged()
             emit(.serverChanged(server))
-            note(health == .up ? .serverUp : .serverDown, "\(server) is \(health.rawValue): \(reason)")
+            logEvent(health == .up ? .serverUp : .serverDown, "\(server) is \(health.rawValue): \(reason)")
         }
     }
 
@@ -126,7 +126,7 @@ extension Member {
             if peer == me { return true }
             guard let summaryAt = peers[peer.index].summaryAt, summaryAt > since else { return false }
             // A recovering peer may have cast, and forgotten, a vote that deposed this leader.
-            return summaryAt.duration(to: now) < timing.summary.times(3) && isHearing(peer)
+            return summaryAt.duration(to: now) < timing.summary.times(3) && isReceiving(peer)
                 && peers[peer.index].summary?.isRecovering == false
         }
     }

@@ -116,12 +116,12 @@ extension Member {
             (commits, aloneSince) = (CommitWatch(), nil)
             endPresumptions()
         }
-        move.follow()
+        move.cancelTransfer()
         preemption.end()
         setLeader(leader)
         electionTimer.restart(now: now)
         if wasLeader {
-            note(.leaderLost, "\(configuration.name(me)) is no longer the leader")
+            logEvent(.leaderLost, "\(configuration.name(me)) is no longer the leader")
             if hasGate, fitness.hasLink { move.strand(for: Self.flowTimeout) }
             if fence.heldUntil == nil || breaks(.releaseWithoutDrop) { release() }
         }
@@ -132,17 +132,17 @@ extension Member {
         termLeader = leader.map { TermLeader($0) }
         if let leader {
             peers[leader.index].flows.leads(in: term)
-            note(.leaderElected, "\(configuration.name(leader)) leads in term \(term)")
+            logEvent(.leaderElected, "\(configuration.name(leader)) leads in term \(term)")
         }
     }
 
     private mutating func becomePreCandidate(now: Instant) {
         if let leader = currentLeader, role == .follower {
-            note(.leaderLost, "\(configuration.name(me)) receives no heartbeat from \(configuration.name(leader))")
+            logEvent(.leaderLost, "\(configuration.name(me)) receives no heartbeat from \(configuration.name(leader))")
         }
         role = .preCandidate
         termLeader = nil
-        move.follow()
+        move.cancelTransfer()
         ballot = Ballot(me: me, now: now)
         electionTimer.restart(now: now)
         if isElected(now: now) { return becomeCandidate(now: now) }
@@ -159,7 +159,7 @@ extension Member {
         vote.give(to: me)
         persistVote()
         ballot = Ballot(me: me, ownTicket: vote.ticket, now: now)
-        note(.termStarted, "\(configuration.name(me)) starts an election for term \(term)")
+        logEvent(.termStarted, "\(configuration.name(me)) starts an election for term \(term)")
         // The requests may be sent before this member's own vote is durable, because that vote isn't counted until
         // then.
         requestVotes(now: now)
@@ -242,7 +242,7 @@ extension Member {
             let isWelcome = request.term > term && !isPromised && mayVote && !isEngaged(besides: candidate, now: now)
             let granted = isWelcome && isCovered && !goesFirst(before: candidate, now: now)
             // Let the first candidate go first. Two simultaneous campaigns would split the vote.
-            if granted { electionTimer.makeWay(until: now.advanced(by: timing.heartbeat * 2)) }
+            if granted { electionTimer.yieldToCandidate(until: now.advanced(by: timing.heartbeat * 2)) }
             if isWelcome, !isCovered, let offer = offer(for: request) { send(offer, to: candidate) }
             let reply = VoteReply(term: granted ? request.term : term, isPreVote: true, granted: granted, answers: [])
             return send(.voteReply(reply), to: candidate)
@@ -280,7 +280,8 @@ extension Member {
         pruneAnswers(now: now)
         let recent = (breaks(.answersForgotten) ? [] : answers.answers).map {
             RecentAnswer(
-                leader: $0.leader, term: $0.term, isGated: $0.isGated, age: $0.at.duration(to: now), bond: $0.bond)
+                leader: $0.leader, term: $0.term, isGated: $0.isGated, age: $0.at.duration(to: now),
+                leaseTerms: $0.leaseTerms)
         }
         let reply = Message.voteReply(VoteReply(term: term, isPreVote: false, granted: true, answers: recent))
         send(reply, to: candidate, after: breaks(.voteBeforeSync) ? 0 : vote.ticket)
@@ -300,7 +301,7 @@ extension Member {
             if isElected(now: now) { becomeCandidate(now: now) }
         } else {
             guard reply.term == term else { return }
-            if role == .leader { return barrier.hear(statement(reply, now: now), of: voter) }
+            if role == .leader { return barrier.addVote(statement(reply, now: now), of: voter) }
             guard role == .candidate, !ballot.has(voter) else { return }
             ballot.grant(voter, statement(reply, now: now))
             countVotes(now: now)
@@ -322,7 +323,7 @@ extension Member {
             // The age was measured when the vote was granted. Network delay makes the acknowledgement look later, which
             // is safe.
             AnswerRecord.Answer(
-                leader: $0.leader, term: $0.term, isGated: $0.isGated, bond: $0.bond ?? timing.bond,
+                leader: $0.leader, term: $0.term, isGated: $0.isGated, leaseTerms: $0.leaseTerms ?? timing.leaseTerms,
                 at: now.advanced(by: .zero - $0.age))
         }
     }

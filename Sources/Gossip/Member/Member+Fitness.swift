@@ -30,10 +30,10 @@ extension Member {
 
     /// The condition that is sent to peers. A witness reports that it can't serve clients, so that a leader avoids it
     /// even if the leader's configuration or version doesn't know about `votesOnly`.
-    var toldCondition: Summary.Condition {
-        var told = condition
-        if configuration.isAside(me) { told.answersClients = false }
-        return told
+    var advertisedCondition: Summary.Condition {
+        var reported = condition
+        if configuration.isAside(me) { reported.answersClients = false }
+        return reported
     }
 
     /// A peer's last reported condition. A leader doesn't report whether it is on the VIP's link, so a former leader
@@ -48,12 +48,12 @@ extension Member {
     /// The reachable members with working disks that may take over, limited to `target` if given. Members that are off
     /// the VIP's link are included only if all candidates are.
     func successors(to target: MemberID?, now: Instant) -> [MemberID] {
-        let heard = configuration.peers.filter {
-            isHeard($0, now: now) && (target == nil || $0 == target) && !configuration.isAside($0)
+        let reachable = configuration.peers.filter {
+            hasRecentContact($0, now: now) && (target == nil || $0 == target) && !configuration.isAside($0)
                 && peers[$0.index].summary?.condition.canWrite != false
         }
-        let near = heard.filter { reportedCondition(of: $0)?.isOffLink != true }
-        return near.isEmpty ? heard : near
+        let near = reachable.filter { reportedCondition(of: $0)?.isOffLink != true }
+        return near.isEmpty ? reachable : near
     }
 
     mutating func linkChanged(_ isUp: Bool, now: Instant) {
@@ -102,7 +102,7 @@ extension Member {
     mutating func moveOn(now: Instant) {
         guard move.handover == nil, !move.hasResigned else { return }
         guard mayMoveOn else { return preemption.end() }
-        let mine = toldCondition
+        let mine = advertisedCondition
         let followers = successors(to: nil, now: now).filter { peers[$0.index].summary != nil }
         // A leader that fails its checks hands over for that reason only in `tendChecks`, and never for priority.
         let fitter = followers.filter {
@@ -122,10 +122,11 @@ extension Member {
         let name = configuration.name(me)
         switch reason {
         case .fitness:
-            note(.handover, "\(name) hands over leadership: it is less fit than another node (\(describe(condition)))")
+            logEvent(
+                .handover, "\(name) hands over leadership: it is less fit than another node (\(describe(condition)))")
             wantHandover(to: nil, isAutomatic: true)
         case .priority:
-            note(.handover, "\(name) hands over to a node of higher priority")
+            logEvent(.handover, "\(name) hands over to a node of higher priority")
             let trusted = preferred.filter { preemptHold(for: $0, now: now) <= wait }
             wantHandover(to: trusted.max { rank($0) < rank($1) }, isAutomatic: true)
         }

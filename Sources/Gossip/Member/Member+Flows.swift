@@ -68,7 +68,7 @@ extension Member {
 
     /// Sends the fence the route for packets of unknown connections whenever that route changes.
     mutating func forwardFlows(now: Instant) {
-        for peer in configuration.peers { peers[peer.index].flows.elapse(now: now) }
+        for peer in configuration.peers { peers[peer.index].flows.tick(now: now) }
         guard hasGate else { return }
         let route = configuration.hasVIP ? flowRoute(now: now) : nil
         guard route != flowsGo else { return }

@@ -8,17 +8,17 @@
 extension Member {
     // MARK: Liveness
 
-    mutating func heard(from peer: MemberID, boot: UInt64, now: Instant) {
+    mutating func recordContact(from peer: MemberID, boot: UInt64, now: Instant) {
         peers[peer.index].heardAt = now
         if boot > peers[peer.index].boot {
             // The peer restarted before it was reported unreachable.
-            if peers[peer.index].wasAlive { noteLoss(of: peer, now: now) }
+            if peers[peer.index].wasAlive { recordLoss(of: peer, now: now) }
             // The peer may have lost entries, if its disk was replaced or its damaged data directory was moved away.
             peers[peer.index].progress.reset(lastIndex: log.lastIndex)
             peers[peer.index].wireVersion = nil
         }
         peers[peer.index].boot = boot
-        noteAlive(peer, at: now)
+        recordAlive(peer, at: now)
         if boot > views[peer.index].boot {
             // Discard the view from before the restart. The peer has no say in server health until it checks again.
             views[peer.index] = View(boot: boot)
@@ -34,25 +34,25 @@ extension Member {
         views[me.index].boot = self.boot
         if role != .follower { becomeFollower(term: term, leader: nil, now: now) }
         startedAt = now
-        answers = AnswerRecord(start: now, bond: configuration.roster.bond.joined(with: timing.bond))
+        answers = AnswerRecord(start: now, leaseTerms: configuration.roster.leaseTerms.joined(with: timing.leaseTerms))
         (isRecovering, knowsAll) = (true, false)
         if vote.candidate != nil { votesFromTerm = max(votesFromTerm, term + 1) }
         vote.forget()
         persist([.forgotten])
     }
 
-    private mutating func noteAlive(_ peer: MemberID, at: Instant) {
+    private mutating func recordAlive(_ peer: MemberID, at: Instant) {
         if at > peers[peer.index].aliveAt ?? Instant(nanoseconds: 0) { peers[peer.index].aliveAt = at }
     }
 
-    /// False for an unoccupied seat, which a message may name. True for nil.
+    /// False for an unoccupied slot, which a message may name. True for nil.
     func isMember(_ member: MemberID?) -> Bool { member.map { configuration.roster.members.contains($0) } ?? true }
 
     /// The members whose views count toward agreed health.
     func liveVoters(now: Instant) -> [MemberID] { configuration.roster.voters.filter { isAlive($0, now: now) } }
 
     /// A message came directly from the member recently.
-    func isHeard(_ member: MemberID, now: Instant) -> Bool {
+    func hasRecentContact(_ member: MemberID, now: Instant) -> Bool {
         member == me || isFresh(peers[member.index].heardAt, now: now)
     }
 
@@ -70,28 +70,28 @@ extension Member {
     }
 
     /// The leader whose heartbeats this member receives directly.
-    private func heardLeader(now: Instant) -> MemberID? {
+    private func leaderInContact(now: Instant) -> MemberID? {
         if role == .leader { return me }
         guard role == .follower, let termLeader, let heardAt = termLeader.heardAt else { return nil }
         return heardAt.duration(to: now) < timing.electionTimeoutMax ? termLeader.member : nil
     }
 
-    private mutating func noteLiveness(now: Instant) {
+    private mutating func updateLiveness(now: Instant) {
         for peer in configuration.peers {
             let isAlive = isAlive(peer, now: now)
             guard isAlive != peers[peer.index].wasAlive else { continue }
             peers[peer.index].wasAlive = isAlive
-            if !isAlive { noteLoss(of: peer, now: now) }
+            if !isAlive { recordLoss(of: peer, now: now) }
             dueVerdicts.insertAll()
             fitness.reachChanged()
-            note(
+            logEvent(
                 isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")"
             )
         }
     }
 
     /// Counts each outage once. Delayed gossip from other peers can make the peer look alive again for a moment.
-    private mutating func noteLoss(of peer: MemberID, now: Instant) {
+    private mutating func recordLoss(of peer: MemberID, now: Instant) {
         guard peers[peer.index].losses.count(within: timing.silence * 2, now: now) == 0 else { return }
         peers[peer.index].losses.note(now: now)
     }
@@ -105,15 +105,15 @@ extension Member {
 
     mutating func sendSummaries(now: Instant) {
         nextSummary = now.advanced(by: timing.summary)
-        noteLiveness(now: now)
+        updateLiveness(now: now)
         countReach()
         if role == .leader {
             moveOn(now: now)
             tendRoster(now: now)
             makeRoom()
         }
-        lookAround(now: now)
-        tellWanted(now: now)
+        checkIsolation(now: now)
+        advertiseWanted(now: now)
         if begins { begin() }
         let known = views.indices.prefix(configuration.roster.count).map { index in
             Summary.Known(
@@ -122,12 +122,13 @@ extension Member {
         }
         for peer in configuration.peers {
             let last = peers[peer.index]
-            var condition = toldCondition
+            var condition = advertisedCondition
             // An older version would read a leader with this flag as a follower.
             if role == .leader, last.wireVersion ?? 0 < WireVersion.checks { condition.failsChecks = false }
             if last.wireVersion ?? 0 < WireVersion.revisionFitness { condition.lacksRevision = false }
             let summary = Summary(
-                term: term, role: role, leader: heardLeader(now: now), owner: owner(now: now), applied: appliedIndex,
+                term: term, role: role, leader: leaderInContact(now: now), owner: owner(now: now),
+                applied: appliedIndex,
                 configuration: configuration.digest, sections: configuration.sections, condition: condition,
                 isRecovering: isRecovering,
                 drainedTerm: role == .leader ? 0 : max(move.drainedTerm, yieldingTerm),
@@ -144,7 +145,7 @@ extension Member {
         if summary.condition.failsChecks, peers[peer.index].summary?.condition.failsChecks == false,
             isFresh(peers[peer.index].summaryAt, now: now)
         {
-            noteLoss(of: peer, now: now)
+            recordLoss(of: peer, now: now)
         }
         peers[peer.index].summary = summary
         peers[peer.index].summaryAt = now
@@ -157,7 +158,9 @@ extension Member {
         learnReleased(peer, upTo: summary.released, now: now)
         peers[peer.index].flows.learn(summary)
         for (index, known) in summary.known.enumerated() {
-            if let age = known.age, index != me.index { noteAlive(MemberID(index), at: now.advanced(by: .zero - age)) }
+            if let age = known.age, index != me.index {
+                recordAlive(MemberID(index), at: now.advanced(by: .zero - age))
+            }
             sendMissing(of: MemberID(index), known: known, to: peer)
         }
         if summary.leader == nil, role != .leader { catchUp(peer, from: summary.applied) }
@@ -294,7 +297,7 @@ extension Member {
         else { return }
         let pending = unapplied.compactMap(\.command.located).sorted { $0.server < $1.server }
         var isNew = false
-        for result in results where table.isNews(result) {
+        for result in results where table.isChanged(result) {
             let same = pending[pending.partitioningIndex { $0.server < result.server }...]
                 .prefix { $0.server == result.server }
             if same.contains(result) { continue }

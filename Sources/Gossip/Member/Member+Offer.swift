@@ -55,11 +55,12 @@ extension Member {
     // MARK: The candidate
 
     mutating func receive(_ offer: Offer, from sender: MemberID, now: Instant) {
-        guard role == .preCandidate, mayCampaign, let whole = joined(offer, from: sender) else { return }
-        let known = whole.entries.prefix { isHere($0.index, term: $0.term) }
+        guard role == .preCandidate, mayCampaign, let complete = joined(offer, from: sender) else { return }
+        let known = complete.entries.prefix { isHere($0.index, term: $0.term) }
         let tail = Offer(
-            previousIndex: known.last?.index ?? whole.previousIndex,
-            previousTerm: known.last?.term ?? whole.previousTerm, entries: Array(whole.entries[known.endIndex...]))
+            previousIndex: known.last?.index ?? complete.previousIndex,
+            previousTerm: known.last?.term ?? complete.previousTerm, entries: Array(complete.entries[known.endIndex...])
+        )
         guard let last = tail.entries.last, (last.term, last.index) > (log.lastTerm, log.lastIndex) else {
             return keep(OfferedTail(offer: tail, grewAt: now, askedAt: now), from: sender, now: now)
         }

@@ -24,8 +24,8 @@ extension Member {
         // Trust the leader's own statement about its gate, because configurations differ during a change. The local
         // configuration decides only for acknowledgements that were forgotten in a restart.
         let isGated = answer.isGated || (answer.leader == nil && fencing == .gate)
-        if isGated { return answer.bond.lease + answer.bond.gateTail }
-        return answer.bond.lease + (fencing == .trust ? .zero : Timing.addressLifetime)
+        if isGated { return answer.leaseTerms.lease + answer.leaseTerms.gateTail }
+        return answer.leaseTerms.lease + (fencing == .trust ? .zero : Timing.addressLifetime)
     }
 
     /// As leader: when all earlier owners have certainly lost the VIP; nil if there is none to wait for. This applies
@@ -85,21 +85,21 @@ extension Member {
         // If no node takes over, or the successor fails too, the attempts repeat at the same interval.
         let isMoving = move.handover != nil
         guard fence.isAddressMissing(for: vipTimeout, isMoving: isMoving, now: now) else { return }
-        note(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
+        logEvent(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
         wantHandover(to: nil, isAutomatic: true)
     }
 
     mutating func fenceReported(_ report: FenceReport, now: Instant) {
         switch report {
         case .held:
-            if fence.held() { note(.vipAcquired, "\(configuration.name(me)) has the VIP") }
+            if fence.held() { logEvent(.vipAcquired, "\(configuration.name(me)) has the VIP") }
         case .dropped(let order):
-            if holdsAddress { note(.vipReleased, "\(configuration.name(me)) released the VIP") }
+            if holdsAddress { logEvent(.vipReleased, "\(configuration.name(me)) released the VIP") }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
             if role != .leader, lastLedTerm > 0 { release() }
         case .failed(let reason):
             fence.failed()
-            note(.vipFailed, "\(configuration.name(me)): \(reason)")
+            logEvent(.vipFailed, "\(configuration.name(me)): \(reason)")
         case .recovered: fence.recovered()
         case .gate(let isUsable): gateChanged(isUsable, now: now)
         }
@@ -123,7 +123,7 @@ extension Member {
     mutating func learnReleased(_ member: MemberID, upTo released: UInt64, now: Instant) {
         guard member != me, self.released.insert(member, upTo: released) else { return }
         guard role == .follower, released == term, currentLeader == member else { return }
-        note(.leaderLost, "\(configuration.name(member)) gave up leadership")
+        logEvent(.leaderLost, "\(configuration.name(member)) gave up leadership")
         termLeader = nil
         // Stagger the campaigns to avoid a split vote.
         let rank = configuration.peers.filter { $0 != member && $0 < me }.count
@@ -139,15 +139,17 @@ extension Member {
     }
 
     /// Records that this member acknowledges a leader's round, and the lease terms of that promise.
-    mutating func noteAnswer(to leader: MemberID, isGated: Bool, bond: LeaseTerms, now: Instant) {
-        answers.note(leader: leader, term: term, isGated: isGated, bond: bond, at: now)
+    mutating func recordAnswer(to leader: MemberID, isGated: Bool, leaseTerms: LeaseTerms, now: Instant) {
+        answers.record(leader: leader, term: term, isGated: isGated, leaseTerms: leaseTerms, at: now)
         pruneAnswers(now: now)
     }
 
     mutating func pruneAnswers(now: Instant) { answers.prune(now: now, released: released) }
 
     /// A restart loses the promises in memory. So a member accepts no longer lease terms than its disk records.
-    func mayPromise(_ bond: LeaseTerms) -> Bool { (log.durableRoster?.bond ?? startBond).covers(bond) }
+    func mayPromise(_ leaseTerms: LeaseTerms) -> Bool {
+        (log.durableRoster?.leaseTerms ?? startLeaseTerms).covers(leaseTerms)
+    }
 
     // MARK: Forced ownership
 
@@ -183,7 +185,7 @@ extension Member {
         guard forceProblem(now: now) == nil else { return }
         if isBegunByForce(now: now) { return begin() }
         forcedHoldAt = now
-        note(
+        logEvent(
             .forced,
             "\(configuration.name(me)) was forced to own the VIP without a quorum: if other nodes are running, "
                 + "there may be two owners (split brain)")
@@ -194,7 +196,7 @@ extension Member {
         guard let dueAt = forcedHoldAt else { return }
         if hasMajority(now: now) || hasQuorum(now: now) {
             forcedHoldAt = nil
-            note(
+            logEvent(
                 .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again")
             // A leader that has a lease keeps the VIP.
             if leaseEnd.map({ now < $0 }) != true { relinquish() }
@@ -204,7 +206,7 @@ extension Member {
         forcedHoldAt = now.advanced(by: timing.heartbeat)
         // A candidate that gets this member's vote must wait until this fence has released the VIP.
         lastLedTerm = max(lastLedTerm, term)
-        answers.note(leader: me, term: term, isGated: hasGate, bond: timing.bond, at: now)
+        answers.record(leader: me, term: term, isGated: hasGate, leaseTerms: timing.leaseTerms, at: now)
         let end = now.advanced(by: timing.lease)
         emit(.hold(until: end, term: term, order: fence.hold(until: end)))
     }

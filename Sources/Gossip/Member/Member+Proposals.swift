@@ -73,11 +73,11 @@ extension Member {
         if command.wireVersion > max(wireVersion, WireVersion.bans) { return }
         if role == .leader {
             appendRequest(head.request, command, now: now)
-        } else if let leader = currentLeader, isHeard(leader, now: now) {
+        } else if let leader = currentLeader, hasRecentContact(leader, now: now) {
             send(.request(head.request, command, hops: 2), to: leader)
         } else {
             // A peer that knows the leader forwards the request. Duplicates are applied only once.
-            for peer in configuration.peers where isHeard(peer, now: now) {
+            for peer in configuration.peers where hasRecentContact(peer, now: now) {
                 send(.request(head.request, command, hops: 2), to: peer)
             }
         }

@@ -25,7 +25,7 @@ extension Member {
         let isThin = answered.map { $0.duration(to: now).times(2) > timing.heartbeat.times(3) } ?? false
         nextHeartbeat = now.advanced(by: isThin ? timing.heartbeat / 3 : timing.heartbeat)
         let round = lease.begin(now: now)
-        noteAnswer(to: me, isGated: hasGate, bond: timing.bond, now: now)
+        recordAnswer(to: me, isGated: hasGate, leaseTerms: timing.leaseTerms, now: now)
         for peer in configuration.peers { sendAppend(to: peer, round: round, now: now) }
         alignSummaries(now: now)
     }
@@ -43,7 +43,7 @@ extension Member {
             log.slice(from: next, upTo: log.lastIndex, bytesMax: Self.entriesBytesMax), by: peer)
         let append = Append(
             term: term, round: round, previousIndex: previous, previousTerm: previousTerm, commit: commitIndex,
-            ownsVIP: holdsAddress, isGated: hasGate, entries: entries, bond: timing.bond)
+            ownsVIP: holdsAddress, isGated: hasGate, entries: entries, leaseTerms: timing.leaseTerms)
         send(.append(append), to: peer)
         peers[peer.index].progress.sent(upTo: previous + UInt64(entries.count))
     }
@@ -88,7 +88,7 @@ extension Member {
         commitProgressed()
         applyCommitted(now: now)
         // Keep joint consensus as short as possible.
-        if configuration.roster.isChanging || !mayPromise(timing.bond) { tendRoster(now: now) }
+        if configuration.roster.isChanging || !mayPromise(timing.leaseTerms) { tendRoster(now: now) }
         sendAppends(now: now)
     }
 
@@ -106,14 +106,14 @@ extension Member {
         if append.term > term || role != .follower || currentLeader != sender {
             becomeFollower(term: append.term, leader: sender, now: now)
         }
-        termLeader?.heard(ownsVIP: append.ownsVIP, now: now)
+        termLeader?.recordContact(ownsVIP: append.ownsVIP, now: now)
         hadGrace = false
         electionTimer.endDeferring()
         electionTimer.restart(now: now)
         // Another member leads, so give up the rest of this member's lease.
         relinquish()
-        let bond = breaks(.ownTimingBinds) ? timing.bond : append.bond ?? timing.bond
-        noteAnswer(to: sender, isGated: append.isGated, bond: bond, now: now)
+        let leaseTerms = breaks(.ownTimingBinds) ? timing.leaseTerms : append.leaseTerms ?? timing.leaseTerms
+        recordAnswer(to: sender, isGated: append.isGated, leaseTerms: leaseTerms, now: now)
         let accepted = store(append)
         if accepted {
             commitIndex = max(commitIndex, min(append.commit, verifiedIndex))
@@ -125,7 +125,7 @@ extension Member {
             if isRecovering, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
         }
         let reply = AppendReply(
-            term: term, round: isAnswering(now: now) && mayPromise(bond) ? append.round : 0, accepted: accepted,
+            term: term, round: isAnswering(now: now) && mayPromise(leaseTerms) ? append.round : 0, accepted: accepted,
             match: accepted ? min(verifiedIndex, log.durableIndex) : commitIndex,
             released: released.terms[me.index])
         send(.appendReply(reply), to: sender)
@@ -140,7 +140,7 @@ extension Member {
         persist([.joined(votesFromTerm: votesFromTerm)])
         adoptRoster()
         if role == .leader { return }
-        note(.storage, "this node has synced the cluster state and takes part in elections")
+        logEvent(.storage, "this node has synced the cluster state and takes part in elections")
     }
 
     /// Whether this member may acknowledge rounds. A recovering member must not renew the lease of a leader that its
@@ -195,10 +195,10 @@ extension Member {
             let before = table.digest
             let roster = entry.command.roster
             let former = roster == nil ? nil : table.documents.roster
-            let isNews = entry.index > toldIndex && !isCleanup(entry.command)
+            let isUnreported = entry.index > reportedIndex && !isCleanup(entry.command)
             let outcome = applyToTable(entry)
             appliedIndex = entry.index
-            if let roster, let former, entry.index > toldIndex { describe(roster, after: former) }
+            if let roster, let former, entry.index > reportedIndex { describe(roster, after: former) }
             newestVersion = max(newestVersion, entry.command.wireVersion)
             if table.digest != before {
                 if let server = entry.command.changedServer {
@@ -206,7 +206,7 @@ extension Member {
                 } else if !entry.command.isOfDocuments, !entry.command.isOfBans {
                     hasNewSet = true
                 }
-                if isNews { describe(entry.command) }
+                if isUnreported { describe(entry.command) }
             }
             appliedBans(entry, outcome, now: now)
             applied(entry, outcome, now: now)
@@ -244,19 +244,19 @@ extension Member {
     private mutating func describe(_ command: Command) {
         switch command {
         case .establish, .stage, .publish, .discard, .enlarge, .bans: break
-        case .setAdmin(let id, let state): note(.adminChange, "\(id) set to \(state.rawValue)")
-        case .setWeight(let id, let weight): note(.adminChange, "\(id) has weight \(weight)")
-        case .add(let id, let address): note(.adminChange, "\(id) added at \(address)")
-        case .remove(let id): note(.adminChange, "\(id) removed")
+        case .setAdmin(let id, let state): logEvent(.adminChange, "\(id) set to \(state.rawValue)")
+        case .setWeight(let id, let weight): logEvent(.adminChange, "\(id) has weight \(weight)")
+        case .add(let id, let address): logEvent(.adminChange, "\(id) added at \(address)")
+        case .remove(let id): logEvent(.adminChange, "\(id) removed")
         case .verdict(let id, let health, let reason, let atMs):
-            note(health == .up ? .serverUp : .serverDown, "\(id) is \(health.rawValue): \(reason)", atMs: atMs)
+            logEvent(health == .up ? .serverUp : .serverDown, "\(id) is \(health.rawValue): \(reason)", atMs: atMs)
         case .scale(let backend, let scaling?):
-            note(.scaling, "\(backend) should have \(scaling.desired) servers: \(scaling.reason)")
+            logEvent(.scaling, "\(backend) should have \(scaling.desired) servers: \(scaling.reason)")
         case .scale(let backend, nil):
-            note(.scaling, "\(backend) is no longer autoscaled")
+            logEvent(.scaling, "\(backend) is no longer autoscaled")
         case .select(let backend, let server): describe(server, of: backend)
-        case .locate(let id, let address?): note(.names, "\(id) is at \(address)")
-        case .locate(let id, nil): note(.names, "no name resolves to \(id) any more")
+        case .locate(let id, let address?): logEvent(.names, "\(id) is at \(address)")
+        case .locate(let id, nil): logEvent(.names, "no name resolves to \(id) any more")
         }
     }
 }

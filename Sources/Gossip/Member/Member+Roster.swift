@@ -4,10 +4,10 @@
 // members, and keeps using the agreed roster. Once a majority of the members lists the same nodes, the leader applies
 // the change, one log entry per step (Roster):
 //
-//   1. New nodes get a seat (a member index) and sync the log without voting.
+//   1. New nodes get a slot (a member index) and sync the log without voting.
 //   2. The old and the new voters both count (joint consensus).
 //   3. Only the new voters count.
-//   4. A removed node's seat is freed once the node has learned of its removal or is unreachable.
+//   4. A removed node's slot is freed once the node has learned of its removal or is unreachable.
 //
 // So the voters don't change before the new ones are ready, and a new node never blocks a quorum. A leader that is
 // being removed hands over once it no longer votes, as a witness does. A leader starts no change before it has
@@ -36,7 +36,7 @@ extension Member {
             peers[index].progress.reset(lastIndex: log.lastIndex)
             views[index] = View(boot: 0)
             lease.forget(member)
-            // The vote was not for the node that now has this seat.
+            // The vote was not for the node that now has this slot.
             if vote.candidate == member { votesFromTerm = max(votesFromTerm, term + 1) }
         }
         dueVerdicts.insertAll()
@@ -45,7 +45,7 @@ extension Member {
     }
 
     /// Requests a restart once the roster that renumbers the members is durable. This happens to a joining node, which
-    /// numbered them from its configuration, and to a node that was away while seats were reassigned.
+    /// numbered them from its configuration, and to a node that was away while slots were reassigned.
     mutating func startAgainIfMisplaced() {
         if isMisplaced, log.rosterIndex <= log.durableIndex { emit(.startAgain) }
     }
@@ -54,7 +54,7 @@ extension Member {
     private static var lostAfter: Duration { .seconds(5) }
 
     /// Updates `isLost`. Called with each round of summaries.
-    mutating func lookAround(now: Instant) {
+    mutating func checkIsolation(now: Instant) {
         guard let roster = log.roster, roster.members.contains(where: { $0 != me }) else { return }
         let since = now.advanced(by: .zero - Self.lostAfter)
         let isAlone =
@@ -76,7 +76,7 @@ extension Member {
     mutating func fileChanged(_ nodes: [Roster.Node], now: Instant) {
         configuration.wanted = nodes
         // Sent even if the list equals the members, to withdraw an earlier proposal.
-        tell(wanted: nodes)
+        advertise(wanted: nodes)
         // A node without state numbers the members from its configuration, and the numbers are fixed until a restart.
         let hasNothing = log.roster == nil && isRecovering && !knowsAll && term == 0
         if hasNothing, nodes != configuration.roster.nodes { return emit(.startAgain) }
@@ -84,11 +84,13 @@ extension Member {
     }
 
     /// Advertises the configured node list while it differs from the members or this member is recovering.
-    mutating func tellWanted(now: Instant) {
-        if let nodes = wanted(by: me, now: now) ?? (isRecovering ? configuration.wanted : nil) { tell(wanted: nodes) }
+    mutating func advertiseWanted(now: Instant) {
+        if let nodes = wanted(by: me, now: now) ?? (isRecovering ? configuration.wanted : nil) {
+            advertise(wanted: nodes)
+        }
     }
 
-    private mutating func tell(wanted nodes: [Roster.Node]) {
+    private mutating func advertise(wanted nodes: [Roster.Node]) {
         for peer in configuration.peers where speaksOfMembers(peer) { send(.wanted(nodes), to: peer) }
     }
 
@@ -103,15 +105,15 @@ extension Member {
 
     /// The nodes that a member's configuration lists. nil if they equal the members or are unknown.
     public func wanted(by member: MemberID, now: Instant) -> [Roster.Node]? {
-        let told = peers[member.index].wanted.flatMap { isFresh($0.at, now: now) ? $0.nodes : nil }
-        let nodes = member == me ? configuration.wanted : told ?? []
+        let advertised = peers[member.index].wanted.flatMap { isFresh($0.at, now: now) ? $0.nodes : nil }
+        let nodes = member == me ? configuration.wanted : advertised ?? []
         return nodes.isEmpty || nodes == configuration.roster.nodes ? nil : nodes
     }
 
     /// The node list that a majority proposes. nil if no list that differs from the members has a majority.
     public func wantedByMajority(now: Instant) -> [Roster.Node]? {
-        let wishes = configuration.roster.voters.compactMap { wanted(by: $0, now: now) }
-        return wishes.first { wish in configuration.roster.isMajority { wanted(by: $0, now: now) == wish } }
+        let lists = configuration.roster.voters.compactMap { wanted(by: $0, now: now) }
+        return lists.first { list in configuration.roster.isMajority { wanted(by: $0, now: now) == list } }
     }
 
     /// The nodes for which a proposed membership change is waiting. Every new node must sync the log first. A majority
@@ -139,7 +141,7 @@ extension Member {
         else { return }
         let known = log.roster ?? configuration.roster
         var next = known
-        next.bond = nextBond(after: known.bond, now: now)
+        next.leaseTerms = nextLeaseTerms(after: known.leaseTerms, now: now)
         // The first entry records the existing members unchanged. It is repeated if a leader of an older version has
         // discarded the roster.
         let isThere = hasAgreedMembers && log.roster != nil
@@ -154,7 +156,7 @@ extension Member {
     /// that only other members hear it; the first roster entry then introduces the leader.
     private func replacesTheDead(now: Instant) -> Bool {
         wantedByMajority(now: now) != nil
-            && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) || !isHeard($0, now: now) }
+            && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) || !hasRecentContact($0, now: now) }
     }
 
     private mutating func advance(_ roster: inout Roster, now: Instant) {
@@ -164,7 +166,7 @@ extension Member {
         let wanted = wantedByMajority(now: now)
         if let wanted {
             let before = roster
-            roster.seat(wanted)
+            roster.addLearners(wanted)
             if roster != before { return }
             if awaitedNodes(now: now).isEmpty, roster.nodes != wanted { return roster.beginChange(to: wanted) }
         }
@@ -182,7 +184,7 @@ extension Member {
     private func isReady(_ member: MemberID, now: Instant) -> Bool {
         if member == me { return !isRecovering }
         let peer = peers[member.index]
-        return isHeard(member, now: now) && speaksOfMembers(member) && peer.summary?.isRecovering == false
+        return hasRecentContact(member, now: now) && speaksOfMembers(member) && peer.summary?.isRecovering == false
             && max(peer.progress.matchIndex, peer.summary?.applied ?? 0) >= log.rosterIndex
     }
 
@@ -195,8 +197,8 @@ extension Member {
 
     /// The lease terms for the next roster. Longer terms apply at once, because this leader has no lease until a
     /// majority may promise that long. Shorter terms apply once all promises under the longer ones have expired.
-    private func nextBond(after known: LeaseTerms, now: Instant) -> LeaseTerms {
-        let own = timing.bond
+    private func nextLeaseTerms(after known: LeaseTerms, now: Instant) -> LeaseTerms {
+        let own = timing.leaseTerms
         if !known.covers(own) { return known.joined(with: own) }
         return now >= lease.begunAt.advanced(by: known.promise + known.lease) && barrierEnd == nil ? own : known
     }
@@ -206,11 +208,11 @@ extension Member {
         let names = { (members: [MemberID]) in members.map { roster.name($0) }.joined(separator: ", ") }
         let fresh = roster.members.filter { former.member(named: roster.name($0)) == nil }
         if !fresh.isEmpty {
-            note(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
+            logEvent(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
         }
         guard former.isChanging, !roster.isChanging else { return }
         let gone = roster.members.filter { !roster.votes($0) }
-        note(
+        logEvent(
             .members,
             "the members are now \(names(roster.voters))"
                 + (gone.isEmpty ? "" : "; \(names(gone)) left the cluster and can be switched off"))

@@ -66,14 +66,14 @@ extension Member {
 
     mutating func selectionsTookEffect(digest: UInt64, now: Instant) {
         (selection.inEffect, selection.nextReview) = (digest, now)
-        if now >= startedAt.advanced(by: startBond.lease) { selection.nextReport = now }
+        if now >= startedAt.advanced(by: startLeaseTerms.lease) { selection.nextReport = now }
     }
 
     /// Called in every step.
     mutating func tendSelections(now: Instant) {
         if role == .leader, selection.term != term {
             // After a transfer, the previous leader may grant leases until its own lease as leader ends.
-            let overlap = configuration.roster.bond.joined(with: timing.bond).lease
+            let overlap = configuration.roster.leaseTerms.joined(with: timing.leaseTerms).lease
             selection.term = term
             selection.earlierLeasesEnd = now.advanced(by: overlap + SelectionState.lease + SelectionState.margin)
         }
@@ -131,7 +131,7 @@ extension Member {
         return max(granted ?? earlier, earlier)
     }
 
-    /// As leader: the member must keep its seat, because a switch wouldn't wait for a node that has none.
+    /// As leader: the member must keep its slot, because a switch wouldn't wait for a node that has none.
     func mayHaveSessions(_ member: MemberID, now: Instant) -> Bool {
         usesSelections && now < sessionLeaseEnd(of: member)
     }
@@ -217,11 +217,11 @@ extension Member {
     }
 
     mutating func describe(_ server: SelectedServer?, of backend: String) {
-        guard let server else { return note(.selection, "backend \(backend) is no longer limited to one server") }
+        guard let server else { return logEvent(.selection, "backend \(backend) is no longer limited to one server") }
         if server.isOpen {
-            note(.selection, "backend \(backend) uses only \(server.name) (\(server.address))")
+            logEvent(.selection, "backend \(backend) uses only \(server.name) (\(server.address))")
         } else if !server.reason.isEmpty {
-            note(.selection, "backend \(backend) switches to \(server.name), because \(server.reason)")
+            logEvent(.selection, "backend \(backend) switches to \(server.name), because \(server.reason)")
         }
     }
 }

@@ -11,7 +11,9 @@ extension Member {
         if role == .leader { return wantHandover(to: target, isAutomatic: false) }
         if let leader = currentLeader { return send(.handoverRequest(to: target), to: leader) }
         // A peer that knows the leader forwards the request.
-        for peer in configuration.peers where isHeard(peer, now: now) { send(.handoverRequest(to: target), to: peer) }
+        for peer in configuration.peers where hasRecentContact(peer, now: now) {
+            send(.handoverRequest(to: target), to: peer)
+        }
     }
 
     mutating func receiveHandoverRequest(to target: MemberID?, from sender: MemberID, now: Instant) {
@@ -36,12 +38,12 @@ extension Member {
         let candidates = successors(to: target, now: now)
         guard problem == nil, let best = candidates.max(by: { rank($0) < rank($1) }) else {
             move.refuse()
-            return note(.handover, "can't hand over: \(problem ?? "no other node is available")")
+            return logEvent(.handover, "can't hand over: \(problem ?? "no other node is available")")
         }
         move.begin(
             to: best, term: term, keepsFlows: movesKeepFlows(to: best, now: now), timeout: timing.electionTimeoutMax,
             now: now)
-        note(.handover, "\(configuration.name(me)) hands over to \(configuration.name(best))")
+        logEvent(.handover, "\(configuration.name(me)) hands over to \(configuration.name(best))")
         sendAppends(now: now)
         pushHandover()
     }
@@ -59,8 +61,9 @@ extension Member {
 
     mutating func handoverElapsed(now: Instant) {
         guard let handover = move.handover else { return }
-        guard let target = move.elapse(isOnItsWay: isOnItsWay(handover, now: now), now: now) else { return }
-        note(.handover, "\(configuration.name(target)) did not take over; \(configuration.name(me)) remains the leader")
+        guard let target = move.tick(isProgressing: isProgressing(handover, now: now), now: now) else { return }
+        logEvent(
+            .handover, "\(configuration.name(target)) did not take over; \(configuration.name(me)) remains the leader")
         adoptProposals(now: now)
     }
 

@@ -65,7 +65,7 @@ struct TermLeader: Sendable {
 
     init(_ member: MemberID) { self.member = member }
 
-    mutating func heard(ownsVIP: Bool, now: Instant) {
+    mutating func recordContact(ownsVIP: Bool, now: Instant) {
         heardAt = now
         self.ownsVIP = ownsVIP
     }
@@ -100,7 +100,7 @@ public struct Member: Sendable {
     /// The log numbers the members differently than this process does. The member is inactive until it restarts.
     var isMisplaced = false
     /// The longest lease terms that this member may have accepted in earlier runs, used when the log has no roster.
-    let startBond: LeaseTerms
+    let startLeaseTerms: LeaseTerms
     /// None of the known members is reachable.
     var isLost = false
     var storageFault: String?
@@ -119,7 +119,7 @@ public struct Member: Sendable {
     /// The servers in use, sorted: those from the configuration and those added at run time.
     public internal(set) var servers: [ServerID]
     /// The last log index at start. Entries up to it were reported as events in an earlier run.
-    let toldIndex: UInt64
+    let reportedIndex: UInt64
 
     // Ownership
     var lease: LeaderLease
@@ -188,7 +188,7 @@ public struct Member: Sendable {
         knowsAll = false
         commitIndex = log.baseIndex
         appliedIndex = log.baseIndex
-        toldIndex = log.lastIndex
+        reportedIndex = log.lastIndex
         servers = table.servers(configured: configuration.servers)
         lease = LeaderLease(me: configuration.me, now: now)
         ballot = Ballot(me: configuration.me, now: now)
@@ -197,13 +197,13 @@ public struct Member: Sendable {
         lastLedTerm = kept?.lastLedTerm ?? 0
         peers = Array(repeating: Peer(), count: Limits.seatsMax)
         views = (0..<Limits.seatsMax).map { View(boot: $0 == configuration.me.index ? boot : 0) }
-        let bond = configuration.timing.bond
-        startBond = configuration.roster.bond.joined(with: bond)
-        answers = AnswerRecord(start: now, bond: startBond, kept: kept?.answers)
+        let leaseTerms = configuration.timing.leaseTerms
+        startLeaseTerms = configuration.roster.leaseTerms.joined(with: leaseTerms)
+        answers = AnswerRecord(start: now, leaseTerms: startLeaseTerms, kept: kept?.answers)
         nextHeartbeat = now
         nextSummary = now
         // A deposed leader must not renew the lease of a run whose predecessor has confirmed a later switch.
-        selection = SelectionState(now: now, firstReport: now.advanced(by: startBond.lease))
+        selection = SelectionState(now: now, firstReport: now.advanced(by: startLeaseTerms.lease))
         knowsAll = founders == [me]
         adoptRoster()
     }
@@ -254,7 +254,7 @@ public struct Member: Sendable {
             configuration.leadership = leadership
             tableChanged()
         }
-        elapse(now: now)
+        runTimers(now: now)
     }
 
     /// The next effect to carry out, in order; nil when there is none.
@@ -279,7 +279,7 @@ public struct Member: Sendable {
     }
 
     /// Runs the timers that are due at `now`. Called after every event.
-    private mutating func elapse(now: Instant) {
+    private mutating func runTimers(now: Instant) {
         if role == .leader {
             leaderElapsed(now: now)
         } else if mayCampaign {
@@ -317,7 +317,7 @@ public struct Member: Sendable {
     }
 
     /// - Parameter atMs: the wall-clock time of the event in milliseconds since 1970; 0 means now.
-    mutating func note(_ kind: Note.Kind, _ text: String, atMs: Int64 = 0) {
+    mutating func logEvent(_ kind: Note.Kind, _ text: String, atMs: Int64 = 0) {
         emit(.note(Note(kind: kind, text: text, atMs: atMs)))
     }
 
@@ -332,7 +332,7 @@ public struct Member: Sendable {
         if storageFault != nil {
             // Storage reports `persisted` only after it has also written everything that failed before.
             storageFault = nil
-            note(.storage, "this node can write its state to disk again")
+            logEvent(.storage, "this node can write its state to disk again")
         }
         log.persisted(ticket: ticket)
         outbox.persisted(ticket: ticket)
@@ -350,7 +350,7 @@ public struct Member: Sendable {
 
     private mutating func receive(_ message: Message, from sender: MemberID, boot: UInt64, now: Instant) {
         guard sender != me, peers.indices.contains(sender.index) else { return }
-        heard(from: sender, boot: boot, now: now)
+        recordContact(from: sender, boot: boot, now: now)
         switch message {
         case .append(let body): receive(body, from: sender, now: now)
         case .appendReply(let body): receive(body, from: sender, now: now)

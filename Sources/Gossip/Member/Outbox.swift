@@ -5,7 +5,7 @@
 
 struct Outbox: Sendable {
     private var effects: [Effect] = []
-    private var taken = 0
+    private var readIndex = 0
     private var lastTicket: UInt64 = 0
     private var durableTicket: UInt64 = 0
     private var withheld: [(ticket: UInt64, message: Message, to: MemberID)] = []
@@ -14,13 +14,13 @@ struct Outbox: Sendable {
 
     /// The next effect to carry out; nil when there is none.
     mutating func next() -> Effect? {
-        guard taken < effects.count else {
+        guard readIndex < effects.count else {
             effects.removeAll(keepingCapacity: true)
-            taken = 0
+            readIndex = 0
             return nil
         }
-        defer { taken += 1 }
-        return effects[taken]
+        defer { readIndex += 1 }
+        return effects[readIndex]
     }
 
     /// Requests durable writes, and returns the ticket that `persisted` will report.

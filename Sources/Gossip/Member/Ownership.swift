@@ -31,35 +31,39 @@ struct AnswerRecord: Sendable {
         /// The leader said that a gate enforces its ownership.
         var isGated: Bool
         /// The lease terms of the round. For a forgotten answer, the longest possible ones.
-        var bond: LeaseTerms
+        var leaseTerms: LeaseTerms
         var at: Instant
 
-        func dated(_ at: Instant) -> Answer { Answer(leader: leader, term: term, isGated: isGated, bond: bond, at: at) }
+        func dated(_ at: Instant) -> Answer {
+            Answer(leader: leader, term: term, isGated: isGated, leaseTerms: leaseTerms, at: at)
+        }
 
         /// When the answer can be discarded. This is 25% later than any new leader waits, to allow for clock drift.
         fileprivate var endsAt: Instant {
-            at.advanced(by: .nanoseconds(max(bond.lease + Timing.addressLifetime, bond.promise).nanoseconds / 4 * 5))
+            at.advanced(
+                by: .nanoseconds(max(leaseTerms.lease + Timing.addressLifetime, leaseTerms.promise).nanoseconds / 4 * 5)
+            )
         }
     }
 
     private(set) var answers: [Answer]
 
     /// - Parameters:
-    ///   - bond: the lease terms to assume for a forgotten answer.
+    ///   - leaseTerms: the lease terms to assume for a forgotten answer.
     ///   - kept: the answers preserved from the previous run; nil if they were lost.
-    init(start: Instant, bond: LeaseTerms, kept: [Answer]? = nil) {
+    init(start: Instant, leaseTerms: LeaseTerms, kept: [Answer]? = nil) {
         answers =
             kept?.map { $0.dated(min($0.at, start)) }
-            ?? [Answer(leader: nil, term: 0, isGated: false, bond: bond, at: start)]
+            ?? [Answer(leader: nil, term: 0, isGated: false, leaseTerms: leaseTerms, at: start)]
     }
 
-    mutating func note(leader: MemberID, term: UInt64, isGated: Bool, bond: LeaseTerms, at now: Instant) {
+    mutating func record(leader: MemberID, term: UInt64, isGated: Bool, leaseTerms: LeaseTerms, at now: Instant) {
         if let position = answers.firstIndex(where: {
-            $0.leader == leader && $0.term == term && $0.isGated == isGated && $0.bond == bond
+            $0.leader == leader && $0.term == term && $0.isGated == isGated && $0.leaseTerms == leaseTerms
         }) {
             answers[position].at = max(answers[position].at, now)
         } else {
-            answers.append(Answer(leader: leader, term: term, isGated: isGated, bond: bond, at: now))
+            answers.append(Answer(leader: leader, term: term, isGated: isGated, leaseTerms: leaseTerms, at: now))
         }
     }
 
@@ -68,7 +72,7 @@ struct AnswerRecord: Sendable {
         var latest: Instant?
         for answer in answers where answer.leader != me && !released.covers(answer) {
             if answer.leader == nil, !countsForgotten { continue }
-            let end = answer.at.advanced(by: answer.bond.promise)
+            let end = answer.at.advanced(by: answer.leaseTerms.promise)
             latest = max(latest ?? end, end)
         }
         return latest
@@ -115,7 +119,7 @@ struct OwnershipBarrier: Sendable {
     }
 
     /// Adds a vote that arrived after the election. It may shorten the wait.
-    mutating func hear(_ statement: [AnswerRecord.Answer], of voter: MemberID) {
+    mutating func addVote(_ statement: [AnswerRecord.Answer], of voter: MemberID) {
         guard !statements.isEmpty, statements[voter.index] == nil else { return }
         statements[voter.index] = statement
     }
@@ -178,7 +182,7 @@ struct LeaderLease: Sendable {
         answered = Array(repeating: nil, count: answered.count)
     }
 
-    /// Discards a member's answer, because its seat was reassigned.
+    /// Discards a member's answer, because its slot was reassigned.
     mutating func forget(_ member: MemberID) { answered[member.index] = nil }
 
     mutating func giveGrace(until end: Instant) { graceUntil = max(graceUntil, end) }

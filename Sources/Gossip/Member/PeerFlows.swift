@@ -45,7 +45,7 @@ struct PeerFlows: Sendable {
         drain(after: 0)
     }
 
-    mutating func elapse(now: Instant) {
+    mutating func tick(now: Instant) {
         if let expectedUntil, now >= expectedUntil { drain(after: 0) }
     }
 }

@@ -59,7 +59,7 @@ struct PlannedMove: Sendable {
     }
 
     private enum Lead: Sendable {
-        case settled
+        case idle
         case handingOver(Handover)
         case takingOver(Transfer)
     }
@@ -74,7 +74,7 @@ struct PlannedMove: Sendable {
         case ending(term: UInt64, at: Instant)
     }
 
-    private var lead = Lead.settled
+    private var lead = Lead.idle
     private var connections = Connections.none
     /// The term in which this member last began a move that keeps its connections; 0: none.
     private var movedTerm: UInt64 = 0
@@ -103,16 +103,16 @@ struct PlannedMove: Sendable {
         movedTerm = keepsFlows ? term : 0
     }
 
-    /// - Parameter isOnItsWay: the target is only waiting for disk writes.
+    /// - Parameter isProgressing: the target is only waiting for disk writes.
     /// - Returns: the target, if it has failed to take over in time.
-    mutating func elapse(isOnItsWay: Bool, now: Instant) -> MemberID? {
+    mutating func tick(isProgressing: Bool, now: Instant) -> MemberID? {
         guard var handover, now >= handover.deadline else { return nil }
-        if isOnItsWay {
+        if isProgressing {
             handover.deadline = now.advanced(by: handover.timeout)
             lead = .handingOver(handover)
             return nil
         }
-        lead = .settled
+        lead = .idle
         movedTerm = 0
         isAutomatic = false
         failedTarget = handover.target
@@ -120,8 +120,8 @@ struct PlannedMove: Sendable {
     }
 
     /// Ends any transfer, because this member became a follower or started its own campaign.
-    mutating func follow() {
-        lead = .settled
+    mutating func cancelTransfer() {
+        lead = .idle
         isAutomatic = false
     }
 
@@ -145,7 +145,7 @@ struct PlannedMove: Sendable {
     /// - Returns: the transfer that the election completes, if any.
     mutating func elected() -> Transfer? {
         let transfer = transfer
-        lead = .settled
+        lead = .idle
         failedTarget = nil
         abandon()
         return transfer

@@ -46,7 +46,7 @@ public struct Promises: Equatable, Sendable {
             writer.member(answer.leader)
             writer.varint(answer.term)
             writer.flag(answer.isGated)
-            answer.bond.write(to: &writer)
+            answer.leaseTerms.write(to: &writer)
             writer.fixed64(answer.at.nanoseconds)
         }
         writer.list(released.terms) { $0.varint($1) }
@@ -62,7 +62,7 @@ public struct Promises: Equatable, Sendable {
         answers = (0..<reader.count(limit: Self.answersMax)).map { _ in
             AnswerRecord.Answer(
                 leader: reader.member(), term: reader.ordinal(), isGated: reader.flag(),
-                bond: LeaseTerms(from: &reader),
+                leaseTerms: LeaseTerms(from: &reader),
                 at: Instant(nanoseconds: reader.fixed64()))
         }
         released = ReleasedTerms(reader.list { $0.ordinal() })

@@ -33,19 +33,21 @@ public struct SingleBackend: Equatable, Sendable {
     func choice(in table: BackendTable, inherited: [String]) -> Choice {
         let current = table.selections[name]
         let configured = servers.first { $0.name == current?.name && $0.address == current?.address }
-        if let configured, obstacle(of: configured, in: table) == nil { return .keep }
+        if let configured, ineligibility(of: configured, in: table) == nil { return .keep }
         let addresses = current.map { [$0.address] } ?? inherited
         let ordered =
             servers.filter { addresses.contains($0.address) } + servers.filter { $0.name == current?.name } + servers
-        guard let position = ordered.firstIndex(where: { obstacle(of: $0, in: table) == nil }) else { return .keep }
-        let why = configured.flatMap { obstacle(of: $0, in: table) } ?? "was removed or has a new address"
+        guard let position = ordered.firstIndex(where: { ineligibility(of: $0, in: table) == nil }) else {
+            return .keep
+        }
+        let why = configured.flatMap { ineligibility(of: $0, in: table) } ?? "was removed or has a new address"
         return .select(
             ordered[position], reason: current.map { "\($0.name) \(why)" } ?? "",
             isTentative: configured == nil && ordered[..<position].contains { record($0, table).health == .unknown })
     }
 
     /// Why the server isn't eligible; nil if it is.
-    private func obstacle(of server: Server, in table: BackendTable) -> String? {
+    private func ineligibility(of server: Server, in table: BackendTable) -> String? {
         let record = record(server, table)
         if record.isRemoved { return "was removed" }
         if record.admin != .ready { return record.admin == .drain ? "is drained" : "is in maintenance" }

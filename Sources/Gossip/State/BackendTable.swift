@@ -141,7 +141,7 @@ public struct BackendTable: Equatable, Sendable {
         }
     }
 
-    /// Forgets the last request of each reassigned seat, because its new member has made none.
+    /// Forgets the last request of each reassigned slot, because its new member has made none.
     private mutating func forgetRequests(after former: Roster?) {
         guard let former, let roster = documents.roster else { return }
         lastRequests.removeAll { former.name($0.origin) != roster.name($0.origin) }
@@ -222,7 +222,7 @@ public struct BackendTable: Equatable, Sendable {
     }
 
     /// Whether `locate` would change anything. Called once a second for each server that has a host name.
-    func isNews(_ result: LocatedServer) -> Bool {
+    func isChanged(_ result: LocatedServer) -> Bool {
         guard let record = agreed(result.server) else {
             return result.address != nil && records.count < capacity.records
         }

@@ -115,7 +115,7 @@ public struct RequestID: Hashable, Sendable {
     }
 }
 
-/// A member's index (seat) in the roster. Initially this is its position among the configured nodes, sorted by id.
+/// A member's index (slot) in the roster. Initially this is its position among the configured nodes, sorted by id.
 public struct MemberID: Hashable, Comparable, Sendable {
     public let index: Int
 

@@ -1,14 +1,14 @@
 // Roster: the cluster's membership. It is stored in the log; configuration files only propose it (Member+Roster.swift).
 //
-// Each member occupies a seat, whose index is its `MemberID`. The voters change in two entries (joint consensus;
+// Each member occupies a slot, whose index is its `MemberID`. The voters change in two entries (joint consensus;
 // Ongaro's dissertation, 4.3). After the first, every decision needs a majority of both the old and the new voters.
 // After the second, only the new voters count. So any two majorities intersect, however many nodes change at once, and
 // an even number of voters never decides alone.
 //
-//               gets a seat           all new nodes have the log           both sets agreed
+//               gets a slot           all new nodes have the log           both sets agreed
 //   non-member ────────────▶ learner ───────────────────────────▶ joint ──────────────────▶ voter
 //       ▲                       ▲                                                             │
-//       └──── seat is freed ────┴────────────────── a change removes it ──────────────────────┘
+//       └──── slot is freed ────┴────────────────── a change removes it ──────────────────────┘
 //
 // In the log the roster is a document named `members` that is staged and never published. So versions without rosters
 // store and replicate it, and can still read the disk.
@@ -48,8 +48,8 @@ public struct Roster: Equatable, Sendable {
         public init(name: String, address: [UInt8] = []) { (self.name, self.address) = (name, address) }
     }
 
-    private struct Seat: Equatable, Sendable {
-        /// An empty name marks a free seat.
+    private struct Slot: Equatable, Sendable {
+        /// An empty name marks a free slot.
         var node = Node(name: "")
         /// Whether the node votes now, and whether it will once the current change completes.
         var votes = false
@@ -57,12 +57,12 @@ public struct Roster: Equatable, Sendable {
     }
 
     /// The longest lease terms that a member may accept. A restarted member assumes that it promised this much.
-    public internal(set) var bond: LeaseTerms
+    public internal(set) var leaseTerms: LeaseTerms
     /// By `MemberID`.
-    private var seats: [Seat] = []
-    /// All nodes that have a seat.
+    private var slots: [Slot] = []
+    /// All nodes that have a slot.
     public private(set) var members: [MemberID] = []
-    /// By `MemberID`; empty for a free seat.
+    /// By `MemberID`; empty for a free slot.
     private(set) var names: [String] = []
     private var present: [MemberID] = []
     private var coming: [MemberID] = []
@@ -71,40 +71,40 @@ public struct Roster: Equatable, Sendable {
     /// The voters after the current change, sorted by name as in the configuration.
     public private(set) var nodes: [Node] = []
 
-    /// - Parameter nodes: the initial voters, in seat order.
-    public init(founding nodes: [Node], bond: LeaseTerms) {
-        self.bond = bond
-        seats = nodes.map { Seat(node: $0, votes: true, willVote: true) }
+    /// - Parameter nodes: the initial voters, in slot order.
+    public init(founding nodes: [Node], leaseTerms: LeaseTerms) {
+        self.leaseTerms = leaseTerms
+        slots = nodes.map { Slot(node: $0, votes: true, willVote: true) }
         sort()
     }
 
     private mutating func sort() {
-        while let last = seats.last, last.node.name.isEmpty { seats.removeLast() }
-        members = seats.indices.filter { !seats[$0].node.name.isEmpty }.map { MemberID($0) }
-        names = seats.map(\.node.name)
-        present = members.filter { seats[$0.index].votes }
-        coming = members.filter { seats[$0.index].willVote }
-        voters = members.filter { seats[$0.index].votes || seats[$0.index].willVote }
-        nodes = coming.map { seats[$0.index].node }.sorted { $0.name < $1.name }
+        while let last = slots.last, last.node.name.isEmpty { slots.removeLast() }
+        members = slots.indices.filter { !slots[$0].node.name.isEmpty }.map { MemberID($0) }
+        names = slots.map(\.node.name)
+        present = members.filter { slots[$0.index].votes }
+        coming = members.filter { slots[$0.index].willVote }
+        voters = members.filter { slots[$0.index].votes || slots[$0.index].willVote }
+        nodes = coming.map { slots[$0.index].node }.sorted { $0.name < $1.name }
     }
 
     // MARK: Lookup
 
-    /// The highest occupied seat index plus one.
-    public var count: Int { seats.count }
+    /// The highest occupied slot index plus one.
+    public var count: Int { slots.count }
     /// Joint consensus is in effect.
     public var isChanging: Bool { present != coming }
 
-    /// Empty for a free seat.
+    /// Empty for a free slot.
     public func name(_ member: MemberID) -> String {
-        seats.indices.contains(member.index) ? seats[member.index].node.name : ""
+        slots.indices.contains(member.index) ? slots[member.index].node.name : ""
     }
 
     public func address(_ member: MemberID) -> [UInt8] {
-        seats.indices.contains(member.index) ? seats[member.index].node.address : []
+        slots.indices.contains(member.index) ? slots[member.index].node.address : []
     }
 
-    public func member(named name: String) -> MemberID? { members.first { seats[$0.index].node.name == name } }
+    public func member(named name: String) -> MemberID? { members.first { slots[$0.index].node.name == name } }
 
     public func votes(_ member: MemberID) -> Bool { voters.contains(member) }
 
@@ -129,15 +129,15 @@ public struct Roster: Equatable, Sendable {
 
     // MARK: Changes (each becomes a log entry)
 
-    /// Seats new nodes as learners while there is room, and updates the addresses of existing ones.
-    mutating func seat(_ nodes: [Node]) {
+    /// Adds new nodes as learners while there is room, and updates the addresses of existing ones.
+    mutating func addLearners(_ nodes: [Node]) {
         for node in nodes {
             if let member = member(named: node.name) {
-                seats[member.index].node = node
-            } else if let free = seats.firstIndex(where: \.node.name.isEmpty) {
-                seats[free] = Seat(node: node)
-            } else if seats.count < Limits.seatsMax - 1 {
-                seats.append(Seat(node: node))
+                slots[member.index].node = node
+            } else if let free = slots.firstIndex(where: \.node.name.isEmpty) {
+                slots[free] = Slot(node: node)
+            } else if slots.count < Limits.seatsMax - 1 {
+                slots.append(Slot(node: node))
             }
             sort()
         }
@@ -146,25 +146,25 @@ public struct Roster: Equatable, Sendable {
     /// Starts joint consensus with exactly these nodes as the new voters.
     mutating func beginChange(to nodes: [Node]) {
         for member in members {
-            seats[member.index].willVote = nodes.contains { $0.name == seats[member.index].node.name }
+            slots[member.index].willVote = nodes.contains { $0.name == slots[member.index].node.name }
         }
         sort()
     }
 
     mutating func endChange() {
-        for member in members { seats[member.index].votes = seats[member.index].willVote }
+        for member in members { slots[member.index].votes = slots[member.index].willVote }
         sort()
     }
 
-    /// Removes a member and frees its seat.
+    /// Removes a member and frees its slot.
     mutating func free(_ member: MemberID) {
-        seats[member.index] = Seat()
+        slots[member.index] = Slot()
         sort()
     }
 
-    // MARK: A node and its own seat
+    // MARK: A node and its own slot
 
-    /// The roster that a starting node uses, and its seat. A non-member takes a free seat, which only it knows of.
+    /// The roster that a starting node uses, and its slot. A non-member takes a free slot, which only it knows of.
     /// - Parameters:
     ///   - recovered: the state on the node's disk.
     ///   - wanted: the configured nodes, sorted by name. Used if the disk has no roster.
@@ -175,41 +175,41 @@ public struct Roster: Equatable, Sendable {
         // A node that has taken part in a term keeps its last roster, because those peers may depend on it.
         var roster =
             recovered.roster ?? (isRecovering && recovered.term == 0 ? nil : recovered.lastRoster)
-            ?? Roster(founding: wanted, bond: timing.bond)
-        if recovered.roster == nil { roster.bond = roster.bond.joined(with: timing.bond) }
-        let me = roster.member(named: name) ?? MemberID(roster.freeSeat)
+            ?? Roster(founding: wanted, leaseTerms: timing.leaseTerms)
+        if recovered.roster == nil { roster.leaseTerms = roster.leaseTerms.joined(with: timing.leaseTerms) }
+        let me = roster.member(named: name) ?? MemberID(roster.freeSlot)
         return (roster.with(name, at: me, guests: isRecovering ? wanted : []) ?? roster, me)
     }
 
-    private var freeSeat: Int { seats.firstIndex { $0.node.name.isEmpty } ?? seats.count }
+    private var freeSlot: Int { slots.firstIndex { $0.node.name.isEmpty } ?? slots.count }
 
-    /// The roster with the named node at `seat`. nil if that seat is taken or the node has a different one.
+    /// The roster with the named node at `slot`. nil if that slot is taken or the node has a different one.
     /// - Parameter guests: further nodes to listen to, because the roster may be stale.
-    func with(_ name: String, at seat: MemberID, guests: [Node] = []) -> Roster? {
-        guard (member(named: name) ?? seat) == seat, self.name(seat).isEmpty || self.name(seat) == name else {
+    func with(_ name: String, at slot: MemberID, guests: [Node] = []) -> Roster? {
+        guard (member(named: name) ?? slot) == slot, self.name(slot).isEmpty || self.name(slot) == name else {
             return nil
         }
         var roster = self
-        if self.name(seat).isEmpty { roster.host(Node(name: name), at: seat.index) }
-        for guest in guests where roster.member(named: guest.name) == nil && roster.freeSeat < Limits.seatsMax {
-            roster.host(guest, at: roster.freeSeat)
+        if self.name(slot).isEmpty { roster.host(Node(name: name), at: slot.index) }
+        for guest in guests where roster.member(named: guest.name) == nil && roster.freeSlot < Limits.seatsMax {
+            roster.host(guest, at: roster.freeSlot)
         }
         return roster
     }
 
-    private mutating func host(_ node: Node, at seat: Int) {
-        while seats.count <= seat { seats.append(Seat()) }
-        seats[seat] = Seat(node: node)
+    private mutating func host(_ node: Node, at slot: Int) {
+        while slots.count <= slot { slots.append(Slot()) }
+        slots[slot] = Slot(node: node)
         sort()
     }
 
     /// All members vote and are numbered in name order, as nodes number them from the configuration alone.
     public var isPlain: Bool {
-        present.count == seats.count && !isChanging
-            && zip(seats, seats.dropFirst()).allSatisfy { $0.node.name < $1.node.name }
+        present.count == slots.count && !isChanging
+            && zip(slots, slots.dropFirst()).allSatisfy { $0.node.name < $1.node.name }
     }
 
-    /// Whether any member has a different seat than in `other`.
+    /// Whether any member has a different slot than in `other`.
     func moves(from other: Roster) -> Bool {
         members.contains { member in other.member(named: name(member)).map { $0 != member } ?? false }
     }
@@ -228,8 +228,8 @@ extension Roster {
 
     package func encode() -> [UInt8] {
         var writer = ByteWriter()
-        bond.write(to: &writer)
-        writer.list(seats) {
+        leaseTerms.write(to: &writer)
+        writer.list(slots) {
             $0.string($1.node.name)
             $0.block($1.node.address)
             $0.byte(($1.votes ? 1 : 0) | ($1.willVote ? 2 : 0))
@@ -240,15 +240,15 @@ extension Roster {
     /// nil when the bytes aren't exactly one well-formed roster.
     package init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        bond = LeaseTerms(from: &reader)
-        seats = reader.list {
+        leaseTerms = LeaseTerms(from: &reader)
+        slots = reader.list {
             let name = $0.string(limit: Limits.nameBytesMax)
             let address = $0.block(limit: Limits.addressBytesMax)
             let standing = $0.byte()
-            return Seat(node: Node(name: name, address: address), votes: standing & 1 != 0, willVote: standing & 2 != 0)
+            return Slot(node: Node(name: name, address: address), votes: standing & 1 != 0, willVote: standing & 2 != 0)
         }
         sort()
-        guard reader.finished, seats.count < Limits.seatsMax, !present.isEmpty, !coming.isEmpty,
+        guard reader.finished, slots.count < Limits.seatsMax, !present.isEmpty, !coming.isEmpty,
             members.allSatisfy({ Limits.isName(name($0)) && member(named: name($0)) == $0 })
         else { return nil }
     }

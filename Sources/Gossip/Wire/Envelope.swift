@@ -271,9 +271,9 @@ public struct Envelope: Sendable {
         if let reason = staleness(header) { return .dropped(reason) }
         guard let key = verifyingKey(datagram) else { return .dropped(.badMAC) }
         peers[header.sender].key = key
-        if addressing.indices.contains(header.sender) { addressing[header.sender].hear(header) }
+        if addressing.indices.contains(header.sender) { addressing[header.sender].recordForm(header) }
         countsAlike = !header.isNamed || header.clusterTag & Naming.seatingMask == seating
-        return judge(header, payload: datagram.dropFirst(Self.headerBytes).dropLast(Self.macBytes))
+        return process(header, payload: datagram.dropFirst(Self.headerBytes).dropLast(Self.macBytes))
     }
 
     /// Why the header doesn't describe a datagram from a member to this node. If it does, returns nil and sets
@@ -312,7 +312,7 @@ public struct Envelope: Sendable {
     }
 
     /// Acts on an authentic datagram that isn't stale.
-    private mutating func judge(_ header: Header, payload: ArraySlice<UInt8>) -> Opened {
+    private mutating func process(_ header: Header, payload: ArraySlice<UInt8>) -> Opened {
         let sender = MemberID(header.sender)
         if header.receiverBoot != boot {
             // Ignore an id outside the valid range, because no higher one could be chosen.
@@ -329,9 +329,9 @@ public struct Envelope: Sendable {
         }
         peers[header.sender].hasNamedUs = true
         if header.isFence {
-            peers[header.sender].fence.note(header.sequence)
+            peers[header.sender].fence.markSeen(header.sequence)
         } else {
-            peers[header.sender].main.note(header.sequence)
+            peers[header.sender].main.markSeen(header.sequence)
         }
         if payload.isEmpty { return .introduced(from: sender, boot: header.boot) }
         return .message(from: sender, boot: header.boot, payload: Array(payload), fromFence: header.isFence)
@@ -352,7 +352,7 @@ private struct Addressing: Sendable {
     init(name: String) { self.name = name }
 
     /// Records the member's addressing form, which can change only with a restart.
-    mutating func hear(_ header: Header) {
+    mutating func recordForm(_ header: Header) {
         guard header.boot >= boot, !header.isFence else { return }
         (boot, isNamed) = (header.boot, header.isNamed)
     }
@@ -420,7 +420,7 @@ private struct ReplayWindow: Sendable {
     }
 
     /// Marks `sequence` as seen. `refusal(of:)` must have accepted it.
-    mutating func note(_ sequence: UInt64) {
+    mutating func markSeen(_ sequence: UInt64) {
         if sequence > highest {
             let ahead = sequence &- highest
             seen = ahead < Envelope.windowWidth ? seen &<< ahead | 1 : 1

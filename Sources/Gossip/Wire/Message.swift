@@ -19,7 +19,7 @@ public struct Append: Equatable, Sendable {
     public var entries: [Entry]
     /// The lease terms that an acknowledgement accepts. nil means the receiver's configured timing, because older nodes
     /// communicate only with peers that have the same timing.
-    public var bond: LeaseTerms?
+    public var leaseTerms: LeaseTerms?
     /// The envelope shows that sender and receiver number the members identically.
     public var countsAlike = true
 }
@@ -57,7 +57,7 @@ public struct RecentAnswer: Equatable, Sendable {
     public var isGated: Bool
     public var age: Duration
     /// The lease terms of the acknowledgement; nil as in `Append`.
-    public var bond: LeaseTerms?
+    public var leaseTerms: LeaseTerms?
 }
 
 public struct VoteReply: Equatable, Sendable {
@@ -223,10 +223,10 @@ public enum Message: Equatable, Sendable {
     private var former: Message {
         switch self {
         case .append(var body):
-            body.bond = nil
+            body.leaseTerms = nil
             return .append(body)
         case .voteReply(var body):
-            for position in body.answers.indices { body.answers[position].bond = nil }
+            for position in body.answers.indices { body.answers[position].leaseTerms = nil }
             return .voteReply(body)
         default: return self
         }
@@ -380,7 +380,7 @@ extension Append {
         writer.flag(ownsVIP)
         writer.flag(isGated)
         writer.list(entries) { $1.write(to: &$0) }
-        bond?.write(to: &writer)
+        leaseTerms?.write(to: &writer)
     }
 
     fileprivate init(from reader: inout ByteReader) {
@@ -392,8 +392,8 @@ extension Append {
         ownsVIP = reader.flag()
         isGated = reader.flag()
         entries = reader.list { Entry(from: &$0) }
-        if !entries.follow(previousIndex) { reader.fail() }
-        bond = reader.remaining > 0 ? LeaseTerms(from: &reader) : nil
+        if !entries.areContiguous(after: previousIndex) { reader.fail() }
+        leaseTerms = reader.remaining > 0 ? LeaseTerms(from: &reader) : nil
     }
 }
 
@@ -408,13 +408,13 @@ extension Offer {
         previousIndex = reader.ordinal()
         previousTerm = reader.ordinal()
         entries = reader.list { Entry(from: &$0) }
-        if !entries.follow(previousIndex) { reader.fail() }
+        if !entries.areContiguous(after: previousIndex) { reader.fail() }
     }
 }
 
 extension [Entry] {
     /// Whether the entries are contiguous and start right after `index`.
-    fileprivate func follow(_ index: UInt64) -> Bool {
+    fileprivate func areContiguous(after index: UInt64) -> Bool {
         zip((index &+ 1)..., self).allSatisfy { $0 == $1.index }
     }
 }
@@ -463,7 +463,7 @@ extension VoteReply {
             $0.flag($1.isGated)
             $0.span($1.age)
         }
-        for answer in answers { answer.bond?.write(to: &writer) }
+        for answer in answers { answer.leaseTerms?.write(to: &writer) }
     }
 
     fileprivate init(from reader: inout ByteReader) {
@@ -474,7 +474,7 @@ extension VoteReply {
             RecentAnswer(leader: $0.member(), term: $0.ordinal(), isGated: $0.flag(), age: $0.span())
         }
         guard reader.remaining > 0 else { return }
-        for position in answers.indices { answers[position].bond = LeaseTerms(from: &reader) }
+        for position in answers.indices { answers[position].leaseTerms = LeaseTerms(from: &reader) }
     }
 }
 

@@ -68,15 +68,15 @@ extension Balancer {
     /// The first server at or after the key on the ring that is eligible and has room.
     func ownerOf(_ key: UInt64, _ closed: Closed) -> Int? {
         guard ring.count > 0 else { return nil }
-        var place = ring.place(of: key)
+        var position = ring.position(of: key)
         var open: Int?
         for _ in 0..<ring.count {
-            if let index = index(of: Int(ring.slot(place))), isOpen(index, closed) {
+            if let index = index(of: Int(ring.slot(position))), isOpen(index, closed) {
                 if hasRoom(index) { return index }
                 if open == nil { open = index }
             }
-            place += 1
-            if place == ring.count { place = 0 }
+            position += 1
+            if position == ring.count { position = 0 }
         }
         return open
     }

@@ -43,13 +43,15 @@ extension Balancer {
     mutating func rebuildHeap() {
         guard hasHeap else { return }
         heap.removeAll(keepingCapacity: true)
-        places.removeAll(keepingCapacity: true)
+        positions.removeAll(keepingCapacity: true)
         for index in candidates.indices {
-            places.append(isInUse(index) ? Int32(heap.count) : -1)
+            positions.append(isInUse(index) ? Int32(heap.count) : -1)
             guard isInUse(index) else { continue }
             heap.append(Turn(turn: candidates[index].turn, index: Int32(index), share: candidates[index].share))
         }
-        for place in (0..<(heap.count + Self.width - 2) / Self.width).reversed() { siftDown(heap[place], from: place) }
+        for position in (0..<(heap.count + Self.width - 2) / Self.width).reversed() {
+            siftDown(heap[position], from: position)
+        }
     }
 
     /// Copies the turns from the heap back to the candidates. Call it before reading a candidate's `turn`.
@@ -58,7 +60,7 @@ extension Balancer {
     }
 
     /// Returns the next eligible server and advances its turn.
-    mutating func takeTurn(_ closed: Closed) -> Int? {
+    mutating func nextInTurn(_ closed: Closed) -> Int? {
         guard !heap.isEmpty else { return nil }
         var best = -1
         search(0, closed, &best)
@@ -74,13 +76,13 @@ extension Balancer {
     }
 
     /// Searches a subtree for an eligible server that precedes `best`. Both arguments are heap positions.
-    private func search(_ place: Int, _ closed: Closed, _ best: inout Int) {
-        if best >= 0, !precedes(heap[place], heap[best]) { return }
-        if isOpen(Int(heap[place].index), closed) {
-            best = place
+    private func search(_ position: Int, _ closed: Closed, _ best: inout Int) {
+        if best >= 0, !precedes(heap[position], heap[best]) { return }
+        if isOpen(Int(heap[position].index), closed) {
+            best = position
             return
         }
-        let first = Self.width * place + 1
+        let first = Self.width * position + 1
         for child in first..<max(min(first + Self.width, heap.count), first) { search(child, closed, &best) }
     }
 
@@ -93,45 +95,45 @@ extension Balancer {
 
     /// Moves a candidate in the heap after its load has changed.
     mutating func reorder(_ index: Int) {
-        let place = Int(places[index])
-        if place >= 0 { move(heap[place], from: place) }
+        let position = Int(positions[index])
+        if position >= 0 { move(heap[position], from: position) }
     }
 
     /// Where a candidate is in the heap; nil when it isn't there.
     func heapPosition(_ index: Int) -> Int? {
-        if balance == .leastConnections { return places[index] < 0 ? nil : Int(places[index]) }
+        if balance == .leastConnections { return positions[index] < 0 ? nil : Int(positions[index]) }
         return heap.firstIndex { $0.index == index }
     }
 
     /// Replaces the entry at a heap position with the candidate's current values.
-    mutating func replace(at place: Int, by index: Int) {
+    mutating func replace(at position: Int, by index: Int) {
         let candidate = candidates[index]
-        move(Turn(turn: candidate.turn, index: Int32(index), share: candidate.share), from: place)
+        move(Turn(turn: candidate.turn, index: Int32(index), share: candidate.share), from: position)
     }
 
-    private mutating func move(_ entry: Turn, from place: Int) {
-        if place > 0, isNext(entry, before: heap[(place - 1) / Self.width]) {
-            siftUp(entry, from: place)
+    private mutating func move(_ entry: Turn, from position: Int) {
+        if position > 0, isNext(entry, before: heap[(position - 1) / Self.width]) {
+            siftUp(entry, from: position)
         } else {
-            siftDown(entry, from: place)
+            siftDown(entry, from: position)
         }
     }
 
     private mutating func siftUp(_ entry: Turn, from start: Int) {
-        var place = start
-        while place > 0 {
-            let parent = (place - 1) / Self.width
+        var position = start
+        while position > 0 {
+            let parent = (position - 1) / Self.width
             guard isNext(entry, before: heap[parent]) else { break }
-            put(heap[parent], at: place)
-            place = parent
+            put(heap[parent], at: position)
+            position = parent
         }
-        put(entry, at: place)
+        put(entry, at: position)
     }
 
     private mutating func siftDown(_ entry: Turn, from start: Int) {
-        var place = start
+        var position = start
         while true {
-            let first = Self.width * place + 1
+            let first = Self.width * position + 1
             guard first < heap.count else { break }
             var child = first
             for other in first + 1..<max(min(first + Self.width, heap.count), first + 1)
@@ -139,15 +141,15 @@ extension Balancer {
                 child = other
             }
             guard isNext(heap[child], before: entry) else { break }
-            put(heap[child], at: place)
-            place = child
+            put(heap[child], at: position)
+            position = child
         }
-        put(entry, at: place)
+        put(entry, at: position)
     }
 
-    @inline(__always) private mutating func put(_ entry: Turn, at place: Int) {
-        heap[place] = entry
+    @inline(__always) private mutating func put(_ entry: Turn, at position: Int) {
+        heap[position] = entry
         // Only leastConnections tracks positions, because a change of load moves the server.
-        if balance == .leastConnections { places[Int(entry.index)] = Int32(place) }
+        if balance == .leastConnections { positions[Int(entry.index)] = Int32(position) }
     }
 }

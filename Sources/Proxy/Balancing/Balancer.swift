@@ -70,7 +70,7 @@ struct Balancer {
     var heap: ContiguousArray<Turn> = []
     /// Each candidate's position in the heap, or -1. Kept current only for `leastConnections`; otherwise as of the last
     /// rebuild.
-    var places: ContiguousArray<Int32> = []
+    var positions: ContiguousArray<Int32> = []
     /// Backup servers are active, because no other server is usable.
     private(set) var usesBackups = false
     /// Whether the last `choose` failed because the eligible servers were at their concurrency limit.
@@ -150,15 +150,15 @@ struct Balancer {
         guard balance != .hash, server.isReady, let index = index(of: server.slot),
             candidates[index].key == server.key, candidates[index].isBackup == server.isBackup
         else { return false }
-        let place = heapPosition(index)
-        if let place { candidates[index].turn = heap[place].turn }
+        let position = heapPosition(index)
+        if let position { candidates[index].turn = heap[position].turn }
         let old = candidates[index]
         candidates[index] = candidate(server, number: index, nowMs: nowMs, wallMs: wallMs)
         candidates[index].inFlight = old.inFlight
         if isInUse(index) { shareSum += Int(candidates[index].share) - Int(old.share) }
         if candidates[index].rampEndMs != 0 { dueMs = min(dueMs, nowMs + rampStepMs) }
         areSumsStale = true
-        if let place { replace(at: place, by: index) }
+        if let position { replace(at: position, by: index) }
         return true
     }
 
@@ -253,10 +253,10 @@ struct Balancer {
 
     private mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {
         switch balance {
-        case .roundRobin, .leastConnections: return takeTurn(closed)
+        case .roundRobin, .leastConnections: return nextInTurn(closed)
         case .random: return drawTwo(closed)
         case .first, .single: return firstInOrder(closed)
-        case .hash: return key == 0 ? takeTurn(closed) : ownerOf(key, closed)
+        case .hash: return key == 0 ? nextInTurn(closed) : ownerOf(key, closed)
         }
     }
 
@@ -360,11 +360,11 @@ struct Balancer {
     /// The position in `indices` that has this slot's candidate, or the empty one at which it belongs.
     @inline(__always) private func bucket(of slot: Int) -> Int {
         let hash = UInt64(truncatingIfNeeded: slot) &* StableHash.step
-        var place = Int(hash.multipliedFullWidth(by: UInt64(indices.count)).high)
-        while indices[place] >= 0, candidates[Int(indices[place])].slot != slot {
-            place = place + 1 == indices.count ? 0 : place + 1
+        var position = Int(hash.multipliedFullWidth(by: UInt64(indices.count)).high)
+        while indices[position] >= 0, candidates[Int(indices[position])].slot != slot {
+            position = position + 1 == indices.count ? 0 : position + 1
         }
-        return place
+        return position
     }
 }
 

@@ -31,14 +31,14 @@ struct HashRing {
     var count: Int { points.count }
 
     /// The server slot of the point at an index in 0 ..< `count`.
-    @inline(__always) func slot(_ place: Int) -> Int32 { Int32(points[place] & Self.slotMask) }
+    @inline(__always) func slot(_ position: Int) -> Int32 { Int32(points[position] & Self.slotMask) }
 
     /// The index of the point that owns a key. Requires `count` > 0.
-    @inline(__always) func place(of key: UInt64) -> Int {
+    @inline(__always) func position(of key: UInt64) -> Int {
         let wanted = StableHash.mix(key) & ~Self.slotMask
-        var place = Int(starts[Int(wanted >> shift)])
-        while place < points.count, points[place] < wanted { place += 1 }
-        return place == points.count ? 0 : place
+        var position = Int(starts[Int(wanted >> shift)])
+        while position < points.count, points[position] < wanted { position += 1 }
+        return position == points.count ? 0 : position
     }
 
     /// Rebuilds the ring if the members have changed.
@@ -70,12 +70,12 @@ struct HashRing {
         points = ContiguousArray(repeating: 0, count: unsorted.count)
         for point in unsorted {
             let bucket = Int(point >> shift)
-            var place = Int(ends[bucket])
-            while place > Int(starts[bucket]), points[place - 1] > point {
-                points[place] = points[place - 1]
-                place -= 1
+            var position = Int(ends[bucket])
+            while position > Int(starts[bucket]), points[position - 1] > point {
+                points[position] = points[position - 1]
+                position -= 1
             }
-            points[place] = point
+            points[position] = point
             ends[bucket] += 1
         }
     }

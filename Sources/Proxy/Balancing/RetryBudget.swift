@@ -29,7 +29,7 @@ struct RetryBudget: BitwiseCopyable {
     @inline(__always) mutating func request() { hundredths = min(hundredths + perRequest, Self.most) }
 
     /// Spends one retry; false if the budget is exhausted.
-    mutating func take(nowMs: UInt64) -> Bool {
+    mutating func spend(nowMs: UInt64) -> Bool {
         let elapsed = Int(min(nowMs - min(paidUntilMs, nowMs), 60_000))
         hundredths = min(hundredths + elapsed * perSecond / 1_000, Self.most)
         paidUntilMs = nowMs

@@ -6,14 +6,14 @@
 package struct StableHash: BitwiseCopyable {
     private var state: UInt64 = 0xcbf2_9ce4_8422_2325
 
-    @inline(__always) mutating func take(_ byte: UInt8) { state = (state ^ UInt64(byte)) &* 0x100_0000_01b3 }
+    @inline(__always) mutating func combine(_ byte: UInt8) { state = (state ^ UInt64(byte)) &* 0x100_0000_01b3 }
 
     /// Never 0, which stands for "no key".
     @inline(__always) var value: UInt64 { max(Self.mix(state), 1) }
 
     package static func of(_ bytes: some Sequence<UInt8>) -> UInt64 {
         var hash = StableHash()
-        for byte in bytes { hash.take(byte) }
+        for byte in bytes { hash.combine(byte) }
         return hash.value
     }
 

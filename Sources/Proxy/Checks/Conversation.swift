@@ -21,12 +21,12 @@ struct Conversation {
     private let isSecure: Bool
     /// The server's name, if it has one.
     private let host: String?
-    private var heard = IncomingBytes()
+    private var incoming = IncomingBytes()
     private var room = ServiceCheck.answerBytesMax
     private var hasMore = false
     private var hasEnded = false
     /// The number of messages sent so far.
-    private var said = 0
+    private var sentCount = 0
     /// The success reason to report once the server closes the connection.
     private var verdict: String?
     /// For `text`: the steps that haven't begun, and what the response to the last `send` must still contain.
@@ -34,7 +34,7 @@ struct Conversation {
     private var searches: [(wanted: [UInt8], search: TextSearch)] = []
     /// For `smtp`: the code of the next reply, and whether the check has fallen back to HELO.
     private var awaitedCode = "220"
-    private var saidHELO = false
+    private var sentHELO = false
     /// For `dns`.
     private let queryID: UInt16
     /// For `redis`: the unanswered commands, and the lines of a multi-line reply.
@@ -55,9 +55,9 @@ struct Conversation {
     }
 
     /// Appends data received from the server.
-    mutating func hear(_ bytes: [UInt8]) {
+    mutating func receive(_ bytes: [UInt8]) {
         let known = bytes.prefix(room)
-        heard.append(known)
+        incoming.append(known)
         room -= known.count
         hasMore = hasMore || known.count < bytes.count
     }
@@ -80,11 +80,11 @@ struct Conversation {
             case .tls: Step.passed("TLS handshake completed")
             }
         switch step {
-        case .say: said += 1
+        case .say: sentCount += 1
         case .secure:
-            said += 1
+            sentCount += 1
             // Discard cleartext that follows the server's agreement to TLS: an attacker may have injected it.
-            heard = IncomingBytes()
+            incoming = IncomingBytes()
         case .listen where hasMore: return .failed("the server's response is too long")
         case .listen where hasEnded:
             return verdict.map { .passed($0) } ?? .failed("the server closed the connection")
@@ -97,7 +97,7 @@ struct Conversation {
 
     /// Steps that send nothing search the same response as the step before them, so their order doesn't matter.
     private mutating func text() -> Step {
-        while !searches.isEmpty, let byte = heard.take(1) {
+        while !searches.isEmpty, let byte = incoming.take(1) {
             for index in searches.indices { searches[index].search.read(byte) }
             searches.removeAll(where: \.search.isFound)
         }
@@ -122,24 +122,24 @@ struct Conversation {
     /// The check passes if the server requests a password, or is ready for queries. AuthenticationOk isn't enough: the
     /// server checks the role and the database after sending it.
     private mutating func postgresql() -> Step {
-        if isSecure, said == 0 { return .say(Self.big(8, 4) + Self.big(80_877_103, 4)) }
-        if isSecure, said == 1, heard.rest.first != UInt8(ascii: "E") {
-            guard let answer = heard.take(1)?.first else { return .listen }
+        if isSecure, sentCount == 0 { return .say(Self.big(8, 4) + Self.big(80_877_103, 4)) }
+        if isSecure, sentCount == 1, incoming.rest.first != UInt8(ascii: "E") {
+            guard let answer = incoming.take(1)?.first else { return .listen }
             if answer == UInt8(ascii: "S") { return .secure(saying: []) }
             return answer == UInt8(ascii: "N") ? .failed("PostgreSQL refused TLS") : Self.noPostgreSQL
         }
-        if said == (isSecure ? 2 : 0) {
+        if sentCount == (isSecure ? 2 : 0) {
             let body =
                 Self.big(196_608, 4)
                 + Array("user\0\(check.user ?? "postgres")\0database\0\(check.database ?? "postgres")\0\0".utf8)
             return .say(Self.big(body.count + 4, 4) + body)
         }
-        while verdict == nil, let kind = heard.rest.first {
+        while verdict == nil, let kind = incoming.rest.first {
             // Authentication, error, notice, parameter, key for cancelling, and ready for query.
             guard "RENSKZ".utf8.contains(kind) else { return Self.noPostgreSQL }
-            guard let length = heard.rest.number(1, count: 4) else { return .listen }
+            guard let length = incoming.rest.number(1, count: 4) else { return .listen }
             guard Self.postgresqlBytes ~= length else { return Self.noPostgreSQL }
-            guard let body = heard.take(1 + length)?.dropFirst(5) else { return .listen }
+            guard let body = incoming.take(1 + length)?.dropFirst(5) else { return .listen }
             switch kind {
             case UInt8(ascii: "E"):
                 // Each field is a letter and a string; M is the error message.
@@ -173,20 +173,20 @@ struct Conversation {
 
     /// A packet consists of a length, a sequence number and a body. The server sends its greeting first.
     private mutating func mysql() -> Step {
-        if isSecure, said == 1 { return .say(login(2)) }
+        if isSecure, sentCount == 1 { return .say(login(2)) }
         guard verdict == nil else { return .listen }
-        guard let length = heard.rest.prefix(3).reversed().number(0, count: 3) else { return .listen }
+        guard let length = incoming.rest.prefix(3).reversed().number(0, count: 3) else { return .listen }
         guard MySQL.packetBytes ~= length else { return MySQL.none }
-        guard let packet = heard.take(4 + length), let before = packet.byte(3) else { return .listen }
+        guard let packet = incoming.take(4 + length), let before = packet.byte(3) else { return .listen }
         let (number, body) = (before &+ 1, packet.dropFirst(4))
         if body.first == 0xff {
             let code = body.part(1, count: 2).reversed().number(0, count: 2) ?? 0
-            if said > 0, code == MySQL.denied { return .passed("MySQL answers") }
+            if sentCount > 0, code == MySQL.denied { return .passed("MySQL answers") }
             // The SQL state, `#` and five characters, precedes the message.
             let text = body.dropFirst(3)
             return .failed("MySQL: \((text.first == UInt8(ascii: "#") ? text.dropFirst(6) : text).printable)")
         }
-        if said == 0 {
+        if sentCount == 0 {
             guard body.first == 10 else { return MySQL.none }
             return isSecure ? .secure(saying: Self.packet(MySQL.tls, number)) : .say(login(number))
         }
@@ -194,7 +194,7 @@ struct Conversation {
         case 0:
             verdict = "MySQL answers"
             return .say(Self.packet([1], 0))
-        case 0xfe where said < 4:
+        case 0xfe where sentCount < 4:
             // The server switches the authentication method. caching_sha2_password encodes an empty password as a zero
             // byte.
             return .say(Self.packet(body.holds("caching_sha2_password".utf8) ? [0] : [], number))
@@ -217,7 +217,7 @@ struct Conversation {
     private static let noRedis = Step.failed("the server doesn't speak the Redis protocol")
 
     private mutating func redis() -> Step {
-        if said == 0 {
+        if sentCount == 0 {
             // Only PING reveals that Redis is still loading its data.
             var words: [[String]] = check.role == .any ? [["PING"]] : [["PING"], ["ROLE"]]
             if let password = check.password {
@@ -226,7 +226,7 @@ struct Conversation {
             asked = words.compactMap(\.first)
             return .say(words.flatMap(Self.command))
         }
-        while let line = heard.line()?.printable {
+        while let line = incoming.line()?.printable {
             // The user may lack permission for PING.
             if line.hasPrefix("-"), asked.first != "PING" || asked.count == 1 || !line.hasPrefix("-NOPERM") {
                 return .failed("Redis: \(line.dropFirst())")
@@ -265,11 +265,11 @@ struct Conversation {
 
     /// A reply is any number of lines `250-…` and a last one `250 …`.
     private mutating func smtp() -> Step {
-        while let line = heard.line() {
+        while let line = incoming.line() {
             if line.byte(3) == UInt8(ascii: "-") { continue }
             // A server without extensions doesn't know EHLO (3.2).
-            if awaitedCode == "250", !saidHELO, ["500", "502"].contains(line.prefix(3).printable) {
-                saidHELO = true
+            if awaitedCode == "250", !sentHELO, ["500", "502"].contains(line.prefix(3).printable) {
+                sentHELO = true
                 return .say(Array("HELO \(check.hello ?? address)\r\n".utf8))
             }
             guard line.starts(with: awaitedCode.utf8) else { return .failed("SMTP: \(line.printable)") }
@@ -293,10 +293,10 @@ struct Conversation {
     // MARK: LDAP
 
     private mutating func ldap() -> Step {
-        if said == 0 { return .say(LDAPCheck.bind) }
+        if sentCount == 0 { return .say(LDAPCheck.bind) }
         // An unbind has no response.
         if let verdict { return .passed(verdict) }
-        let step = LDAPCheck.judge(heard.rest)
+        let step = LDAPCheck.evaluate(incoming.rest)
         guard case .passed(let reason) = step else { return step }
         verdict = reason
         return .say(LDAPCheck.unbind)
@@ -308,11 +308,13 @@ struct Conversation {
     private mutating func dns() -> Step {
         let dns = DNSCheck(name: check.query, id: queryID)
         guard check.usesTCP else {
-            return said == 0 ? .say(dns.query) : heard.take(DNSCheck.headerBytes).map(dns.judge) ?? .listen
+            return sentCount == 0 ? .say(dns.query) : incoming.take(DNSCheck.headerBytes).map(dns.evaluate) ?? .listen
         }
-        if said == 0 { return .say(Self.big(dns.query.count, 2) + dns.query) }
-        guard let length = heard.rest.number(0, count: 2), let message = heard.take(2 + length) else { return .listen }
-        return dns.judge(message.dropFirst(2))
+        if sentCount == 0 { return .say(Self.big(dns.query.count, 2) + dns.query) }
+        guard let length = incoming.rest.number(0, count: 2), let message = incoming.take(2 + length) else {
+            return .listen
+        }
+        return dns.evaluate(message.dropFirst(2))
     }
 
     // MARK: gRPC (grpc.health.v1)
@@ -320,12 +322,12 @@ struct Conversation {
     private mutating func grpc() -> Step {
         let call = call ?? HTTP2Call(GRPCHealth.request(for: check.name ?? "", host: host), isSecure: isSecure)
         self.call = call
-        call.hear(heard.takeAll())
+        call.receive(incoming.takeAll())
         switch call.outcome {
-        case .status(let status): return GRPCHealth.judge(call.response, status: status)
+        case .status(let status): return GRPCHealth.evaluate(call.response, status: status)
         case .refused(let fault): return .failed("HTTP/2 error: \(fault)")
         case .needMore:
-            let words = call.takeOutput()
+            let words = call.drainOutput()
             return words.isEmpty ? .listen : .say(words)
         }
     }

@@ -26,7 +26,7 @@ struct DNSCheck {
         return bytes
     }
 
-    func judge(_ response: ArraySlice<UInt8>) -> Conversation.Step {
+    func evaluate(_ response: ArraySlice<UInt8>) -> Conversation.Step {
         guard response.count >= Self.headerBytes, response.number(0, count: 2) == Int(clamping: id),
             let flags = response.number(2, count: 2), flags & 0x8000 != 0
         else { return .failed("the server doesn't speak the DNS protocol") }

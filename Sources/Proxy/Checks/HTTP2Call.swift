@@ -8,7 +8,7 @@ final class HTTP2Call {
     private let shared = HTTP2Shared(headBytesMax: 16 << 10)
     private let session: HTTP2Session
     private var stream: HTTP2Stream?
-    private var heard = IncomingBytes()
+    private var incoming = IncomingBytes()
 
     private(set) var response = ResponseReader(readsBodyOf: StatusRanges([200...599]), bodyBytesMax: bodyBytesMax)
     private(set) var outcome = ResponseReader.Outcome.needMore
@@ -27,15 +27,15 @@ final class HTTP2Call {
     }
 
     /// Returns the bytes to send to the server.
-    func takeOutput() -> [UInt8] { session.takeOutput() }
+    func drainOutput() -> [UInt8] { session.drainOutput() }
 
     /// Processes data received from the server.
-    func hear(_ bytes: some Collection<UInt8>) {
-        heard.append(bytes)
+    func receive(_ bytes: some Collection<UInt8>) {
+        incoming.append(bytes)
         while outcome == .needMore {
-            let rest = heard.rest
+            let rest = incoming.rest
             let (count, event) = session.read(rest.span, nowMs: 0)
-            _ = heard.take(count)
+            _ = incoming.take(count)
             switch event {
             case .none: return
             case .readable(let stream): outcome = response.read(stream.readAll())
@@ -68,7 +68,7 @@ enum GRPCHealth {
         return [Array(head.utf8), [0, 0, 0, 0, UInt8(clamping: message.count)], message].flatMap(\.self)
     }
 
-    static func judge(_ answer: ResponseReader, status: Int) -> Conversation.Step {
+    static func evaluate(_ answer: ResponseReader, status: Int) -> Conversation.Step {
         guard status == 200 else { return .failed("HTTP \(status) instead of gRPC") }
         // grpc-status is a trailer, or a header if the response has no message.
         switch answer.trailer("grpc-status") ?? answer.field("grpc-status") {

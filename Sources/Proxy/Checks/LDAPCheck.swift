@@ -13,7 +13,7 @@ enum LDAPCheck {
     private static let noLDAP = Conversation.Step.failed("the server doesn't speak the LDAP protocol")
 
     /// Evaluates the server's first message; `listen` while it is incomplete.
-    static func judge(_ bytes: ArraySlice<UInt8>) -> Conversation.Step {
+    static func evaluate(_ bytes: ArraySlice<UInt8>) -> Conversation.Step {
         guard let tag = bytes.first else { return .listen }
         guard tag == 0x30 else { return noLDAP }
         var rest = bytes

@@ -184,7 +184,7 @@ struct Probe {
             // Some servers end the exchange with a reset.
             case .ended, .failed(ECONNRESET): conversation?.end()
             case .failed(let code): return .over(.failed(Self.explain(code)))
-            case .moved: conversation?.hear(piece)
+            case .moved: conversation?.receive(piece)
             }
         }
         return .waits

@@ -88,7 +88,7 @@ public struct ProbeTarget: Sendable, Equatable {
     }
 
     /// A suffix for failure reasons that names the destination, if it differs from the server's address.
-    var detour: String {
+    var destinationSuffix: String {
         let destination = destination
         if destination == address { return "" }
         return " (checked at \(settings.kind == .icmp ? destination.host : destination.description))"

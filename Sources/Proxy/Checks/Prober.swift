@@ -41,7 +41,7 @@ public struct Prober: ~Copyable {
     private var tallies: [Substring: ContentTally] = [:]
     /// Targets ordered by the start of their next probe, and by the timeout of their running probe.
     private var waiting = DeadlineQueue()
-    private var underWay = DeadlineQueue()
+    private var inFlight = DeadlineQueue()
     /// Waiting targets that are down. Many may be unreachable, and each such probe takes its whole timeout. They get at
     /// most half of the slots, so that other servers are checked on time.
     private var waitingDown = DeadlineQueue()
@@ -78,7 +78,7 @@ public struct Prober: ~Copyable {
 
     /// The target that is due first. Waiting targets are ignored while all slots are in use.
     private var next: (deadlineNs: UInt64, number: Int)? {
-        var next = underWay.first
+        var next = inFlight.first
         guard running < probesMax else { return next }
         if let start = waiting.first, start.deadlineNs <= next?.deadlineNs ?? .max { next = start }
         guard runningDown < max(1, probesMax / 2), let start = waitingDown.first else { return next }
@@ -90,7 +90,7 @@ public struct Prober: ~Copyable {
     public mutating func setTargets(_ wanted: [ProbeTarget], known: Views = [:], now: UInt64) {
         waiting.removeAll()
         waitingDown.removeAll()
-        underWay.removeAll()
+        inFlight.removeAll()
         probesMax = min(probesLimit, Self.probesMax(descriptors: sysconf(Int32(_SC_OPEN_MAX))))
         var kept: [Target] = []
         kept.reserveCapacity(wanted.count)
@@ -157,9 +157,9 @@ public struct Prober: ~Copyable {
         if targets[index].check.isRunning {
             waiting.remove(index)
             waitingDown.remove(index)
-            return underWay.set(index, deadlineNs: deadline)
+            return inFlight.set(index, deadlineNs: deadline)
         }
-        underWay.remove(index)
+        inFlight.remove(index)
         if targets[index].check.verdict == .down {
             waiting.remove(index)
             waitingDown.set(index, deadlineNs: deadline)
@@ -194,16 +194,16 @@ public struct Prober: ~Copyable {
         if !wasConnected, probes[slot].connected { step(probes[slot].target, .connected, now: now) }
         switch progress {
         case .waits: break
-        case .reads: readOn(slot, now: now, reactor: reactor)
+        case .reads: rearm(slot, now: now, reactor: reactor)
         case .answered(let check, let response, let status):
-            finish(slot, judge(check, response, status, slot, now: now), now: now, reactor: reactor)
+            finish(slot, evaluate(check, response, status, slot, now: now), now: now, reactor: reactor)
         case .over(let outcome): finish(slot, outcome, now: now, reactor: reactor)
         }
     }
 
     /// Re-registers the socket so that the reactor reports it again, and the next turn reads the rest of a long
     /// response.
-    private mutating func readOn(_ slot: Int, now: UInt64, reactor: borrowing Reactor) {
+    private mutating func rearm(_ slot: Int, now: UInt64, reactor: borrowing Reactor) {
         let descriptor = probes[slot].channel.descriptor
         reactor.unregister(descriptor)
         do throws(SystemError) {
@@ -333,7 +333,7 @@ public struct Prober: ~Copyable {
         return client
     }
 
-    private mutating func judge(
+    private mutating func evaluate(
         _ check: HTTPCheck, _ response: ResponseReader, _ status: Int, _ slot: Int, now: UInt64
     ) -> Probe.Outcome {
         let index = probes[slot].target
@@ -399,7 +399,7 @@ public struct Prober: ~Copyable {
             targets[index].view.reason = reason
         case .failed(let reason):
             targets[index].view.failures += 1
-            targets[index].view.reason = reason + targets[index].target.detour
+            targets[index].view.reason = reason + targets[index].target.destinationSuffix
         case .gaveUp(let reason): targets[index].view.reason = reason
         }
     }

@@ -31,7 +31,7 @@ struct CompressionLoad: BitwiseCopyable {
 
     /// Judges the time since the last call.
     /// - Parameter totalNs: `ProcessorShare.restedNanoseconds`.
-    mutating func noteRest(totalNs: Int, nowMs: UInt64) {
+    mutating func recordIdleTime(totalNs: Int, nowMs: UInt64) {
         isThrottled = (totalNs - restedNs) / 1_000_000 * 100 > Int(nowMs &- restedAtMs) * Self.restPercentMax
         (restedNs, restedAtMs) = (totalNs, nowMs)
     }

@@ -39,7 +39,7 @@ struct CompressionOffer: BitwiseCopyable {
 
     private static func hash(_ bytes: Span<UInt8>, _ tag: Range<Int>) -> UInt64 {
         var hash = StableHash()
-        for at in tag { hash.take(bytes[at]) }
+        for at in tag { hash.combine(bytes[at]) }
         return hash.value
     }
 }

@@ -53,7 +53,7 @@ struct EncoderPool: ~Copyable {
     private let budget: Int
     /// The memory of all encoders, and of those in use.
     private var createdBytes = 0
-    private var takenBytes = 0
+    private var acquiredBytes = 0
     private var idle: ContiguousArray<Encoder> = []
 
     init(workers: Int) {
@@ -78,21 +78,21 @@ struct EncoderPool: ~Copyable {
     /// Returns an encoder at the start of a stream; nil if the pool is exhausted.
     /// - Parameter isLongLived: the stream may last for hours. It gets an encoder only while half of the pool is free,
     ///   so that such streams cannot crowd out ordinary responses.
-    mutating func take(_ encoding: ContentEncoding, isLongLived: Bool) -> Encoder? {
-        guard takenBytes + Self.bytes(encoding) <= (isLongLived ? budget / 2 : budget),
+    mutating func acquire(_ encoding: ContentEncoding, isLongLived: Bool) -> Encoder? {
+        guard acquiredBytes + Self.bytes(encoding) <= (isLongLived ? budget / 2 : budget),
             let encoder = reuse(encoding) ?? create(encoding)
         else { return nil }
         guard clinux_encoder_begin(encoder.handle) != 0 else {
             destroy(encoder)
             return nil
         }
-        takenBytes += Self.bytes(encoding)
+        acquiredBytes += Self.bytes(encoding)
         return encoder
     }
 
     /// Takes an encoder back, whether or not its stream has ended.
-    mutating func give(_ encoder: Encoder) {
-        takenBytes -= Self.bytes(encoder.encoding)
+    mutating func release(_ encoder: Encoder) {
+        acquiredBytes -= Self.bytes(encoder.encoding)
         idle.append(encoder)
     }
 

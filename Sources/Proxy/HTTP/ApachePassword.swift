@@ -33,7 +33,7 @@ struct ApachePassword {
     private func hashed(_ password: [UInt8]) -> [UInt8] {
         let first = MD5.digest([password, salt, password].flatMap(\.self))
         var text = [password, Array(Self.magic.utf8), salt].flatMap(\.self)
-        for place in password.indices { text.append(first[place % 16]) }
+        for position in password.indices { text.append(first[position % 16]) }
         var count = password.count
         while count > 0 {
             text.append(count & 1 == 1 ? 0 : password[0])
@@ -54,9 +54,9 @@ struct ApachePassword {
     /// Encodes six bits per character, three bytes at a time, in the byte order that apr1 defines.
     private static func text(_ digest: [UInt8]) -> [UInt8] {
         let groups = [[0, 6, 12], [1, 7, 13], [2, 8, 14], [3, 9, 15], [4, 10, 5], [11]]
-        return groups.flatMap { places in
-            let number = places.reduce(0) { $0 << 8 | Int(digest[$1]) }
-            return (0..<(places.count == 3 ? 4 : 2)).map { letters[number >> (6 * $0) & 63] }
+        return groups.flatMap { positions in
+            let number = positions.reduce(0) { $0 << 8 | Int(digest[$1]) }
+            return (0..<(positions.count == 3 ? 4 : 2)).map { letters[number >> (6 * $0) & 63] }
         }
     }
 }
@@ -84,14 +84,14 @@ enum MD5 {
     private static func mixed(_ state: [UInt32], _ words: [UInt32]) -> [UInt32] {
         var (a, b, c, d) = (state[0], state[1], state[2], state[3])
         for step in 0..<64 {
-            let (mix, place): (UInt32, Int) =
+            let (mix, position): (UInt32, Int) =
                 switch step / 16 {
                 case 0: (b & c | ~b & d, step)
                 case 1: (d & b | ~d & c, (5 * step + 1) % 16)
                 case 2: (b ^ c ^ d, (3 * step + 5) % 16)
                 default: (c ^ (b | ~d), 7 * step % 16)
                 }
-            let sum = a &+ mix &+ sines[step] &+ words[place]
+            let sum = a &+ mix &+ sines[step] &+ words[position]
             let shift = UInt32(shifts[step / 16][step % 4])
             (a, d, c, b) = (d, c, b, b &+ (sum << shift | sum >> (32 - shift)))
         }

@@ -92,11 +92,11 @@ extension BodyFramer {
     static let sizeLineBytes = 7
 
     /// Writes a chunk-size line of five hexadecimal digits.
-    static func storeSizeLine(_ size: Int, _ pool: borrowing BufferPool, _ buffer: Int32, at place: Int) {
+    static func storeSizeLine(_ size: Int, _ pool: borrowing BufferPool, _ buffer: Int32, at position: Int) {
         for index in 0..<5 {
             let digit = UInt8(truncatingIfNeeded: size >> (16 &- 4 &* index) & 0xf)
-            pool.store(digit < 10 ? 0x30 | digit : 0x57 &+ digit, buffer, place &+ index)
+            pool.store(digit < 10 ? 0x30 | digit : 0x57 &+ digit, buffer, position &+ index)
         }
-        pool.store("\r\n", buffer, place &+ 5)
+        pool.store("\r\n", buffer, position &+ 5)
     }
 }

@@ -66,11 +66,11 @@ struct FieldTable {
         var hasBareEnds = last == bytes.count - 1 || bytes[from - 2] != Bytes.cr
         defer { (count, self.hasBareEnds) = (found, hasBareEnds) }
         // WHY: a span checks once for all lines whether the array is uniquely referenced.
-        var places = fields.mutableSpan
+        var slots = fields.mutableSpan
         while at < last {
-            guard found < places.count else { return .fieldCount }
+            guard found < slots.count else { return .fieldCount }
             guard let field = Self.line(bytes, from: at, ofResponse) else { return .fieldLine }
-            places[found] = field
+            slots[found] = field
             found += 1
             if field.isOdd { hasBareEnds = true }
             at = Int(truncatingIfNeeded: field.end)

@@ -15,7 +15,7 @@ struct HeadWriter {
 
     /// Appends to a text that begins its buffer, or takes a buffer if the text has none.
     init(_ pool: borrowing BufferPool, continuing text: BufferRange) {
-        self.init(pool, text.hasBuffer ? text.buffer : pool.take(), at: text.count)
+        self.init(pool, text.hasBuffer ? text.buffer : pool.acquire(), at: text.count)
     }
 
     private mutating func hasRoom(_ count: Int) -> Bool {
@@ -73,11 +73,11 @@ struct HeadWriter {
         from start: Int = 0, _ pool: borrowing BufferPool, write: (BufferRange, inout HeadWriter) -> Void
     ) {
         if overflowed { return }
-        var changed = HeadWriter(pool, pool.take())
+        var changed = HeadWriter(pool, pool.acquire())
         write(written(from: start), &changed)
         rewind(to: start)
         if changed.overflowed { overflow() } else { append(pool, changed.written()) }
-        pool.give(changed.buffer)
+        pool.release(changed.buffer)
     }
 
     /// Marks the head as too large for the buffer.

@@ -18,7 +18,7 @@ struct KeptTexts: BitwiseCopyable {
     /// A text that is too long isn't kept.
     mutating func keep(_ text: BufferRange, in slot: Int, _ pool: borrowing BufferPool) {
         if isEmpty {
-            buffer = pool.take()
+            buffer = pool.acquire()
             for slot in 0...Self.serverPrefix { pool.store(0, buffer, slot * Self.slotBytes) }
         }
         guard 1...Self.textBytesMax ~= text.count else { return }
@@ -34,7 +34,7 @@ struct KeptTexts: BitwiseCopyable {
     }
 
     @inline(__always) mutating func release(_ pool: borrowing BufferPool) {
-        if !isEmpty { pool.give(buffer) }
+        if !isEmpty { pool.release(buffer) }
         buffer = -1
     }
 }

@@ -141,7 +141,7 @@ enum LocalAnswer: Int, CaseIterable {
     var invitesRetry: Bool { self == .noServer || self == .tooManyRequests }
 
     /// The index of this response in a frontend's texts.
-    @inline(__always) func place(html: Bool) -> Int { 2 * rawValue + (html ? 1 : 0) }
+    @inline(__always) func textIndex(html: Bool) -> Int { 2 * rawValue + (html ? 1 : 0) }
 
     /// Returns the head, up to where `Date` and `Connection` follow, and the body.
     func texts(html isHTML: Bool, _ page: ErrorPage?) -> (head: ContiguousArray<UInt8>, body: ContiguousArray<UInt8>) {

@@ -17,7 +17,7 @@ public struct UserList: Sendable, Equatable {
         (self.realm, self.hashes) = (realm, hashes)
         fingerprint = hashes.reduce(0) { sum, user in
             var hash = StableHash()
-            for byte in [user.key.utf8, ":".utf8, user.value.utf8].joined() { hash.take(byte) }
+            for byte in [user.key.utf8, ":".utf8, user.value.utf8].joined() { hash.combine(byte) }
             return sum &+ hash.value
         }
     }
@@ -125,17 +125,17 @@ struct PasswordMemory {
     private var entries = ContiguousArray(repeating: Entry(), count: 1_024)
 
     /// Several credentials may share a slot, which keeps the latest.
-    private func place(of key: CredentialsKey) -> Int {
+    private func slot(of key: CredentialsKey) -> Int {
         Int(truncatingIfNeeded: key.first % UInt64(truncatingIfNeeded: entries.count))
     }
 
     /// nil on a cache miss.
     func outcome(_ key: CredentialsKey, nowMs: UInt64) -> PasswordOutcome? {
-        let entry = entries[place(of: key)]
+        let entry = entries[slot(of: key)]
         return entry.key == key && nowMs < entry.untilMs ? entry.outcome : nil
     }
 
-    mutating func note(_ key: CredentialsKey, _ outcome: PasswordOutcome, nowMs: UInt64) {
+    mutating func record(_ key: CredentialsKey, _ outcome: PasswordOutcome, nowMs: UInt64) {
         let forMs: UInt64 =
             switch outcome {
             case .right: Self.rightMs
@@ -143,6 +143,6 @@ struct PasswordMemory {
             // Long enough for the waiting request; the next request queues a new check.
             case .late: 1
             }
-        entries[place(of: key)] = Entry(key: key, outcome: outcome, untilMs: nowMs +| forMs)
+        entries[slot(of: key)] = Entry(key: key, outcome: outcome, untilMs: nowMs +| forMs)
     }
 }

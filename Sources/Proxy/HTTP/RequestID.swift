@@ -12,17 +12,17 @@ struct RequestID: BitwiseCopyable {
     init() {}
 
     // `&>>` and `&<<` take the bits modulo 64, so within the byte's own word.
-    subscript(place: Int) -> UInt8 { UInt8(truncatingIfNeeded: words[place / 8] &>> (8 &* place)) }
+    subscript(position: Int) -> UInt8 { UInt8(truncatingIfNeeded: words[position / 8] &>> (8 &* position)) }
 
     /// Copies a client's ID for logs and rules: its first `bytesMax` bytes, with `_` for each byte that is unsafe there.
     /// The server gets the client's own header.
     init(_ text: Span<UInt8>, _ range: Range<Int>) {
-        for (place, at) in range.prefix(Self.bytesMax).enumerated() {
+        for (position, at) in range.prefix(Self.bytesMax).enumerated() {
             let byte = text[at]
             let isPlain =
                 Bytes.isToken(byte) || byte == Bytes.colon || byte == UInt8(ascii: "/") || byte == UInt8(ascii: "=")
                 || byte == UInt8(ascii: "@")
-            words[place / 8] |= UInt64(truncatingIfNeeded: isPlain ? byte : UInt8(ascii: "_")) &<< (8 &* place)
+            words[position / 8] |= UInt64(truncatingIfNeeded: isPlain ? byte : UInt8(ascii: "_")) &<< (8 &* position)
         }
         count = min(range.count, Self.bytesMax)
     }

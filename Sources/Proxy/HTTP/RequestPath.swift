@@ -116,7 +116,7 @@ public enum RequestPath {
             if byte == question, habits.contains(.again) { break }
             if byte == slash, !isPlain, !habits.contains(.slashes) { byte = nameSlash }
             if byte == slash || byte == backslash && habits.contains(.backslashes) {
-                if habits.contains(.dots) { to = follow(bytes, to) }
+                if habits.contains(.dots) { to = removeDotSegment(bytes, to) }
                 parameters = 0..<0
                 if to > 0, bytes[to - 1] == slash { continue }
                 byte = slash
@@ -124,7 +124,7 @@ public enum RequestPath {
             bytes[to] = byte
             to += 1
         }
-        if habits.contains(.dots) { to = follow(bytes, to) }
+        if habits.contains(.dots) { to = removeDotSegment(bytes, to) }
         if to == 0, bytes.count > 0 {
             bytes[0] = slash
             to = 1
@@ -156,10 +156,11 @@ public enum RequestPath {
         // A trailing slash of the prefix belongs to the remainder.
         let count = start.count > 0 && start[start.count - 1] == slash ? start.count - 1 : start.count
         var at = 0
-        for place in 0..<count {
+        for position in 0..<count {
             guard at < bytes.count else { return nil }
             let byte = next(bytes, &at, decodes: 1)
-            guard byte == start[place] || ignoresCase && Bytes.lowercased(byte) == Bytes.lowercased(start[place]) else {
+            guard byte == start[position] || ignoresCase && Bytes.lowercased(byte) == Bytes.lowercased(start[position])
+            else {
                 return nil
             }
         }
@@ -232,7 +233,7 @@ public enum RequestPath {
     }
 
     /// Removes a final `.` segment, or a final `..` segment together with the one before it.
-    private static func follow(_ bytes: borrowing MutableSpan<UInt8>, _ end: Int) -> Int {
+    private static func removeDotSegment(_ bytes: borrowing MutableSpan<UInt8>, _ end: Int) -> Int {
         var start = end
         while start > 0, bytes[start - 1] != slash { start -= 1 }
         let count = end -| start

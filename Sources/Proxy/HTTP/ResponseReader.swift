@@ -35,7 +35,7 @@ public struct ResponseReader: Sendable {
     private let isHead: Bool
     private let bodyBytesMax: Int
 
-    private var heard = IncomingBytes()
+    private var incoming = IncomingBytes()
     /// The size of all heads so far.
     private var headBytes = 0
     /// The status of the head being read; nil before its first line.
@@ -76,19 +76,19 @@ public struct ResponseReader: Sendable {
     /// Handles the end of the connection, which completes a body that has no other framing.
     public mutating func end() -> Outcome {
         if framer?.kind == .untilClose, let status { return .status(status) }
-        let hasBegun = headBytes > 0 || !heard.rest.isEmpty
+        let hasBegun = headBytes > 0 || !incoming.rest.isEmpty
         return .refused(hasBegun ? "the response is truncated" : "closed without a response")
     }
 
     public mutating func read(_ more: [UInt8]) -> Outcome {
         if framer != nil { return readBody(more[...]) }
-        heard.append(more)
+        incoming.append(more)
         while true {
             // Another protocol may never send a line end, so reject by the first bytes.
-            if status == nil, !Self.beginsLikeHTTP(heard.rest) { return .refused("the response isn't HTTP") }
-            let line = heard.line()
+            if status == nil, !Self.beginsLikeHTTP(incoming.rest) { return .refused("the response isn't HTTP") }
+            let line = incoming.line()
             headBytes = headBytes +| (line.map { $0.count + 2 } ?? 0)
-            guard headBytes +| (line == nil ? heard.rest.count : 0) <= Self.headBytesMax else {
+            guard headBytes +| (line == nil ? incoming.rest.count : 0) <= Self.headBytesMax else {
                 return .refused("response headers larger than \(Self.headBytesMax >> 10) KiB")
             }
             guard let line else { return .needMore }
@@ -127,7 +127,7 @@ public struct ResponseReader: Sendable {
             return .status(status)
         }
         framer = framing
-        return readBody(heard.takeAll())
+        return readBody(incoming.takeAll())
     }
 
     /// The body's framing according to the headers (RFC 9112, 6.3); nil if they are invalid.
@@ -159,8 +159,8 @@ public struct ResponseReader: Sendable {
                 }
             case .framing:
                 // Chunk-size lines, which don't parse as fields, and trailers.
-                heard.append(more.part(at, count: piece.end -| at))
-                while let line = heard.line() { if let field = Self.field(line) { trailers.append(field) } }
+                incoming.append(more.part(at, count: piece.end -| at))
+                while let line = incoming.line() { if let field = Self.field(line) { trailers.append(field) } }
             case .chunkExtension, .bareEnd: break
             }
             at = piece.end

@@ -99,9 +99,9 @@ enum Rewrite {
             case .xForwardedFor where policy.style.writesX || !policy.believed.contains(.xFor): continue
             case .forwarded where policy.style.writesForwarded || !policy.believed.contains(.forwarded): continue
             case .xForwardedProto, .xForwardedHost:
-                let said: ProxyFields = field.name == .xForwardedProto ? .xProto : .xHost
-                guard policy.believed.contains(said), table.isLast(index) else { continue }
-                kept.formUnion(said)
+                let proxyField: ProxyFields = field.name == .xForwardedProto ? .xProto : .xHost
+                guard policy.believed.contains(proxyField), table.isLast(index) else { continue }
+                kept.formUnion(proxyField)
                 run.keep(field, &writer, pool, from)
             case .clientOther where !policy.believed.contains(.others): continue
             case .maxForwards where head.maxForwards >= 0: continue

@@ -14,8 +14,8 @@ extension RouteTable {
         guard let ambiguities = pool.bytes(target, RequestPath.ambiguities)?.subtracting(.parameters),
             ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax
         else { return pool.bytes(request.head) { hasPaths(for: $0, host: request.host, of: rules) } }
-        let buffer = pool.take()
-        defer { pool.give(buffer) }
+        let buffer = pool.acquire()
+        defer { pool.release(buffer) }
         var (reading, number) = (request, 0)
         while let habits = ambiguities.reading(number) {
             RuleTable.read(&reading, habits, buffer, pool)

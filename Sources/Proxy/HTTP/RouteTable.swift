@@ -77,10 +77,10 @@ struct RouteTable {
         // The last route comes first, so that each list is in the order of the routes.
         for (index, host) in zip(first..<count, hosts).reversed() {
             var hash = StableHash()
-            for byte in host.reversed() { hash.take(byte) }
-            let place = bucket(host.span, 0..<host.count, isSuffix: entries[index].isSuffix, hash, of: first..<count)
-            entries[index].next = buckets[place]
-            buckets[place] = Int32(clamping: index)
+            for byte in host.reversed() { hash.combine(byte) }
+            let position = bucket(host.span, 0..<host.count, isSuffix: entries[index].isSuffix, hash, of: first..<count)
+            entries[index].next = buckets[position]
+            buckets[position] = Int32(clamping: index)
         }
     }
 
@@ -132,7 +132,7 @@ struct RouteTable {
             }
             guard start > host.lowerBound, host.upperBound &- start < hostBytesMax else { break }
             start &-= 1
-            hash.take(Bytes.lowercased(bytes[start]))
+            hash.combine(Bytes.lowercased(bytes[start]))
             isCandidate = start == host.lowerBound || bytes[start] == UInt8(ascii: ".")
         }
         return best == Self.noEntry ? nil : entries[Int(truncatingIfNeeded: best)].backend

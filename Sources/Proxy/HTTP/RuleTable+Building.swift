@@ -35,7 +35,7 @@ extension RuleTable {
                 !entry.steers && rule.responseFields.isEmpty && rule.requestFields.allSatisfy { $0.kind == .remove }
             if rule.isGuard || onlyRemoves { entry.readers = .any }
             let attention = Self.attention(of: rule)
-            entry.looksAtPaths = attention != .none
+            entry.dependsOnPath = attention != .none
             rules.append(entry)
 
             if attention.rawValue > list.attention.rawValue { list.attention = attention }
@@ -239,12 +239,13 @@ extension RuleTable {
             case .capture(let name):
                 guard let group = rule.group(name) else { continue }
                 let condition = entry.conditions.lowerBound +| group.condition
-                let place: URLPart =
+                let urlPart: URLPart =
                     isURL ? URLPart(after: start) : conditions[condition].part == .path ? .path : .header
                 pieces.append(
                     .capture(
                         Capture(
-                            condition: Int32(clamping: condition), group: UInt8(clamping: group.number), place: place)))
+                            condition: Int32(clamping: condition), group: UInt8(clamping: group.number),
+                            urlPart: urlPart)))
             }
         }
         return first..<pieces.count

@@ -8,7 +8,7 @@ extension RuleTable {
         /// An index into `conditions`.
         let condition: Int32
         let group: UInt8
-        let place: URLPart
+        let urlPart: URLPart
     }
 
     /// Writes a group, encoded for its place.
@@ -20,7 +20,7 @@ extension RuleTable {
         expressions.renewBudget()
         guard holds(condition, by: .usual, request, fields, pool) else { return }
         expressions.withGroup(Int(truncatingIfNeeded: capture.group)) {
-            capture.place.write($0, lowercases: condition.part == .host, pool, into: &writer)
+            capture.urlPart.write($0, lowercases: condition.part == .host, pool, into: &writer)
         }
     }
 
@@ -45,7 +45,7 @@ extension RuleTable {
     }
 
     /// The target for the server: `start`, followed by the client's target from offset `rest` of the head.
-    /// - Parameter scratch: the buffer that `judge` was given. `start` may be in it.
+    /// - Parameter scratch: the buffer that `evaluate` was given. `start` may be in it.
     func rewrite(
         _ edit: PathEdit, _ request: RuleRequest, _ fields: FieldTable, scratch: Int32, _ pool: borrowing BufferPool
     ) throws(Refusal) -> (start: BufferRange, rest: Int) {

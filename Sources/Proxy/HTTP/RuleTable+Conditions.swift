@@ -166,8 +166,8 @@ extension RuleTable {
     }
 
     private func isChosen(_ condition: Condition, host: BufferRange, _ pool: borrowing BufferPool) -> Bool {
-        var writer = HeadWriter(pool, pool.take())
-        defer { pool.give(writer.buffer) }
+        var writer = HeadWriter(pool, pool.acquire())
+        defer { pool.release(writer.buffer) }
         pool.bytes(host) { FormText.write(decoding: $0, RouteTable.name($0, 0..<$0.count), pool, into: &writer) }
         var name = writer.written()
         while pool.bytes(name, { $0[$0.count - 1] == UInt8(ascii: ".") }) { name.end -= 1 }
@@ -277,8 +277,8 @@ extension RuleTable {
     private func isChosen(
         _ condition: Condition, cookies: BufferRange, dropsIndexes: Bool = false, _ pool: borrowing BufferPool
     ) -> Bool {
-        var writer = HeadWriter(pool, pool.take())
-        defer { pool.give(writer.buffer) }
+        var writer = HeadWriter(pool, pool.acquire())
+        defer { pool.release(writer.buffer) }
         return pool.bytes(cookies) { bytes in
             var (cursor, mayHaveIndex) = (0, false)
             while let pair = Cookies.next(bytes, &cursor, bytes.count) {

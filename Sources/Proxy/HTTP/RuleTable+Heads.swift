@@ -44,8 +44,8 @@ extension RuleTable {
         certificate: ClientCertificate?, _ pool: borrowing BufferPool, target: (start: BufferRange, rest: Int)? = nil
     ) -> Int? {
         guard list.changesRequests || !request.identity.isEmpty || target != nil, !writer.overflowed else { return nil }
-        var edits = HeadWriter(pool, pool.take())
-        defer { pool.give(edits.buffer) }
+        var edits = HeadWriter(pool, pool.acquire())
+        defer { pool.release(edits.buffer) }
         edits.append(pool, request.identity)
         let exhausted = writeEdits(
             list, ofResponse: false, request, fields, certificate: certificate, pool, into: &edits)

@@ -26,19 +26,19 @@ extension RuleTable {
     /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
     /// - Parameter scratch: a buffer for normalized paths. Afterwards `request.path` is the usual reading, perhaps in
     ///   there.
-    func judge(
+    func evaluate(
         _ list: RuleList, _ request: inout RuleRequest, _ fields: FieldTable, admitted: Int = -1, scratch: Int32,
         _ pool: borrowing BufferPool
     ) -> Verdict? {
         guard let ambiguities = prepare(&request, for: list, scratch: scratch, pool) else { return nil }
-        var verdict = judge(list, request, fields, admitted: admitted, pool)
+        var verdict = evaluate(list, request, fields, admitted: admitted, pool)
         if ambiguities.isEmpty { return verdict }
-        let buffer = pool.take()
-        defer { pool.give(buffer) }
+        let buffer = pool.acquire()
+        defer { pool.release(buffer) }
         var (other, number) = (request, 1)
         while !verdict.isExhausted, let habits = ambiguities.reading(number) {
             Self.read(&other, habits, buffer, pool)
-            let theirs = judge(list, other, fields, admitted: admitted, pool)
+            let theirs = evaluate(list, other, fields, admitted: admitted, pool)
             guard verdict.merge(theirs) else { return nil }
             // Such a server reads another start or end of the path, which the rules of the backend for that path never see.
             let mayBypass = !habits.contains(.dots) || habits.contains(.hosts) || habits.contains(.parameters)
@@ -48,7 +48,7 @@ extension RuleTable {
                 return nil
             }
             if list.changesRequests, verdict.asking < 0, verdict.answer == nil, !verdict.isExhausted {
-                for index in list.rules.range where rules[index].looksAtPaths && !rules[index].requestChanges.isEmpty {
+                for index in list.rules.range where rules[index].dependsOnPath && !rules[index].requestChanges.isEmpty {
                     let rule = rules[index]
                     let needed = reach(of: rule, other, fields, pool)
                     let isMissed =

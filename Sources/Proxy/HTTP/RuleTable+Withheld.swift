@@ -15,7 +15,7 @@ extension RuleTable {
         var changes = BufferRange()
         defer { pool.release(&changes) }
         if request.head.nominates, !list.isEmpty {
-            var edits = HeadWriter(pool, pool.take())
+            var edits = HeadWriter(pool, pool.acquire())
             edits.append(pool, asked.identity)
             expressions.renewBudget()
             let exhausted = writeEdits(list, ofResponse: false, asked, fields, pool, into: &edits)

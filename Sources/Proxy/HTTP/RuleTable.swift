@@ -81,7 +81,7 @@ struct RuleTable {
         var replacesHeaders = false
         var removesHeaders = false
         /// The rule's conditions or changes depend on the path.
-        var looksAtPaths = false
+        var dependsOnPath = false
 
         /// The servers by whose reading the rule matches.
         var readers = Readers.usual
@@ -186,7 +186,7 @@ struct RuleTable {
     /// - Parameters:
     ///   - fields: the request's header fields.
     ///   - admitted: the last rule whose gates the request has already passed; -1: none.
-    func judge(
+    func evaluate(
         _ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, admitted: Int = -1, _ pool: borrowing BufferPool
     ) -> Verdict {
         var verdict = Verdict()
@@ -201,14 +201,14 @@ struct RuleTable {
                     verdict.asking = index
                     return verdict
                 }
-                let acts = !rule.isGate || rule.answer != nil || isTaken(by: rule, request, fields, pool)
+                let acts = !rule.isGate || rule.answer != nil || isRouted(by: rule, request, fields, pool)
                 if acts, verdict.path == nil, let edit = rule.path, isConcerned(edit, request, pool) {
                     verdict.path = edit
                 }
                 if acts, !isExempt, rule.answer != nil || rule.backend >= 0 {
                     if verdict.backend < 0 || rule.isGuard && rule.answer != nil {
                         (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
-                        (verdict.decider, verdict.isByPath) = (Int32(truncatingIfNeeded: index), rule.looksAtPaths)
+                        (verdict.decider, verdict.isByPath) = (Int32(truncatingIfNeeded: index), rule.dependsOnPath)
                     }
                     isExempt =
                         verdict.answer != nil || index >= list.lastGuard
@@ -221,7 +221,7 @@ struct RuleTable {
     }
 
     /// Whether a gate that applies to a request also chooses its backend or path. Those follow the usual reading.
-    private func isTaken(by rule: Rule, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
+    private func isRouted(by rule: Rule, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
         -> Bool
     {
         guard rule.backend >= 0 || rule.path != nil else { return false }

@@ -50,11 +50,11 @@ struct BlockStore: BitwiseCopyable {
         return block
     }
 
-    func take(_ size: Int) -> UnsafeMutableRawPointer {
+    func acquire(_ size: Int) -> UnsafeMutableRawPointer {
         pop(size) ?? .allocate(byteCount: Self.bytes(size), alignment: 16)
     }
 
-    func give(_ block: UnsafeMutableRawPointer, _ size: Int) {
+    func release(_ block: UnsafeMutableRawPointer, _ size: Int) {
         guard size <= Self.keptSizeMax, state.pointee.counts[size] * Self.bytes(size) < Self.keptBytesMax else {
             return block.deallocate()
         }
@@ -95,10 +95,10 @@ struct ByteQueue: BitwiseCopyable {
             return memory + held
         }
         let chosen = memory == nil ? needed : max(needed, min(Int(size) + 1, BlockStore.keptSizeMax))
-        let fresh = store.take(chosen)
+        let fresh = store.acquire(chosen)
         if let memory {
             memcpy(fresh, memory + Int(start), held)
-            store.give(memory, Int(size))
+            store.release(memory, Int(size))
         }
         (memory, size, start, end) = (fresh, Int32(chosen), 0, Int32(held))
         return fresh + held
@@ -138,12 +138,12 @@ struct ByteQueue: BitwiseCopyable {
     /// Sets bits in a byte that is already queued, `distance` bytes before the end.
     mutating func set(_ bits: UInt8, beforeEnd distance: Int) {
         guard let memory, distance > 0, distance <= count else { return }
-        let place = memory + Int(end) - distance
-        place.storeBytes(of: place.load(as: UInt8.self) | bits, as: UInt8.self)
+        let target = memory + Int(end) - distance
+        target.storeBytes(of: target.load(as: UInt8.self) | bits, as: UInt8.self)
     }
 
     mutating func free(_ store: BlockStore) {
-        if let memory { store.give(memory, Int(size)) }
+        if let memory { store.release(memory, Int(size)) }
         self = ByteQueue()
     }
 }
@@ -165,10 +165,10 @@ extension ByteQueue {
         _ word: UInt64, count: Int, then bytes: Span<UInt8>, _ range: Range<Int>, _ store: BlockStore
     ) {
         precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count && 0...8 ~= count)
-        let place = room(8 + range.count, store)
-        place.storeBytes(of: word.littleEndian, as: UInt64.self)
+        let target = room(8 + range.count, store)
+        target.storeBytes(of: word.littleEndian, as: UInt64.self)
         bytes.withUnsafeBytes { source in
-            if let start = source.baseAddress { memcpy(place + count, start + range.lowerBound, range.count) }
+            if let start = source.baseAddress { memcpy(target + count, start + range.lowerBound, range.count) }
         }
         wrote(count + range.count)
     }
@@ -178,14 +178,14 @@ extension ByteQueue {
         precondition(name.lowerBound >= 0 && name.upperBound <= bytes.count)
         precondition(value.lowerBound >= 0 && value.upperBound <= bytes.count)
         let length = name.count + 2 + value.count + 2
-        let place = room(length, store)
+        let target = room(length, store)
         bytes.withUnsafeBytes { source in
             guard let start = source.baseAddress else { return }
-            memcpy(place, start + name.lowerBound, name.count)
-            memcpy(place + name.count + 2, start + value.lowerBound, value.count)
+            memcpy(target, start + name.lowerBound, name.count)
+            memcpy(target + name.count + 2, start + value.lowerBound, value.count)
         }
-        place.storeBytes(of: UInt16(0x203a).littleEndian, toByteOffset: name.count, as: UInt16.self)
-        place.storeBytes(of: UInt16(0x0a0d).littleEndian, toByteOffset: length - 2, as: UInt16.self)
+        target.storeBytes(of: UInt16(0x203a).littleEndian, toByteOffset: name.count, as: UInt16.self)
+        target.storeBytes(of: UInt16(0x0a0d).littleEndian, toByteOffset: length - 2, as: UInt16.self)
         wrote(length)
     }
 }

@@ -47,7 +47,7 @@ struct FrameHeader: BitwiseCopyable, Equatable {
 
     /// Reads a big-endian 32-bit number.
     static func number(_ bytes: Span<UInt8>, at: Int) -> UInt32 {
-        func part(_ place: Int) -> UInt32 { UInt32(truncatingIfNeeded: bytes[at &+ place]) }
+        func part(_ position: Int) -> UInt32 { UInt32(truncatingIfNeeded: bytes[at &+ position]) }
         return part(0) << 24 | part(1) << 16 | part(2) << 8 | part(3)
     }
 }

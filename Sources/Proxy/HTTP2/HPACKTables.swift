@@ -60,16 +60,16 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
 
     private func makeCode() {
         var code: UInt64 = 0
-        var place = 0
+        var position = 0
         for bits in 5...30 {
-            offsets[bits] = Int64(place) - Int64(code)
+            offsets[bits] = Int64(position) - Int64(code)
             for letter in 0..<256 where Int(Self.bits.utf8Start[letter]) - 0x61 + 5 == bits {
-                letters[place] = UInt8(letter)
+                letters[position] = UInt8(letter)
                 if bits <= 8 {
                     let first = Int(code) << (8 - bits)
                     for entry in first..<first + 1 << (8 - bits) { short[entry] = (UInt8(letter), UInt8(bits)) }
                 }
-                place += 1
+                position += 1
                 code += 1
             }
             limits[bits] = code << UInt64(32 - bits)
@@ -122,10 +122,12 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
         }
         for number in (1...Self.knownCount).reversed() {
             let name = name(number)
-            var place = Self.hash(name.count, name[0], name[name.count - 1])
+            var position = Self.hash(name.count, name[0], name[name.count - 1])
             // If entries have the same name, the lowest index wins.
-            while names[place] != 0, !name.elementsEqual(self.name(Int(names[place]))) { place = (place + 1) & 255 }
-            names[place] = UInt8(number)
+            while names[position] != 0, !name.elementsEqual(self.name(Int(names[position]))) {
+                position = (position + 1) & 255
+            }
+            names[position] = UInt8(number)
         }
     }
 
@@ -148,12 +150,12 @@ struct HPACKTables: @unchecked Sendable, BitwiseCopyable {
     /// The index of the first static table entry with this name, ignoring case; 0 if there is none.
     @inline(__always) func number(ofName bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
         guard !range.isEmpty else { return 0 }
-        var place = Self.hash(
+        var position = Self.hash(
             range.count, Bytes.lowercased(bytes[range.lowerBound]), Bytes.lowercased(bytes[range.upperBound - 1]))
-        while names[place] != 0 {
-            let number = Int(names[place])
+        while names[position] != 0 {
+            let number = Int(names[position])
             if Bytes.equal(bytes, range, name(number)) { return number }
-            place = (place + 1) & 255
+            position = (position + 1) & 255
         }
         return 0
     }

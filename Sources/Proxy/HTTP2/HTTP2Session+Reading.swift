@@ -16,7 +16,7 @@ enum HTTP2Event: Equatable {
     case broken(HTTP2Stream)
     /// A violation on a stream that no longer exists or couldn't be opened.
     case refused(HTTP2Fault)
-    /// Blocked streams may continue: call `takeWaiting`.
+    /// Blocked streams may continue: call `nextUnblocked`.
     case writable
     /// The server sent GOAWAY. Requests that it didn't process are cancelled.
     case left
@@ -62,14 +62,14 @@ extension HTTP2Session {
             return .refused(fault)
         }
         state.pointee.fault = fault
-        sayGoodbye()
+        sendFinalGoAway()
         return .failed
     }
 
     private func readPreface(_ bytes: Span<UInt8>, _ at: inout Int) throws(HTTP2Fault) {
         while at < bytes.count, state.pointee.prefaceLeft > 0 {
-            let place = Self.preface.utf8CodeUnitCount &- state.pointee.prefaceLeft
-            guard bytes[at] == Self.preface.utf8Start[place] else { throw .preface }
+            let position = Self.preface.utf8CodeUnitCount &- state.pointee.prefaceLeft
+            guard bytes[at] == Self.preface.utf8Start[position] else { throw .preface }
             state.pointee.prefaceLeft -= 1
             at += 1
         }
@@ -351,7 +351,7 @@ extension HTTP2Session {
         if isStart { stream.replenishWindow(frame.length &- state.pointee.left &+ state.pointee.padding) }
         let count = min(state.pointee.left &- state.pointee.padding, bytes.count &- at)
         if count > 0 {
-            try stream.take(bytes, at..<at &+ count)
+            try stream.handleData(bytes, at..<at &+ count)
             advance(&at, by: count)
         }
         if state.pointee.left == state.pointee.padding {
@@ -454,7 +454,7 @@ extension HTTP2Session {
         guard number > state.pointee.lastStream else {
             throw isMarked(number, in: state.pointee.known) ? .closedStream : .streamNumber
         }
-        note(number)
+        recordStreamID(number)
         guard streamCount < HTTP2Limits.streamsMax else { throw .streamCount }
         guard !state.pointee.dependsOnItself else { throw .dependency }
         let stream = HTTP2Stream(self, number: number)
@@ -470,7 +470,7 @@ extension HTTP2Session {
 
     // MARK: stream IDs
 
-    func note(_ number: UInt32) {
+    func recordStreamID(_ number: UInt32) {
         let step = steps(from: state.pointee.lastStream, to: number)
         state.pointee.known = state.pointee.known << step | 1
         state.pointee.dropped <<= step

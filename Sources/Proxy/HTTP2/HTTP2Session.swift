@@ -110,7 +110,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     static let preface: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
     /// Whether a client's first bytes match the preface so far, and whether the preface is complete.
-    static func beginsWithPreface(_ bytes: Span<UInt8>) -> (isEqual: Bool, isWhole: Bool) {
+    static func beginsWithPreface(_ bytes: Span<UInt8>) -> (isEqual: Bool, isComplete: Bool) {
         let count = min(bytes.count, preface.utf8CodeUnitCount)
         for at in 0..<count where bytes[at] != preface.utf8Start[at] { return (false, false) }
         return (true, count == preface.utf8CodeUnitCount)
@@ -135,14 +135,14 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     var anyStream: HTTP2Stream? { streamCount > 0 ? state.pointee.streams[0] : nil }
 
     /// The next blocked stream that can send again; nil if there is none.
-    func takeWaiting() -> HTTP2Stream? {
+    func nextUnblocked() -> HTTP2Stream? {
         guard hasRoom, state.pointee.window > 0 else { return nil }
         for step in 0..<streamCount {
-            let place = (state.pointee.turn + step) % streamCount
-            let stream = state.pointee.streams[place]
+            let position = (state.pointee.turn + step) % streamCount
+            let stream = state.pointee.streams[position]
             guard stream.state.pointee.isWaiting, stream.state.pointee.sendWindow > 0 else { continue }
             stream.state.pointee.isWaiting = false
-            state.pointee.turn = place + 1
+            state.pointee.turn = position + 1
             return stream
         }
         return nil
@@ -154,7 +154,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     var output: UnsafeRawBufferPointer { state.pointee.output.bytes }
 
     /// Returns the output and marks it as sent.
-    func takeOutput() -> [UInt8] {
+    func drainOutput() -> [UInt8] {
         let bytes = Array(output)
         if !bytes.isEmpty { sent(bytes.count) }
         return bytes
@@ -254,7 +254,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     /// Assigns the next ID to a stream whose request is being sent.
     func number(_ stream: HTTP2Stream) {
         let number = state.pointee.lastStream == 0 ? 1 : state.pointee.lastStream + 2
-        note(number)
+        recordStreamID(number)
         stream.state.pointee.number = number
         state.pointee.streams.number(stream, number)
     }
@@ -279,7 +279,7 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     }
 
     /// Sends the final GOAWAY, with the last stream that was processed.
-    func sayGoodbye() {
+    func sendFinalGoAway() {
         state.pointee.isLeaving = true
         writeGoAway(state.pointee.isServer ? state.pointee.lastStream : 0, state.pointee.fault?.code ?? .none)
     }

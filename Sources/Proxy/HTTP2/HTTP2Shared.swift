@@ -42,7 +42,7 @@ struct HTTP2Shared: BitwiseCopyable {
     var expectsMore: Bool { (state.pointee.firstUnsent?.usedCount ?? 0) >= HTTP2Limits.gatheringStreams }
 
     /// Removes and returns the next session with pending output.
-    func takeUnsent() -> HTTP2Session? {
+    func popUnsent() -> HTTP2Session? {
         guard let first = state.pointee.firstUnsent else { return nil }
         state.pointee.firstUnsent = first.state.pointee.nextUnsent
         first.state.pointee.nextUnsent = nil
@@ -60,12 +60,12 @@ struct HTTP2Shared: BitwiseCopyable {
 
     func unlist(_ session: HTTP2Session) {
         guard session.state.pointee.isListed else { return }
-        var place = state.pointee.firstUnsent
-        if place == session {
+        var cursor = state.pointee.firstUnsent
+        if cursor == session {
             state.pointee.firstUnsent = session.state.pointee.nextUnsent
             return
         }
-        while let next = place?.state.pointee.nextUnsent, next != session { place = next }
-        place?.state.pointee.nextUnsent = session.state.pointee.nextUnsent
+        while let next = cursor?.state.pointee.nextUnsent, next != session { cursor = next }
+        cursor?.state.pointee.nextUnsent = session.state.pointee.nextUnsent
     }
 }

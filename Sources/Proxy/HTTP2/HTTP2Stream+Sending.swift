@@ -8,7 +8,7 @@ extension HTTP2Stream {
     private var session: HTTP2Session { state.pointee.session }
 
     /// Sends bytes of a message. A head must be passed whole. Offer unaccepted bytes again when the session's
-    /// `takeWaiting` returns this stream.
+    /// `nextUnblocked` returns this stream.
     func send(_ bytes: UnsafeRawBufferPointer) -> Transfer {
         if isOver || state.pointee.isSent { return .failed(EPIPE) }
         var at = 0

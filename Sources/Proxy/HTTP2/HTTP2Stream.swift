@@ -92,7 +92,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     init(_ session: HTTP2Session, number: UInt32) {
         let shared = session.state.pointee.shared
         precondition(MemoryLayout<State>.size <= BlockStore.bytes(Self.blockSize))
-        state = shared.store.take(Self.blockSize).bindMemory(to: State.self, capacity: 1)
+        state = shared.store.acquire(Self.blockSize).bindMemory(to: State.self, capacity: 1)
         state.initialize(
             to: State(
                 session: session, number: number, openedMs: session.state.pointee.filledMs,
@@ -113,7 +113,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         state.pointee.data.free(store)
         state.pointee.trailers.free(store)
         state.pointee.accept.free(store)
-        store.give(state, Self.blockSize)
+        store.release(state, Self.blockSize)
     }
 
     /// Closes the stream, with a reset unless it is complete or already reset. A partial message must not look
@@ -245,7 +245,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     }
 
     /// Buffers data until it is read.
-    func take(_ bytes: Span<UInt8>, _ range: Range<Int>) throws(HTTP2Fault) {
+    func handleData(_ bytes: Span<UInt8>, _ range: Range<Int>) throws(HTTP2Fault) {
         guard state.pointee.hasHead else { throw .trailers }
         if state.pointee.lengthLeft >= 0 {
             state.pointee.lengthLeft -= Int64(range.count)

@@ -44,13 +44,13 @@ struct HeaderTable: BitwiseCopyable {
 
     private mutating func evict(until bytes: Int) {
         while size > bytes, count > 0, let entries {
-            size &-= Int(truncatingIfNeeded: entries[place(count)].bytes) &+ Self.overhead
+            size &-= Int(truncatingIfNeeded: entries[position(count)].bytes) &+ Self.overhead
             count -= 1
         }
     }
 
     /// The ring position of an entry by age: 1 for the newest, `count` for the oldest.
-    private func place(_ age: Int) -> Int { (next &- age &+ Self.entriesMax) % Self.entriesMax }
+    private func position(_ age: Int) -> Int { (next &- age &+ Self.entriesMax) % Self.entriesMax }
 
     /// - Parameter text: the name and value, which must not point into this table.
     mutating func add(_ text: UnsafeRawBufferPointer, nameBytes: Int) {
@@ -79,7 +79,7 @@ struct HeaderTable: BitwiseCopyable {
     /// - Parameter index: 0 for the newest.
     func copy(_ index: Int, withValue: Bool, to list: inout HeaderList) -> Int? {
         guard index >= 0, index < count, let entries, let texts else { return nil }
-        let entry = entries[place(index + 1)]
+        let entry = entries[position(index + 1)]
         let start = Int(truncatingIfNeeded: entry.start)
         let nameBytes = Int(truncatingIfNeeded: entry.nameBytes)
         let bytes = withValue ? Int(truncatingIfNeeded: entry.bytes) : nameBytes

@@ -34,7 +34,7 @@ struct StreamTable: BitwiseCopyable {
     /// - Precondition: fewer than `capacity`.
     mutating func add(_ stream: HTTP2Stream, _ number: UInt32, _ store: BlockStore) {
         precondition(count < Self.capacity)
-        let memory = self.memory ?? store.take(Self.blockSize)
+        let memory = self.memory ?? store.acquire(Self.blockSize)
         self.memory = memory
         numbers(memory)[count] = number
         streams(memory)[count] = stream
@@ -57,7 +57,7 @@ struct StreamTable: BitwiseCopyable {
             break
         }
         guard count == 0 else { return }
-        store.give(memory, Self.blockSize)
+        store.release(memory, Self.blockSize)
         self.memory = nil
     }
 }

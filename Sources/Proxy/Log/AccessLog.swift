@@ -146,7 +146,7 @@ final class AccessLog: Sendable {
         /// Lines that weren't written although they were taken from a ring.
         var lost = 0
         /// The number of lost and dropped lines that the log itself has already reported.
-        var told = 0
+        var reported = 0
         var problem: String?
         var isStopping = false
     }
@@ -158,10 +158,10 @@ final class AccessLog: Sendable {
             obey(&work)
             // Leave records in the rings until there are settings: workers may start logging before this thread has a
             // target.
-            let taken = work.settings == nil && !work.isStopping ? 0 : drain(&work)
+            let drained = work.settings == nil && !work.isStopping ? 0 : drain(&work)
             publish(work)
-            if work.isStopping, taken == 0 { break }
-            if !work.isStopping, taken < Self.recordsPerRound { rest(work, afterRecords: taken) }
+            if work.isStopping, drained == 0 { break }
+            if !work.isStopping, drained < Self.recordsPerRound { rest(work, afterRecords: drained) }
         }
         shared.withLock { $0.hasEnded = true }
     }
@@ -226,19 +226,19 @@ final class AccessLog: Sendable {
             if work.format.bytes.count > 1 << 16 { write(&work) }
         }
         let offset = System.wallMilliseconds() - Int64(System.bootNanoseconds() / 1_000_000)
-        var taken = 0
+        var drained = 0
         for ring in rings {
             for _ in 0..<Self.recordsPerRound {
-                guard let record = ring.take(text: &work.text) else { break }
-                taken += 1
+                guard let record = ring.popFirst(text: &work.text) else { break }
+                drained += 1
                 work.format.add(record, text: work.text, atMs: offset + Int64(record.startMs), names)
                 if work.format.bytes.count > 1 << 16 { write(&work) }
             }
         }
         write(&work)
         // Report drops only after the records that preceded them.
-        if taken < Self.recordsPerRound { tellDropped(&work, atMs: System.wallMilliseconds()) }
-        return taken
+        if drained < Self.recordsPerRound { reportDropped(&work, atMs: System.wallMilliseconds()) }
+        return drained
     }
 
     private func write(_ work: inout Work) {
@@ -274,15 +274,15 @@ final class AccessLog: Sendable {
 
     /// Writes a line with the number of missing lines. Without traffic, this write also detects that the output works
     /// again.
-    private func tellDropped(_ work: inout Work, atMs: Int64) {
+    private func reportDropped(_ work: inout Work, atMs: Int64) {
         let missing = work.lost + rings.reduce(0) { $0 + $1.dropped }
-        guard missing > work.told, work.output.isOpen else { return }
-        work.format.addDropped(missing - work.told, atMs: atMs)
+        guard missing > work.reported, work.output.isOpen else { return }
+        work.format.addDropped(missing - work.reported, atMs: atMs)
         let (written, lost) = (work.written, work.lost)
         write(&work)
         // The report itself does not count as a log line.
         (work.written, work.lost) = (written, lost)
-        if work.problem == nil { work.told = missing }
+        if work.problem == nil { work.reported = missing }
     }
 
     private func publish(_ work: borrowing Work) {
@@ -294,8 +294,8 @@ final class AccessLog: Sendable {
         }
     }
 
-    private func rest(_ work: borrowing Work, afterRecords taken: Int) {
-        let rest: LogRing.Rest = taken > 0 ? .dozing : .asleep
+    private func rest(_ work: borrowing Work, afterRecords drained: Int) {
+        let rest: LogRing.Rest = drained > 0 ? .dozing : .asleep
         for ring in rings { ring.announce(rest) }
         defer { for ring in rings { ring.announce(.awake) } }
         if rest == .asleep, work.settings != nil, rings.contains(where: { !$0.isEmpty }) { return }

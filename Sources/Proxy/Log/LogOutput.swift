@@ -45,11 +45,11 @@ struct LogOutput: ~Copyable {
 
     /// How long a write waits for a pipe's reader.
     struct Wait {
-        /// When this descriptor becomes readable, the wait ends unless `goesOn` returns true.
+        /// When this descriptor becomes readable, the wait ends unless `keepsWaiting` returns true.
         var wake: Int32
         /// -1: for ever.
         var ms: Int32
-        var goesOn: () -> Bool
+        var keepsWaiting: () -> Bool
     }
 
     deinit { if isOwn { Glibc.close(descriptor) } }
@@ -143,12 +143,13 @@ struct LogOutput: ~Copyable {
                 let end = pieceEnd(all, from: at)
                 let piece = UnsafeRawBufferPointer(rebasing: all[at..<end])
                 let lines = Self.lines(piece)
-                let taken = write(piece, timeout, &outcome.code)
-                let whole = taken == piece.count ? lines : Self.lines(UnsafeRawBufferPointer(rebasing: piece[..<taken]))
-                outcome.written += whole
-                outcome.lost += lines - whole
+                let sent = write(piece, timeout, &outcome.code)
+                let completeLines =
+                    sent == piece.count ? lines : Self.lines(UnsafeRawBufferPointer(rebasing: piece[..<sent]))
+                outcome.written += completeLines
+                outcome.lost += lines - completeLines
                 at = end
-                guard taken == piece.count else {
+                guard sent == piece.count else {
                     outcome.lost += Self.lines(UnsafeRawBufferPointer(rebasing: all[at...]))
                     return
                 }
@@ -238,16 +239,16 @@ struct LogOutput: ~Copyable {
             if poll(&polls, 2, timeout.ms) == 0 { return false }
             // An error or the reader's end shows in the write that follows.
             if polls[0].revents != 0 { return true }
-            if polls[1].revents != 0, !timeout.goesOn() { return false }
+            if polls[1].revents != 0, !timeout.keepsWaiting() { return false }
         }
     }
 
     /// Truncates the partial line that a failed write left behind. Returns the bytes of whole lines that were written.
     private func cutBack(_ piece: UnsafeRawBufferPointer, _ written: Int) -> Int {
-        let whole = (piece[..<written].lastIndex(of: Bytes.lf) ?? -1) + 1
-        guard whole < written, isOwn, isRegular else { return whole }
+        let completeBytes = (piece[..<written].lastIndex(of: Bytes.lf) ?? -1) + 1
+        guard completeBytes < written, isOwn, isRegular else { return completeBytes }
         let end = lseek(descriptor, 0, SEEK_CUR)
-        if end >= written - whole { _ = ftruncate(descriptor, end - off_t(written - whole)) }
-        return whole
+        if end >= written - completeBytes { _ = ftruncate(descriptor, end - off_t(written - completeBytes)) }
+        return completeBytes
     }
 }

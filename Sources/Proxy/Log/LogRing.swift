@@ -47,13 +47,13 @@ final class LogRing: @unchecked Sendable {
 
     /// Takes the oldest record; nil when there is none.
     /// - Parameter text: receives the record's text at its start. Must have `LogRecord.textBytesMax` bytes.
-    func take(text: inout [UInt8]) -> LogRecord? {
+    func popFirst(text: inout [UInt8]) -> LogRecord? {
         let start = words[Self.start].load(ordering: .relaxed)
         let end = words[Self.end].load(ordering: .acquiring)
         guard start != end else { return nil }
-        let record = withUnsafeTemporaryAllocation(of: LogRecord.self, capacity: 1) { place -> LogRecord in
-            copy(from: start, to: UnsafeMutableRawBufferPointer(place))
-            return place[0]
+        let record = withUnsafeTemporaryAllocation(of: LogRecord.self, capacity: 1) { storage -> LogRecord in
+            copy(from: start, to: UnsafeMutableRawBufferPointer(storage))
+            return storage[0]
         }
         let count = Int(record.textBytes)
         text.withUnsafeMutableBytes { bytes in

@@ -15,7 +15,7 @@ struct RequestLog: ~Copyable {
     private var records: Slab<LogRecord>
     private let texts: UnsafeMutableRawPointer
     /// Records were added in this turn of the loop.
-    private(set) var hasNews = false
+    private(set) var hasNewRecords = false
     var isOn = false
     /// A target's query is kept.
     var keepsQuery = true
@@ -39,7 +39,7 @@ struct RequestLog: ~Copyable {
     }
 
     /// Calls `change` with the record, if there is one.
-    @inline(__always) func note(_ entry: Slot<LogRecord>, _ change: (inout LogRecord) -> Void) {
+    @inline(__always) func update(_ entry: Slot<LogRecord>, _ change: (inout LogRecord) -> Void) {
         if entry.isThere { change(&records[entry]) }
     }
 
@@ -90,7 +90,7 @@ struct RequestLog: ~Copyable {
     /// - Parameter trace: the traceparent header's value. It is omitted if it is too long or not visible ASCII.
     func keepNames(_ entry: Slot<LogRecord>, _ id: RequestID, _ pool: borrowing BufferPool, _ trace: BufferRange) {
         let text = texts + entry.index * LogRecord.textBytesMax + Int(records[entry].textBytes)
-        for place in 0..<id.count { text.storeBytes(of: id[place], toByteOffset: place, as: UInt8.self) }
+        for position in 0..<id.count { text.storeBytes(of: id[position], toByteOffset: position, as: UInt8.self) }
         records[entry].idBytes = UInt8(id.count)
         records[entry].textBytes += UInt16(id.count)
         guard 1...LogRecord.traceBytesMax ~= trace.count else { return }
@@ -109,14 +109,14 @@ struct RequestLog: ~Copyable {
     mutating func end(_ entry: Slot<LogRecord>) {
         if isOn {
             writer.append(records[entry], text: texts + entry.index * LogRecord.textBytesMax)
-            hasNews = true
+            hasNewRecords = true
         }
         records.remove(entry)
     }
 
     /// Whether the log thread must be woken for the records added since the last call.
     mutating func mustWake() -> Bool {
-        hasNews = false
+        hasNewRecords = false
         return writer.mustWake()
     }
 }

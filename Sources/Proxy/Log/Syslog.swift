@@ -72,10 +72,10 @@ struct SyslogWriter {
             isOld
             ? "\(Self.months[Int(parts.tm_mon)]) \(Self.padded(parts.tm_mday, " ")) \(clock)"
             : "\(parts.tm_year + 1900)-\(Self.padded(parts.tm_mon + 1, "0"))-\(Self.padded(parts.tm_mday, "0"))T\(clock)Z"
-        let place = receiver == .local ? "" : "\(host) "
+        let hostField = receiver == .local ? "" : "\(host) "
         let head =
             isOld
-            ? "<\(priority)>\(date) \(place)triad[\(getpid())]: "
+            ? "<\(priority)>\(date) \(hostField)triad[\(getpid())]: "
             : "<\(priority)>1 \(date) \(host) triad \(getpid()) \(name) - "
         var message = Array(head.utf8) + line
         guard case .tcp = receiver else { return message }

@@ -36,7 +36,7 @@ public final class SyslogSender: Sendable {
 
     /// - Parameter name: the syslog message ID, a single word.
     public func send(_ text: String, _ severity: SyslogSeverity, name: String) {
-        let isTaken = shared.withLock { shared in
+        let isQueued = shared.withLock { shared in
             guard shared.lines.count < Self.waitingMax else {
                 shared.dropped += 1
                 return false
@@ -44,7 +44,7 @@ public final class SyslogSender: Sendable {
             shared.lines.append(Line(text: text, severity: severity, name: name))
             return true
         }
-        if isTaken { shared.signal() }
+        if isQueued { shared.signal() }
     }
 
     /// The number of lines that were not delivered.

@@ -79,13 +79,13 @@ struct BufferPool: ~Copyable {
     var withMemory: Int { counts.pointee.made - ProxyLimits.largeBuffersMax - counts.pointee.bare }
 
     /// The number of buffers in use.
-    var taken: Int {
+    var inUse: Int {
         counts.pointee.made - counts.pointee.bare - counts.pointee.free - counts.pointee.freeLarge.nonzeroBitCount
     }
 
     // MARK: taking and giving
 
-    func take() -> Int32 {
+    func acquire() -> Int32 {
         let slot: Int
         if counts.pointee.free > 0 {
             counts.pointee.free -= 1
@@ -124,7 +124,7 @@ struct BufferPool: ~Copyable {
     }
 
     /// A large buffer; nil when all are taken.
-    func takeLarge() -> Int32? {
+    func acquireLarge() -> Int32? {
         guard counts.pointee.freeLarge != 0 else { return nil }
         let slot = counts.pointee.freeLarge.trailingZeroBitCount
         counts.pointee.freeLarge &= ~(1 << UInt64(slot))
@@ -134,7 +134,7 @@ struct BufferPool: ~Copyable {
         return Int32(slot)
     }
 
-    func give(_ buffer: Int32) {
+    func release(_ buffer: Int32) {
         let slot = Int(buffer)
         if isLarge(buffer) {
             counts.pointee.freeLarge |= 1 << UInt64(slot)
@@ -146,7 +146,7 @@ struct BufferPool: ~Copyable {
 
     /// Gives a range's buffer back, if it has one.
     func release(_ range: inout BufferRange) {
-        if range.hasBuffer { give(range.buffer) }
+        if range.hasBuffer { release(range.buffer) }
         range = BufferRange()
     }
 

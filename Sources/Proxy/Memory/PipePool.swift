@@ -35,10 +35,10 @@ struct PipePool: ~Copyable {
     }
 
     /// Pipes that streams hold now.
-    var taken: Int { pipes.count - free.count - vacant.count }
+    var inUse: Int { pipes.count - free.count - vacant.count }
 
     /// Takes an empty pipe; nil if none is available.
-    mutating func take(nowMs: UInt64) -> Int32? {
+    mutating func acquire(nowMs: UInt64) -> Int32? {
         if let pipe = free.popLast() { return pipe }
         guard nowMs >= retryMs, pipes.count < pipesMax || !vacant.isEmpty else { return nil }
         guard let made = try? System.pipe(bytes: Int32(ProxyLimits.pipeBytes)) else {
@@ -53,17 +53,17 @@ struct PipePool: ~Copyable {
             retryMs = nowMs + ProxyLimits.pipePauseMs
             return nil
         }
-        guard let place = vacant.popLast() else {
+        guard let slot = vacant.popLast() else {
             pipes.append(pipe)
             return Int32(pipes.count - 1)
         }
-        pipes[Int(place)] = pipe
-        return place
+        pipes[Int(slot)] = pipe
+        return slot
     }
 
     /// Gives a pipe back.
     /// - Parameter held: the bytes still in the pipe. A pipe that is not empty is closed instead of reused.
-    mutating func give(_ pipe: Int32, holding held: Int) {
+    mutating func release(_ pipe: Int32, holding held: Int) {
         if held == 0 { return free.append(pipe) }
         System.close(pipes[Int(pipe)].reading)
         System.close(pipes[Int(pipe)].writing)
@@ -97,8 +97,8 @@ struct PipedBytes: BitwiseCopyable {
     /// Takes a pipe unless there already is one. Returns false if none is available.
     @inline(__always) mutating func prepare(_ pipes: inout PipePool, nowMs: UInt64) -> Bool {
         if pipe >= 0 { return true }
-        guard let taken = pipes.take(nowMs: nowMs) else { return false }
-        pipe = taken
+        guard let acquired = pipes.acquire(nowMs: nowMs) else { return false }
+        pipe = acquired
         return true
     }
 
@@ -122,7 +122,7 @@ struct PipedBytes: BitwiseCopyable {
 
     /// Returns the pipe to the pool, discarding any bytes in it.
     mutating func release(_ pipes: inout PipePool) {
-        if pipe >= 0 { pipes.give(pipe, holding: Int(count)) }
+        if pipe >= 0 { pipes.release(pipe, holding: Int(count)) }
         pipe = -1
         count = 0
     }

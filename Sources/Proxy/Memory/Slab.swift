@@ -54,14 +54,14 @@ struct Slab<Element: BitwiseCopyable>: ~Copyable {
 
     /// - Precondition: the slot is taken.
     mutating func remove(_ slot: Slot<Element>) {
-        precondition(isTaken(slot))
+        precondition(isOccupied(slot))
         generations[slot.index] &+= 1
         nextFree[slot.index] = firstFree
         firstFree = Int32(slot.index)
         count -= 1
     }
 
-    func isTaken(_ slot: Slot<Element>) -> Bool {
+    func isOccupied(_ slot: Slot<Element>) -> Bool {
         slot.isThere && slot.index < highWater && generations[slot.index] & 1 == 1
     }
 

@@ -9,7 +9,7 @@ struct TextStore {
     mutating func store(_ bytes: ContiguousArray<UInt8>, _ pool: borrowing BufferPool) -> BufferRange {
         precondition(bytes.count <= pool.smallBytes)
         if buffers.isEmpty || end + bytes.count > pool.smallBytes {
-            buffers.append(pool.take())
+            buffers.append(pool.acquire())
             end = 0
         }
         let buffer = buffers[buffers.count - 1]

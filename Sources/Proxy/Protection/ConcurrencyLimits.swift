@@ -89,22 +89,22 @@ struct ConcurrencyLimits {
     // MARK: limits
 
     /// Sets an owner's limit; 0 means unlimited.
-    func limit(_ owner: Owner, to places: Int) { words[at(owner) + 1].store(places, ordering: .relaxed) }
+    func limit(_ owner: Owner, to maximum: Int) { words[at(owner) + 1].store(maximum, ordering: .relaxed) }
 
     @inline(__always) func isFull(_ owner: Owner) -> Bool {
-        let place = at(owner)
-        let most = words[place + 1].load(ordering: .relaxed)
-        return most > 0 && words[place].load(ordering: .sequentiallyConsistent) >= most
+        let offset = at(owner)
+        let most = words[offset + 1].load(ordering: .relaxed)
+        return most > 0 && words[offset].load(ordering: .sequentiallyConsistent) >= most
     }
 
     /// Acquires a slot; false if none is free.
-    func take(_ owner: Owner) -> Bool {
-        let place = at(owner)
-        var seen = words[place].load(ordering: .relaxed)
+    func acquire(_ owner: Owner) -> Bool {
+        let offset = at(owner)
+        var seen = words[offset].load(ordering: .relaxed)
         while true {
-            let most = words[place + 1].load(ordering: .relaxed)
+            let most = words[offset + 1].load(ordering: .relaxed)
             if most > 0 && seen >= most { return false }
-            let (exchanged, original) = words[place].compareExchange(
+            let (exchanged, original) = words[offset].compareExchange(
                 expected: seen, desired: seen + 1, ordering: .sequentiallyConsistent)
             if exchanged { return true }
             seen = original
@@ -137,12 +137,12 @@ struct ConcurrencyLimits {
     /// Publishes since when a worker's oldest waiter has waited.
     /// - Parameter sinceUs: microseconds of the boot clock; 0: nobody waits.
     func announce(_ line: Line, worker: Int, sinceUs: UInt64) {
-        let place = at(line)
-        let before = words[place + 1 + worker].load(ordering: .relaxed)
+        let offset = at(line)
+        let before = words[offset + 1 + worker].load(ordering: .relaxed)
         // Raise the count first and lower it last, so that a reader never misses a waiter.
-        if before == 0, sinceUs > 0 { words[place].add(1, ordering: .sequentiallyConsistent) }
-        words[place + 1 + worker].store(Int(sinceUs), ordering: .sequentiallyConsistent)
-        if before > 0, sinceUs == 0 { words[place].subtract(1, ordering: .sequentiallyConsistent) }
+        if before == 0, sinceUs > 0 { words[offset].add(1, ordering: .sequentiallyConsistent) }
+        words[offset + 1 + worker].store(Int(sinceUs), ordering: .sequentiallyConsistent)
+        if before > 0, sinceUs == 0 { words[offset].subtract(1, ordering: .sequentiallyConsistent) }
     }
 
     /// Whether any worker has a waiter in this line.
@@ -152,10 +152,10 @@ struct ConcurrencyLimits {
 
     /// The worker with the oldest waiter, and since when it has waited; nil if there are no waiters.
     func first(_ line: Line) -> (worker: Int, sinceUs: UInt64)? {
-        let place = at(line)
+        let offset = at(line)
         var first: (worker: Int, sinceUs: UInt64)?
         for worker in 0..<workers {
-            let since = UInt64(words[place + 1 + worker].load(ordering: .sequentiallyConsistent))
+            let since = UInt64(words[offset + 1 + worker].load(ordering: .sequentiallyConsistent))
             if since > 0, since < first?.sinceUs ?? .max { first = (worker, since) }
         }
         return first

@@ -130,7 +130,7 @@ struct SourceCounts {
     // MARK: rates
 
     /// Counts an event of a source. Returns nil if it is within the rate, or else the time to wait in nanoseconds.
-    func take(_ source: UInt64, _ kind: Rate, _ rate: SourceRate, nowNs: UInt64) -> UInt64? {
+    func charge(_ source: UInt64, _ kind: Rate, _ rate: SourceRate, nowNs: UInt64) -> UInt64? {
         guard let slot = slot(of: source, nowNs: nowNs) else { return nil }
         let word = words + slot + kind.rawValue * Self.ways
         var seen = word.pointee.load(ordering: .relaxed)
@@ -161,7 +161,7 @@ struct SourceCounts {
         // Retry a few times, because another worker may claim the same slot first.
         for _ in 0..<4 {
             guard let victim = victim(in: set(of: source)) else { return nil }
-            if let claim = claim(victim, for: source) { return settle(claim) }
+            if let claim = claim(victim, for: source) { return reset(claim) }
             if let slot = find(source) { return slot }
         }
         return nil
@@ -185,7 +185,7 @@ struct SourceCounts {
     }
 
     /// Resets a claimed slot's counters for its new source. Other workers may already find the slot and count in it.
-    func settle(_ claim: Claim) -> Int {
+    func reset(_ claim: Claim) -> Int {
         let (source, slot) = (claim.source, claim.slot)
         _ = words[slot + Self.ways].compareExchange(
             expected: claim.count, desired: (source >> 32) << 32, ordering: .relaxed)

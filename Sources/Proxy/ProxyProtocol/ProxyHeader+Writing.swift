@@ -130,7 +130,7 @@ extension HeadWriter {
     }
 
     fileprivate mutating func append(_ pool: borrowing BufferPool, number: UInt64, bytes: Int) {
-        for place in (0..<bytes).reversed() { append(pool, byte: UInt8(number >> UInt64(8 * place) & 0xff)) }
+        for position in (0..<bytes).reversed() { append(pool, byte: UInt8(number >> UInt64(8 * position) & 0xff)) }
     }
 
     fileprivate mutating func append(_ pool: borrowing BufferPool, binary address: SocketAddress) {

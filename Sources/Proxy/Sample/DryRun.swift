@@ -89,8 +89,8 @@ public final class DryRun {
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 13)
-        (input, scratch, output) = (pool.take(), pool.take(), pool.take())
-        (sent, verified, withheld) = (pool.take(), pool.take(), pool.take())
+        (input, scratch, output) = (pool.acquire(), pool.acquire(), pool.acquire())
+        (sent, verified, withheld) = (pool.acquire(), pool.acquire(), pool.acquire())
         var texts = TextStore()
         for backend in settings.backends {
             backendRules.append(rules.append(ofBackend: backend.requestRules, &texts, pool))
@@ -184,14 +184,14 @@ public final class DryRun {
         let range = tables.connectionRules
         guard case .rule(let index, let backend) = connectionRules.decide(range, client: request.peer, hello: hello)
         else {
-            return follow(hello.withName { routes.backend(forHost: $0, of: tables.routes) }, frontend, &trace)
+            return applyRoute(hello.withName { routes.backend(forHost: $0, of: tables.routes) }, frontend, &trace)
         }
         trace.cause = .rule(index - range.lowerBound)
         trace.outcome =
             backend < 0 ? .rejected(.rule) : .forwarded(backend: settings.backends[Int(backend)].name, path: nil)
     }
 
-    private func follow(_ route: Int32?, _ frontend: FrontendSettings, _ trace: inout Trace) {
+    private func applyRoute(_ route: Int32?, _ frontend: FrontendSettings, _ trace: inout Trace) {
         let backend = route.map { frontend.routes[Int($0)].backend } ?? frontend.backend
         trace.outcome = .forwarded(backend: settings.backends[backend].name, path: nil)
         if let route { trace.cause = .route(Int(route)) }
@@ -238,7 +238,7 @@ public final class DryRun {
         _ trace: inout Trace, _ admits: (UserList) -> Bool
     ) throws(Refusal) {
         let route = pool.bytes(request.from) { routes.backend($0, request.head, of: tables.routes) }
-        follow(route, frontend, &trace)
+        applyRoute(route, frontend, &trace)
         func routed(by route: Int32?) -> Int? {
             route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
         }
@@ -256,7 +256,8 @@ public final class DryRun {
         var edits = HeadWriter(pool, verified)
         HeaderEdits.append(setting: lines(certificate), pool, to: &edits)
         asked.certificate = edits.written()
-        guard let verdict = try judge(tables.rules, frontend.requestRules, &asked, fields, pass, &trace, admits) else {
+        guard let verdict = try evaluate(tables.rules, frontend.requestRules, &asked, fields, pass, &trace, admits)
+        else {
             return
         }
         if verdict.backend >= 0 { chosen = Int(verdict.backend) }
@@ -275,7 +276,7 @@ public final class DryRun {
                 backendRules[backend], Pass(listsRules: pass.listsRules, identity: pass.identity, original: asked)
             )
             guard
-                let verdict = try judge(
+                let verdict = try evaluate(
                     list, settings.backends[backend].requestRules, &seen, sentFields, pass, &trace, admits)
             else { return }
             if let edit = verdict.path {
@@ -304,7 +305,7 @@ public final class DryRun {
     }
 
     /// Evaluates one list of rules. Returns nil if Triad responds itself, which the trace then says.
-    private func judge(
+    private func evaluate(
         _ list: RuleList, _ configured: [RequestRule], _ asked: inout RuleRequest, _ fields: FieldTable, _ pass: Pass,
         _ trace: inout Trace, _ admits: (UserList) -> Bool
     ) throws(Refusal) -> RuleTable.Verdict? {
@@ -313,10 +314,11 @@ public final class DryRun {
         var verdict: RuleTable.Verdict
         defer { if pass.isOfBackend { trace.backendGates = gates } else { trace.gates = gates } }
         while true {
-            guard let judged = rules.judge(list, &asked, fields, admitted: admitted, scratch: scratch, pool) else {
+            guard let evaluated = rules.evaluate(list, &asked, fields, admitted: admitted, scratch: scratch, pool)
+            else {
                 throw .pathReadings
             }
-            (verdict, admitted) = (judged, judged.asking)
+            (verdict, admitted) = (evaluated, evaluated.asking)
             if admitted < 0 { break }
             gates.append(admitted - first)
             guard configured[admitted - first].users.map(admits) ?? true else { break }

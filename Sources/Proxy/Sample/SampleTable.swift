@@ -58,7 +58,7 @@ struct SampleTable {
 
     static let textBytesMax = 896
     static let hourMs: UInt64 = 3_600_000
-    private static let exampleLifeMs = 24 * hourMs
+    private static let exampleLifetimeMs = 24 * hourMs
     private static let ways = 32
     private static let exampleCells = 2_048
     private static let cellsPerHour = 768
@@ -143,7 +143,7 @@ struct SampleTable {
         var (victim, highest) = (set.lowerBound, UInt64(0))
         for cell in set {
             let index = Int(cells[cell].index)
-            if cells[cell].key == 0 || records[index].lastMs + Self.exampleLifeMs < stored.lastMs {
+            if cells[cell].key == 0 || records[index].lastMs + Self.exampleLifetimeMs < stored.lastMs {
                 victim = cell
                 break
             }
@@ -222,7 +222,8 @@ struct SampleTable {
             }
             let isCurrent =
                 cell < Self.exampleCells
-                ? stored.lastMs + Self.exampleLifeMs >= nowMs : stored.lastMs / Self.hourMs + 1 >= nowMs / Self.hourMs
+                ? stored.lastMs + Self.exampleLifetimeMs >= nowMs
+                : stored.lastMs / Self.hourMs + 1 >= nowMs / Self.hourMs
             if isCurrent { body(stored, text) }
         }
     }

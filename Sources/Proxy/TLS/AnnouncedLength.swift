@@ -19,7 +19,7 @@ private struct RecordFraming: BitwiseCopyable {
     /// Advances over at most `left` bytes.
     mutating func advance(over bytes: Span<UInt8>) {
         if header < Self.headerBytes {
-            for place in bytes.indices { length = (length << 8 | Int(truncatingIfNeeded: bytes[place])) & 0xffff }
+            for position in bytes.indices { length = (length << 8 | Int(truncatingIfNeeded: bytes[position])) & 0xffff }
             header &+= bytes.count
         } else {
             length &-= bytes.count

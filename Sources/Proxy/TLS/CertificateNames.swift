@@ -11,7 +11,7 @@ struct CertificateNames: Sendable {
     /// - Parameter defaults: indexes of the certificates for all other names.
     init(_ certificates: [(names: [String], kind: TLSCertificate.KeyKind)], defaults: [Int]) {
         choices = [defaults]
-        for (place, certificate) in certificates.enumerated() {
+        for (position, certificate) in certificates.enumerated() {
             for name in certificate.names {
                 let choice = byName[name, default: choices.count]
                 if choice == choices.count {
@@ -19,7 +19,7 @@ struct CertificateNames: Sendable {
                     byName[name] = choice
                 }
                 if !choices[choice].contains(where: { certificates[$0].kind == certificate.kind }) {
-                    choices[choice].append(place)
+                    choices[choice].append(position)
                 }
             }
         }

@@ -11,14 +11,14 @@ struct ClientCertificate {
 
     init() {}
 
-    /// - Parameter isWhole: the headers include the certificate itself.
-    init(_ peer: TLSPeer, isWhole: Bool) {
+    /// - Parameter includesDER: the headers include the certificate itself.
+    init(_ peer: TLSPeer, includesDER: Bool) {
         commonName = ContiguousArray(peer.certificate.commonName)
         fields += "X-Client-Cert-Subject: ".utf8
         // The subject is already escaped (RFC 4514). This also guarantees that no line break reaches the header.
         fields += peer.subject.utf8.map { 0x20...0x7e ~= $0 ? $0 : UInt8(ascii: "?") }
         fields += "\r\nX-Client-Cert-Fingerprint: \(peer.fingerprint)\r\n".utf8
-        if isWhole { fields += "X-Client-Cert-Der: \(Base64.encode(peer.certificate.bytes))\r\n".utf8 }
+        if includesDER { fields += "X-Client-Cert-Der: \(Base64.encode(peer.certificate.bytes))\r\n".utf8 }
     }
 
     mutating func encode(_ peer: TLSPeer, chain: [UInt8]) {

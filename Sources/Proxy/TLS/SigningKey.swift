@@ -23,8 +23,8 @@ public final class SigningKey: Sendable {
         guard TLSLibrary.problem == nil else { return nil }
         defer { ERR_clear_error() }
         let read = bytes.withUnsafeBufferPointer { buffer in
-            var place = buffer.baseAddress
-            return d2i_AutoPrivateKey(nil, &place, buffer.count)
+            var cursor = buffer.baseAddress
+            return d2i_AutoPrivateKey(nil, &cursor, buffer.count)
         }
         guard let read else { return nil }
         key = PrivateKey(owning: read)
@@ -67,10 +67,10 @@ public final class SigningKey: Sendable {
         let commonName = DER.sequence(DER.identifier("2.5.4.3"), DER.element(0x0c, Array("challenge".utf8)))
         let subject = DER.sequence(DER.set(commonName))
         // The CA ignores the validity period, so fixed dates avoid reading a clock.
-        let life = DER.sequence(
+        let validity = DER.sequence(
             DER.element(0x17, Array("000101000000Z".utf8)), DER.element(0x17, Array("491231235959Z".utf8)))
         let content = DER.sequence(
-            DER.element(0xa0, DER.integer(2)), DER.integer(1), Self.algorithm, subject, life, subject, publicInfo,
+            DER.element(0xa0, DER.integer(2)), DER.integer(1), Self.algorithm, subject, validity, subject, publicInfo,
             DER.element(0xa3, DER.sequence(Self.names([name]), proof)))
         let text = PEMText.write(try signed(content), "CERTIFICATE") + pem
         return try TLSCertificate(name, pem: Array(text.utf8))

@@ -48,7 +48,7 @@ public enum TLSFailure: BitwiseCopyable, Equatable, Sendable {
     }
 
     /// The metric that counts client handshakes with this failure.
-    var figure: FrontendMetric {
+    var metric: FrontendMetric {
         switch self {
         case .unknownName: .failedTLSName
         case .noCommonVersion, .noCommonCipher, .noCommonProtocol: .failedTLSCommon

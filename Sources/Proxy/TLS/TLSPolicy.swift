@@ -63,7 +63,7 @@ enum TLSPolicy {
             template, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_NO_AUTO_CHAIN)
         SSL_CTX_set_read_ahead(template, 1)
         SSL_CTX_set_max_cert_list(template, TLSLimits.handshakeBytesMax)
-        SSL_CTX_set_info_callback(template) { ssl, place, _ in TLSTransport.count(ssl, place) }
+        SSL_CTX_set_info_callback(template) { ssl, stage, _ in TLSTransport.count(ssl, stage) }
         let isSet =
             SSL_CTX_set_min_proto_version(template, Int(versionMin.rawValue)) == 1
             && SSL_CTX_set_cipher_list(template, ciphers.v12.joined(separator: ":")) == 1

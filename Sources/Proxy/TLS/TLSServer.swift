@@ -37,7 +37,7 @@ public final class TLSServer: @unchecked Sendable {
         guard identities.count == certificates.count else {
             throw TLSPolicy.failed("the certificates, because memory ran out")
         }
-        recognizeAuthorities()
+        detectChallenges()
         chooseCertificates()
         chooseProtocols()
         issueTickets()
@@ -65,7 +65,7 @@ public final class TLSServer: @unchecked Sendable {
 
     /// Installs the callback that detects tls-alpn-01 challenges. It runs before the rest of a ClientHello is
     /// processed.
-    private func recognizeAuthorities() {
+    private func detectChallenges() {
         guard challenges != nil else { return }
         SSL_CTX_set_client_hello_cb(
             template,
@@ -137,11 +137,11 @@ public final class TLSServer: @unchecked Sendable {
                 }
                 if server.protocols.isEmpty { return Int32(SSL_TLSEXT_ERR_NOACK) }
                 let names = UnsafeBufferPointer(start: offered, count: Int(offeredLength))
-                guard let place = TLSServer.firstCommon(server.protocols, names) else {
+                guard let position = TLSServer.firstCommon(server.protocols, names) else {
                     return Int32(SSL_TLSEXT_ERR_ALERT_FATAL)
                 }
-                chosen?.pointee = offered + place.lowerBound
-                chosenLength?.pointee = UInt8(place.count)
+                chosen?.pointee = offered + position.lowerBound
+                chosenLength?.pointee = UInt8(position.count)
                 return Int32(SSL_TLSEXT_ERR_OK)
             }, nil)
     }

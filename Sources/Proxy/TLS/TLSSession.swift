@@ -136,7 +136,7 @@ public struct TLSSession: BitwiseCopyable {
         state.pointee.isDrained = false
         let result = SSL_do_handshake(ssl)
         guard result == 1 else {
-            let hasFailed = note(result)
+            let hasFailed = recordFailure(result)
             // Send our handshake messages, or the alert that reports the failure.
             sendSealed()
             if let failure { return .failed(failure) }
@@ -173,7 +173,7 @@ public struct TLSSession: BitwiseCopyable {
             }
             isEnded = state.pointee.failure == nil && SSL_get_error(ssl, result) == SSL_ERROR_ZERO_RETURN
             // If data was read, the next call reports the end or the failure.
-            state.pointee.hasMore = (isEnded || note(result)) && count > 0
+            state.pointee.hasMore = (isEnded || recordFailure(result)) && count > 0
             break
         }
         // Send replies to key updates, and alerts.
@@ -198,7 +198,7 @@ public struct TLSSession: BitwiseCopyable {
             let share = state.pointee.isSlow ? TLSLimits.recordBytesMax : TLSLimits.sendBytesMax
             let piece = UnsafeRawBufferPointer(start: start + count, count: min(share, bytes.count - count))
             let result = SSL_write(ssl, piece.baseAddress, Int32(piece.count))
-            if result <= 0 { _ = note(result) }
+            if result <= 0 { _ = recordFailure(result) }
             count += Int(max(0, result))
             sendSealed(more: more || count < bytes.count)
             if result <= 0 || failure != nil { return .failed((failure ?? .closed).errno) }
@@ -259,7 +259,7 @@ public struct TLSSession: BitwiseCopyable {
     }
 
     /// Returns true and records the failure if OpenSSL's result is one; false if OpenSSL is only waiting for I/O.
-    private func note(_ result: Int32) -> Bool {
+    private func recordFailure(_ result: Int32) -> Bool {
         if state.pointee.failure == nil {
             let kind = Int(SSL_get_error(ssl, result))
             if kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE { return false }

@@ -104,7 +104,7 @@ extension TLSTicketRing {
         var answer = Answer.use
         if seals {
             key = current
-            for (place, byte) in key.bytes[TLSTicketKey.name].enumerated() { name[place] = byte }
+            for (position, byte) in key.bytes[TLSTicketKey.name].enumerated() { name[position] = byte }
             guard RAND_bytes(vector, 16) == 1 else { return Answer.failed }
         } else {
             guard let found = find(name) else { return Answer.none }

@@ -102,9 +102,9 @@ enum TLSTransport {
     }
 
     /// Counts protocol steps that carry no data (SSL_CTX_set_info_callback(3)), and stops a peer that causes too many.
-    static func count(_ ssl: OpaquePointer?, _ place: Int32) {
+    static func count(_ ssl: OpaquePointer?, _ stage: Int32) {
         guard let state = TLSTransport.state(ofConnection: ssl), state.pointee.isEstablished,
-            Int(place) & (SSL_CB_LOOP | SSL_CB_ALERT) != 0
+            Int(stage) & (SSL_CB_LOOP | SSL_CB_ALERT) != 0
         else { return }
         state.pointee.steps += 1
         guard state.pointee.steps > TLSLimits.stepsMax + state.pointee.received >> 20 else { return }

@@ -151,8 +151,8 @@ extension DER {
     static func encoded(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: Int(clamping: max(0, write(nil))))
         bytes.withUnsafeMutableBufferPointer { buffer in
-            var place = buffer.baseAddress
-            _ = write(&place)
+            var cursor = buffer.baseAddress
+            _ = write(&cursor)
         }
         return bytes
     }

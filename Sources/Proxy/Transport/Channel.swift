@@ -110,8 +110,8 @@ public struct Channel: BitwiseCopyable {
 
     /// - Parameter more: another send or the end of the connection follows at once.
     @inline(__always) public mutating func send(_ bytes: UnsafeRawBufferPointer, more: Bool = false) -> Transfer {
-        if carrier != .socket { return noteSent(sendCarried(bytes, more: more), of: bytes.count) }
-        return noteSent(System.write(descriptor, bytes, more: more), of: bytes.count)
+        if carrier != .socket { return recordSent(sendCarried(bytes, more: more), of: bytes.count) }
+        return recordSent(System.write(descriptor, bytes, more: more), of: bytes.count)
     }
 
     private func sendCarried(_ bytes: UnsafeRawBufferPointer, more: Bool) -> Transfer {
@@ -136,10 +136,10 @@ public struct Channel: BitwiseCopyable {
     /// Sends what is in a pipe.
     /// - Precondition: `isClear`.
     @inline(__always) mutating func send(fromPipe end: Int32, count: Int, more: Bool) -> Transfer {
-        noteSent(System.splice(end, to: descriptor, atMost: count, more: more), of: count)
+        recordSent(System.splice(end, to: descriptor, atMost: count, more: more), of: count)
     }
 
-    @inline(__always) private mutating func noteSent(_ transfer: Transfer, of count: Int) -> Transfer {
+    @inline(__always) private mutating func recordSent(_ transfer: Transfer, of count: Int) -> Transfer {
         switch transfer {
         case .moved(let moved): if moved < count { isWritable = false }
         case .wouldBlock, .ended: isWritable = false

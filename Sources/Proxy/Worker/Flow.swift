@@ -100,7 +100,7 @@ struct Flow: BitwiseCopyable {
             room = .max
             transfer = piped.fill(from: &ends.source, atMost: .max, pipes)
         } else {
-            if !held.hasBuffer { held.buffer = buffers.take() }
+            if !held.hasBuffer { held.buffer = buffers.acquire() }
             held.start = 0
             held.end = 0
             room = buffers.size(held.buffer)

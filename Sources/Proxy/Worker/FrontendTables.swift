@@ -98,7 +98,7 @@ struct FrontendTables {
             frontends[slot].identityNames = TablePart(rules.append(identityNames: Array(names), &texts, pool))
         }
         answers = writer.texts
-        for buffer in buffers { pool.give(buffer) }
+        for buffer in buffers { pool.release(buffer) }
         buffers = texts.buffers
     }
 

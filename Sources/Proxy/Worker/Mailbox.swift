@@ -83,14 +83,14 @@ struct Mail: Sendable {
 final class Mailbox: Sendable {
     /// Readable when there is mail.
     var descriptor: Int32 { mail.descriptor }
-    private let mail: SignaledState<(content: Mail, hasNews: Bool, isPinged: Bool)>
+    private let mail: SignaledState<(content: Mail, hasMail: Bool, isPinged: Bool)>
 
     init() throws(SystemError) { mail = try SignaledState((Mail(), false, false)) }
 
     func post(_ change: (inout Mail) -> Void) {
         mail.post {
             change(&$0.content)
-            $0.hasNews = true
+            $0.hasMail = true
         }
     }
 
@@ -103,11 +103,11 @@ final class Mailbox: Sendable {
     }
 
     /// Returns the mail posted since the last call; nil if the worker was only pinged.
-    func take() -> Mail? {
+    func drain() -> Mail? {
         mail.take {
             $0.isPinged = false
-            guard $0.hasNews else { return nil }
-            $0.hasNews = false
+            guard $0.hasMail else { return nil }
+            $0.hasMail = false
             let taken = $0.content
             $0.content.settings = nil
             $0.content.leaving = []
@@ -148,7 +148,7 @@ final class SuspicionBox: Sendable {
     /// Wakes the control thread without a suspicion.
     func wake() { suspects.signal() }
 
-    func take() -> [(slot: Int, isOutlier: Bool)] {
+    func drain() -> [(slot: Int, isOutlier: Bool)] {
         suspects.take {
             let taken = $0
             $0 = []

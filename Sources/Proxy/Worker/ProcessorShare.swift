@@ -60,7 +60,7 @@ public enum ProcessorShare {
     public static var restedNanoseconds: Int { rested.load(ordering: .relaxed) }
 
     /// Sleeps if the process has exceeded its quota. A worker calls this after each turn of its loop.
-    static func settle() {
+    static func throttle() {
         let rate = rate.load(ordering: .relaxed)
         guard rate > 0 else { return }
         let rest = account.withLock { $0.pay(processorTime(), rate: rate, now: System.bootNanoseconds()) }

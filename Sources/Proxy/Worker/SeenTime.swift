@@ -10,7 +10,7 @@ struct SeenTime: BitwiseCopyable {
     private(set) var ms: UInt64
     /// During a series of waits that each return a full batch: the start of the first wait, and the events so far.
     private var sinceMs: UInt64 = 0
-    private var taken = 0
+    private var eventCount = 0
 
     init(nowMs: UInt64) { ms = nowMs }
 
@@ -23,13 +23,13 @@ struct SeenTime: BitwiseCopyable {
     @inline(__always) mutating func took(_ count: Int, askedMs: UInt64, isAll: Bool, most: Int) {
         if isAll {
             ms = askedMs
-            taken = 0
+            eventCount = 0
             return
         }
-        if taken == 0 { sinceMs = askedMs }
-        taken += count
-        guard taken >= most else { return }
+        if eventCount == 0 { sinceMs = askedMs }
+        eventCount += count
+        guard eventCount >= most else { return }
         ms = sinceMs
-        taken = 0
+        eventCount = 0
     }
 }

@@ -30,9 +30,11 @@ extension Worker {
         if bans.isEmpty { return }
         // Closing an HTTP/2 connection closes its streams, so all causes are recorded first.
         var ending: [ConnectionSlot] = []
-        for slot in connections.slots where connections.isTaken(slot) && hasBannedClient(slot) { ending.append(slot) }
+        for slot in connections.slots where connections.isOccupied(slot) && hasBannedClient(slot) {
+            ending.append(slot)
+        }
         for slot in ending where connections[slot].exchange.isThere { logCause(connections[slot].exchange, .banned) }
-        for slot in ending where connections.isTaken(slot) {
+        for slot in ending where connections.isOccupied(slot) {
             counters.add(.banned, frontend: Int(connections[slot].frontend))
             if !connections[slot].parent.isThere { connections[slot].channel.resetOnClose() }
             closeConnection(slot)

@@ -31,7 +31,7 @@ extension Worker {
         var texts = TextStore()
         let text = AnswerText(head: texts.store(line, buffers), body: texts.store(body, buffers))
         answer(slot, .ok, request, text: text)
-        for buffer in texts.buffers { buffers.give(buffer) }
+        for buffer in texts.buffers { buffers.release(buffer) }
         return false
     }
 }

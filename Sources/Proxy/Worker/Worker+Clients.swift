@@ -17,7 +17,7 @@ extension Worker {
                 return false
             }
             let isLimited = frontends[frontend].isLimited
-            if isLimited, !concurrency.take(.frontend(frontend)) {
+            if isLimited, !concurrency.acquire(.frontend(frontend)) {
                 pauseFrontend(frontend)
                 return false
             }
@@ -222,7 +222,7 @@ extension Worker {
     mutating func linger(_ slot: ConnectionSlot) {
         let silenceMs = connections[slot].isMidBody ? ProxyLimits.lingerBodyMs : ProxyLimits.lingerMs
         timers.set(slot.timer, deadlineMs: min(nowMs + silenceMs, connections[slot].lingerEndMs))
-        connections[slot].input.buffer = buffers.takeLarge() ?? buffers.take()
+        connections[slot].input.buffer = buffers.acquireLarge() ?? buffers.acquire()
         // Bounded, so that other connections are not starved.
         for _ in 0..<16 where connections[slot].channel.isReadable {
             connections[slot].input.start = 0

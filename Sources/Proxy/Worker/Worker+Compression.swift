@@ -69,11 +69,11 @@ extension Worker {
             exchanges[slot].responseFramer = .empty
             response.head.status = 304
         }
-        var changed = HeadWriter(buffers, buffers.take())
+        var changed = HeadWriter(buffers, buffers.acquire())
         found.write(written, change, buffers, into: &changed)
         head.rewind(to: 0)
         head.append(buffers, changed.buffer, 0..<changed.at)
-        buffers.give(changed.buffer)
+        buffers.release(changed.buffer)
     }
 
     /// Whether the whole body has arrived with its head and is shorter than `bytesMin`.
@@ -107,9 +107,9 @@ extension Worker {
             counters.add(.uncompressedForCPU, frontend: frontend)
             return nil
         }
-        var taken = encoders.take(encoding, isLongLived: isLongLived)
+        var taken = encoders.acquire(encoding, isLongLived: isLongLived)
         if taken == nil, let fallback = exchanges[slot].offer.fallback {
-            taken = encoders.take(fallback, isLongLived: isLongLived)
+            taken = encoders.acquire(fallback, isLongLived: isLongLived)
         }
         guard let encoder = taken else {
             counters.add(.uncompressedForMemory, frontend: frontend)
@@ -129,7 +129,7 @@ extension Worker {
     mutating func endCompression(_ slot: ExchangeSlot) {
         let body = exchanges[slot].compressed
         buffers.release(&compressedBodies[body].input)
-        encoders.give(compressedBodies[body].encoder)
+        encoders.release(compressedBodies[body].encoder)
         compressedBodies.remove(body)
         exchanges[slot].compressed = .missing
         exchanges[slot].filter = .none
@@ -219,16 +219,16 @@ extension Worker {
         if body.isFinished { writer.append(buffers, exchanges[slot].responseFramer.isDone ? "0\r\n\r\n" : "0\r\n") }
         exchanges[slot].response.end = Int32(writer.at)
         exchanges[slot].ready = Int32(exchanges[slot].response.count)
-        noteCompressed(slot, offered - body.content.count, to: chunk.count)
+        recordCompressed(slot, offered - body.content.count, to: chunk.count)
         return true
     }
 
-    private mutating func noteCompressed(_ slot: ExchangeSlot, _ consumed: Int, to produced: Int) {
+    private mutating func recordCompressed(_ slot: ExchangeSlot, _ consumed: Int, to produced: Int) {
         counters.add(.compressionBytesIn, frontend: Int(exchanges[slot].frontend), consumed)
         counters.add(.compressionBytesOut, frontend: Int(exchanges[slot].frontend), produced)
         compressionLoad.compressed(consumed)
         // One turn can compress enough to exceed a CPU quota, which would also suspend the threads that keep the VIP.
-        if ProcessorShare.isLimited { ProcessorShare.settle() }
+        if ProcessorShare.isLimited { ProcessorShare.throttle() }
     }
 
     /// Hands the bytes that followed the content to the unfiltered path. If they don't fit behind the last chunk, that
@@ -252,7 +252,7 @@ extension Worker {
         guard exchanges[slot].response.isEmpty else { return }
         if !exchanges[slot].response.hasBuffer {
             let isLong = compressedBodies[exchanges[slot].compressed].content.count > buffers.smallBytes
-            exchanges[slot].response.buffer = (isLong ? buffers.takeLarge() : nil) ?? buffers.take()
+            exchanges[slot].response.buffer = (isLong ? buffers.acquireLarge() : nil) ?? buffers.acquire()
         }
         exchanges[slot].response.start = BodyFramer.roomBytes
         exchanges[slot].response.end = BodyFramer.roomBytes

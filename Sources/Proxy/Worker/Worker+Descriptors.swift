@@ -37,10 +37,10 @@ extension Worker {
     mutating func closeIdleClient() -> Bool {
         var (found, foundMs) = (ConnectionSlot.missing, UInt64.max)
         var idle = 0
-        for _ in 0..<min(connections.highWater, ProxyLimits.idleLooksMax) where idle < ProxyLimits.idleSamplesMax {
-            idleLook = (idleLook + 1) % connections.highWater
-            let slot = ConnectionSlot(idleLook)
-            guard connections.isTaken(slot), hasNoRequest(slot) else { continue }
+        for _ in 0..<min(connections.highWater, ProxyLimits.idleScanSlotsMax) where idle < ProxyLimits.idleSamplesMax {
+            idleScanCursor = (idleScanCursor + 1) % connections.highWater
+            let slot = ConnectionSlot(idleScanCursor)
+            guard connections.isOccupied(slot), hasNoRequest(slot) else { continue }
             idle += 1
             let deadlineMs = timers.deadlineMs(slot.timer)
             // The next request may have arrived unnoticed. WHY not `channel.isQuiet`: over TLS it consumes a byte.

@@ -24,7 +24,7 @@ extension Worker {
         if connections[slot].exchange.isThere { return clientEvent(connections[slot].exchange, readiness) }
         // A client that rejects our certificate sends an alert and disconnects at once. The alert must still be read.
         if readiness.contains(.failed), connections[slot].state != .handshake { return closeConnection(slot) }
-        goOn(slot)
+        resumeConnection(slot)
     }
 
     /// The connection of an exchange's client became ready.
@@ -97,7 +97,7 @@ extension Worker {
                 let slot = ConnectionSlot(token.slot)
                 guard connections.isCurrent(slot, token.generation) else { continue }
                 connections[slot].isPending = false
-                goOn(slot)
+                resumeConnection(slot)
             } else if token.kind == TokenKind.server {
                 if links.isCurrent(LinkSlot(token.slot), token.generation) { serveParent(LinkSlot(token.slot)) }
             } else {
@@ -114,7 +114,7 @@ extension Worker {
         pending.removeFirst(count)
     }
 
-    private mutating func goOn(_ slot: ConnectionSlot) {
+    private mutating func resumeConnection(_ slot: ConnectionSlot) {
         switch connections[slot].state {
         case .preface: readPreface(slot)
         case .hello: readHello(slot)
@@ -181,7 +181,7 @@ extension Worker {
         case .exchanging:
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if hasGoneOn(slot) { return }
-            noteClientTimeout(slot)
+            reportClientTimeout(slot)
             logCause(slot, .clientTimeout)
             let mayAnswer =
                 !exchanges[slot].responseStarted && exchanges[slot].ready == 0 && exchanges[slot].link.isThere
@@ -198,7 +198,7 @@ extension Worker {
         notice(slot, .timeout(.server), server: server)
         retireParent(of: link)
         counters.add(.errors, slot: server)
-        noteError(server)
+        recordError(server)
         suspect(server)
         guard !exchanges[slot].responseStarted else {
             counters.add(.errors)
@@ -214,7 +214,7 @@ extension Worker {
     mutating func readMail() {
         // Another worker that frees capacity under a connection limit wakes this worker without posting mail.
         defer { serveAllSoon() }
-        guard let mail = mailbox.take() else { return }
+        guard let mail = mailbox.drain() else { return }
         if mail.stop { isStopping = true }
         let begins = mail.draining && !isDraining
         isDraining = mail.draining
@@ -240,20 +240,20 @@ extension Worker {
     /// Closes idle clients. A request that has arrived unnoticed is served first.
     /// - Parameter frontend: close only the clients of the frontend in this slot.
     mutating func closeIdleClients(of frontend: Int? = nil) {
-        for slot in connections.slots where connections.isTaken(slot) {
+        for slot in connections.slots where connections.isOccupied(slot) {
             if let frontend, Int(connections[slot].frontend) != frontend { continue }
             let state = connections[slot].state
             if state == .sharing { leaveSession(slot) }
             guard state == .idle || state == .preface else { continue }
             let generation = connections.generation(slot)
             connections[slot].channel.isReadable = true
-            goOn(slot)
+            resumeConnection(slot)
             if connections.isCurrent(slot, generation), connections[slot].state == state { closeConnection(slot) }
         }
     }
 
     private mutating func abandonClients(of addresses: [SocketAddress]) {
-        for slot in connections.slots where connections.isTaken(slot) {
+        for slot in connections.slots where connections.isOccupied(slot) {
             guard let local = connections[slot].channel.localAddress,
                 addresses.contains(where: local.hasSameHost)
             else { continue }
@@ -266,7 +266,7 @@ extension Worker {
     }
 
     mutating func closeEverything() {
-        for slot in connections.slots where connections.isTaken(slot) {
+        for slot in connections.slots where connections.isOccupied(slot) {
             let exchange = connections[slot].exchange
             if exchange.isThere, exchanges[exchange].state == .exchanging {
                 cut(exchange, .killed)
@@ -274,7 +274,7 @@ extension Worker {
                 closeConnection(slot)
             }
         }
-        for link in links.slots where links.isTaken(link) { closeLink(link) }
+        for link in links.slots where links.isOccupied(link) { closeLink(link) }
         frontends = []
         listeners = []
     }

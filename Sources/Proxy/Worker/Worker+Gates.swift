@@ -41,7 +41,7 @@ extension Worker {
             case .unclear: return .refusal(.credentialsCount)
             case .busy: return .answer(.tooManyRequests, rule: -1)
             case .refused:
-                var line = HeadWriter(buffers, buffers.take())
+                var line = HeadWriter(buffers, buffers.acquire())
                 line.append(buffers, rule.challenge)
                 return .answer(.unauthorized, rule: Int(number), line: line.written())
             }
@@ -69,7 +69,7 @@ extension Worker {
 
     private mutating func rateLimited(_ slot: ExchangeSlot, rule: Int, waitNs: UInt64) -> RuleStop {
         counters.add(.rateLimited, frontend: Int(exchanges[slot].frontend))
-        var line = HeadWriter(buffers, buffers.take())
+        var line = HeadWriter(buffers, buffers.acquire())
         line.append(buffers, "Retry-After: ")
         line.append(buffers, number: max(1, Int((waitNs + 999_999_999) / 1_000_000_000)))
         line.append(buffers, "\r\n")
@@ -92,10 +92,10 @@ extension Worker {
         while !limit.header.isEmpty, let value = values.next(asked.head, fields, buffers) {
             hasHeader = true
             let key = buffers.bytes(value) { hash.source($0, realm: realm) }
-            if let waitNs = counts.take(key, .requests, limit.rate, nowNs: nowNs) { return waitNs }
+            if let waitNs = counts.charge(key, .requests, limit.rate, nowNs: nowNs) { return waitNs }
         }
         if hasHeader { return nil }
         let key = hash.source(exchanges[slot].client, prefixV6: sourceLimits[frontend].prefixV6, realm: realm)
-        return counts.take(key, .requests, limit.rate, nowNs: nowNs)
+        return counts.charge(key, .requests, limit.rate, nowNs: nowNs)
     }
 }

@@ -9,8 +9,8 @@ extension Worker {
 
     /// Checks whether a cleartext client begins with the HTTP/2 preface. Returns true if a session was opened.
     mutating func beginsSession(_ slot: ConnectionSlot) -> Bool {
-        let (isEqual, isWhole) = buffers.bytes(connections[slot].input, HTTP2Session.beginsWithPreface)
-        if isEqual, !isWhole { return false }
+        let (isEqual, isComplete) = buffers.bytes(connections[slot].input, HTTP2Session.beginsWithPreface)
+        if isEqual, !isComplete { return false }
         connections[slot].mayShare = false
         guard isEqual else { return false }
         counters.add(.idle, -1)
@@ -43,7 +43,7 @@ extension Worker {
                 if connections[slot].input.isEmpty { buffers.release(&connections[slot].input) }
                 return
             }
-            if !connections[slot].input.hasBuffer { connections[slot].input.buffer = buffers.take() }
+            if !connections[slot].input.hasBuffer { connections[slot].input.buffer = buffers.acquire() }
             buffers.makeRoom(&connections[slot].input)
             switch buffers.receive(&connections[slot].channel, connections[slot].input) {
             case .moved(let count): connections[slot].input.end += Int32(count)
@@ -65,12 +65,12 @@ extension Worker {
             case .opened(let stream): openStream(slot, stream)
             case .readable(let stream): dispatch(Token(raw: stream.owner), .readable)
             case .broken(let stream):
-                if let fault = stream.fault { noteFault(slot, fault) }
+                if let fault = stream.fault { recordFault(slot, fault) }
                 dispatch(Token(raw: stream.owner), .failed)
-            case .refused(let fault): noteFault(slot, fault)
+            case .refused(let fault): recordFault(slot, fault)
             case .writable, .left: wakeStreams(session)
             case .failed:
-                if let fault = session.fault { noteFault(slot, fault) }
+                if let fault = session.fault { recordFault(slot, fault) }
                 closeSession(slot)
                 closeAfterResponse(slot, isMidBody: false)
                 return false
@@ -101,7 +101,7 @@ extension Worker {
 
     /// Sends the batched output of all sessions.
     mutating func flushSessions() {
-        while let session = http2.takeUnsent() {
+        while let session = http2.popUnsent() {
             let token = Token(raw: session.owner)
             if token.kind == TokenKind.server {
                 flushParent(LinkSlot(token.slot), session)
@@ -124,7 +124,7 @@ extension Worker {
 
     /// Schedules for the next round the streams that were blocked by flow control or by the session's output buffer.
     mutating func wakeStreams(_ session: HTTP2Session) {
-        while let stream = session.takeWaiting() {
+        while let stream = session.nextUnblocked() {
             let token = Token(raw: stream.owner)
             let exchange: ExchangeSlot
             if token.kind == TokenKind.server {
@@ -146,7 +146,7 @@ extension Worker {
     private mutating func openStream(_ parent: ConnectionSlot, _ stream: HTTP2Stream) {
         // Streams may exceed the connection limit by as much again, so that accepted clients can still be served.
         guard !connections.isFull, connections.count < 2 * limits.connectionsMax else {
-            noteFault(parent, .places)
+            recordFault(parent, .places)
             return stream.refuse()
         }
         let from = connections[parent]
@@ -209,7 +209,7 @@ extension Worker {
 
     /// Calls `leaveSession` for all HTTP/2 clients.
     mutating func leaveSessions() {
-        for slot in connections.slots where connections.isTaken(slot) && connections[slot].state == .sharing {
+        for slot in connections.slots where connections.isOccupied(slot) && connections[slot].state == .sharing {
             leaveSession(slot)
         }
     }
@@ -219,7 +219,7 @@ extension Worker {
     mutating func isDelivering(_ slot: ConnectionSlot) -> Bool {
         let unsent = UInt64(clamping: connections[slot].channel.unsentBytes)
         // Don't wait if only the final GOAWAY is unacknowledged: the client may have vanished.
-        guard unsent > ProxyLimits.lastWordBytes else { return false }
+        guard unsent > ProxyLimits.goAwayBytesMax else { return false }
         if unsent != connections[slot].lingerBytes {
             connections[slot].lingerBytes = unsent
             connections[slot].lingerEndMs = nowMs + UInt64(clientTimeouts(slot).clientMs)
@@ -243,7 +243,7 @@ extension Worker {
             let token = Token(raw: stream.owner)
             if token.raw == 0 { stream.free() } else { closeConnection(ConnectionSlot(token.slot)) }
         }
-        if session.fault == nil { session.sayGoodbye() }
+        if session.fault == nil { session.sendFinalGoAway() }
         if !connections[slot].channel.peerClosed { _ = connections[slot].channel.flush(session) }
         session.free()
         connections[slot].session = nil
@@ -251,7 +251,7 @@ extension Worker {
         counters.add(.http2Connections, -1)
     }
 
-    private mutating func noteFault(_ slot: ConnectionSlot, _ fault: HTTP2Fault) {
+    private mutating func recordFault(_ slot: ConnectionSlot, _ fault: HTTP2Fault) {
         counters.add(.refused)
         switch fault {
         case .headBytes, .continuations: counters.add(.http2Heads)

@@ -20,7 +20,7 @@ extension Worker {
                 if connections[slot].input.isEmpty { buffers.release(&connections[slot].input) }
                 return awaitClient(slot)
             }
-            if !connections[slot].input.hasBuffer { connections[slot].input.buffer = buffers.take() }
+            if !connections[slot].input.hasBuffer { connections[slot].input.buffer = buffers.acquire() }
             buffers.makeRoom(&connections[slot].input)
             switch receive(slot) {
             case .moved: break
@@ -141,11 +141,11 @@ extension Worker {
         buffers.release(&exchanges[slot].request)
         exchanges[slot].requestSent = 0
         if exchanges[slot].filter == .compress { endCompression(slot) }
-        if !exchanges[slot].response.hasBuffer { exchanges[slot].response.buffer = buffers.take() }
+        if !exchanges[slot].response.hasBuffer { exchanges[slot].response.buffer = buffers.acquire() }
         var writer = HeadWriter(buffers, exchanges[slot].response.buffer)
         let rules = frontends[Int(exchanges[slot].frontend)].rules
         let first = Int(frontends[Int(exchanges[slot].frontend)].firstAnswer)
-        let text = text ?? tables.answers[first + answer.place(html: exchanges[slot].prefersHTML)]
+        let text = text ?? tables.answers[first + answer.textIndex(html: exchanges[slot].prefersHTML)]
         writer.append(buffers, text.head)
         if answer.invitesRetry, line.isEmpty { writer.append(buffers, "Retry-After: 1\r\n") }
         writer.append(buffers, "Date: ")
@@ -167,7 +167,7 @@ extension Worker {
         exchanges[slot].hasResponseHead = true
         exchanges[slot].responseDone = true
         countResponse(slot, status: answer.status)
-        log.note(exchanges[slot].logEntry) { $0.status = UInt16(answer.status) }
+        log.update(exchanges[slot].logEntry) { $0.status = UInt16(answer.status) }
         if answer.status >= 502 && answer.status <= 504 { counters.add(.errors) }
         pumpResponse(slot)
     }

@@ -54,7 +54,7 @@ extension Worker {
             for at in head.path {
                 let byte = buffers.byte(from.buffer, Int(from.start) + at)
                 if byte == UInt8(ascii: "?") { break }
-                hash.take(byte)
+                hash.combine(byte)
             }
             return hash.value
         // The authority of an absolute target replaces Host (RFC 9112, 3.2.2), also in the forwarded request.
@@ -96,10 +96,10 @@ extension Worker {
             if bytes[at] == UInt8(ascii: "%"), at + 2 < range.upperBound, let high = Bytes.hexValue(bytes[at + 1]),
                 let low = Bytes.hexValue(bytes[at + 2])
             {
-                hash.take(UInt8(truncatingIfNeeded: high << 4 | low))
+                hash.combine(UInt8(truncatingIfNeeded: high << 4 | low))
                 at += 3
             } else {
-                hash.take(bytes[at])
+                hash.combine(bytes[at])
                 at += 1
             }
         }
@@ -114,7 +114,7 @@ extension Worker {
     private func hash(of range: Range<Int>, _ from: BufferRange) -> UInt64 {
         if range.isEmpty { return 0 }
         var hash = StableHash()
-        for at in range { hash.take(buffers.byte(from.buffer, Int(from.start) + at)) }
+        for at in range { hash.combine(buffers.byte(from.buffer, Int(from.start) + at)) }
         return hash.value
     }
 

@@ -19,7 +19,7 @@ extension Worker {
         let entry = exchanges[slot].logEntry
         guard entry.isThere else { return }
         log.keepText(entry, buffers, from, methodEnd: head.methodEnd, targetEnd: head.targetEnd)
-        log.note(entry) {
+        log.update(entry) {
             // After forward authentication the head is read again.
             if $0.headMs < 0 { $0.headMs = $0.lap(nowMs) }
             $0.isVersion10 = head.minorVersion == 0
@@ -40,14 +40,14 @@ extension Worker {
     /// Records the rule that responds or refuses.
     /// - Parameter rule: an index into the rules of the frontend or backend.
     @inline(__always) func logRule(_ slot: ExchangeSlot, _ rule: Int, of stage: RuleStage) {
-        log.note(exchanges[slot].logEntry) {
+        log.update(exchanges[slot].logEntry) {
             ($0.rule, $0.isBackendRule) = (UInt16(clamping: rule + 1), stage == .backend)
         }
     }
 
     /// Records the time until a login service allowed the request, and clears the steps of that question.
     func logLogin(_ slot: ExchangeSlot) {
-        log.note(exchanges[slot].logEntry) {
+        log.update(exchanges[slot].logEntry) {
             $0.authMs = Int32(clamping: nowMs - $0.startMs) - $0.headMs
             ($0.markMs, $0.server, $0.queueMs, $0.connectMs) = (nowMs, -1, -1, -1)
             ($0.cause, $0.phase) = (.none, .none)
@@ -56,7 +56,7 @@ extension Worker {
 
     /// Records the chosen server and the time spent in the queue.
     @inline(__always) func logServer(_ slot: ExchangeSlot, _ server: Int) {
-        log.note(exchanges[slot].logEntry) {
+        log.update(exchanges[slot].logEntry) {
             $0.server = Int32(server)
             if $0.queueMs < 0 { $0.queueMs = $0.lap(nowMs) }
         }
@@ -64,12 +64,12 @@ extension Worker {
 
     /// Records the time spent connecting to the server.
     @inline(__always) func logConnected(_ slot: ExchangeSlot) {
-        log.note(exchanges[slot].logEntry) { $0.connectMs = max($0.connectMs, 0) + $0.lap(nowMs) }
+        log.update(exchanges[slot].logEntry) { $0.connectMs = max($0.connectMs, 0) + $0.lap(nowMs) }
     }
 
     /// Records the head of the server's final response, and clears the failures of earlier attempts.
     @inline(__always) func logResponse(_ slot: ExchangeSlot, status: Int) {
-        log.note(exchanges[slot].logEntry) {
+        log.update(exchanges[slot].logEntry) {
             // A reused connection has a connect time of 0.
             $0.connectMs = max($0.connectMs, 0)
             $0.responseMs = $0.lap(nowMs)
@@ -81,7 +81,7 @@ extension Worker {
 
     /// Records the termination cause that is logged if the request ends now.
     @inline(__always) func logCause(_ slot: ExchangeSlot, _ cause: LogCause, _ phase: LogPhase? = nil) {
-        log.note(exchanges[slot].logEntry) {
+        log.update(exchanges[slot].logEntry) {
             $0.cause = cause
             $0.phase = phase ?? self.phase(slot)
         }
@@ -111,7 +111,7 @@ extension Worker {
     private mutating func writeLog(_ slot: ExchangeSlot) {
         let entry = exchanges[slot].logEntry
         exchanges[slot].logEntry = .missing
-        log.note(entry) {
+        log.update(entry) {
             $0.totalMs = Int32(clamping: nowMs - $0.startMs)
             $0.retries = exchanges[slot].retries
             if $0.headMs >= 0 { $0.bytesIn += exchanges[slot].bodyBytes }

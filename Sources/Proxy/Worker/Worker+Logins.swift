@@ -48,7 +48,7 @@ extension Worker {
         if case .failure(let refusal) = found { return .refusal(refusal) }
         guard exchanges[slot].login.step > 0 else { return .question(reading: BufferRange()) }
         guard case .success(let ambiguities?) = found else { return nil }
-        var reading = HeadWriter(buffers, buffers.take())
+        var reading = HeadWriter(buffers, buffers.acquire())
         while RuleTable.writeReading(
             Int(exchanges[slot].login.step) - 1, of: ambiguities, asked, scratch: scratch, buffers, into: &reading),
             !reading.overflowed
@@ -59,7 +59,7 @@ extension Worker {
             exchanges[slot].login.step += 1
             reading.rewind(to: 0)
         }
-        buffers.give(reading.buffer)
+        buffers.release(reading.buffer)
         return reading.overflowed ? .refusal(.targetLength) : nil
     }
 
@@ -107,7 +107,7 @@ extension Worker {
     // MARK: the service's response
 
     /// Response phase: acts on the final response of a login service. Returns true if it goes on to the client.
-    @inline(__always) mutating func judgeLogin(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
+    @inline(__always) mutating func handleLoginResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
         guard exchanges[slot].login.isPending else { return true }
         let status = response.head.status
         if status < 300 {
@@ -161,7 +161,7 @@ extension Worker {
         let end = buffers.bytes(exchanges[slot].response) { framer.advance($0, from: response.from.count) }
         exchanges[slot].linkIsReusable =
             response.head.keepsAlive && framer.isDone && end == exchanges[slot].response.count
-        noteHints(slot, response.head)
+        recordHints(slot, response.head)
         releaseLink(slot)
         buffers.release(&exchanges[slot].request)
         buffers.release(&exchanges[slot].response)

@@ -8,7 +8,7 @@ extension Worker {
     /// - Parameter line: the bytes that begin with the request line; nil: the exchange's copy of the request, if it
     ///   still has one.
     mutating func notice(_ slot: ExchangeSlot, _ cause: NoticeCause, server: Int = -1, line: BufferRange? = nil) {
-        guard noticed.take(cause) else { return }
+        guard noticed.insert(cause) else { return }
         let frontend = Int(exchanges[slot].frontend)
         let backend = exchanges[slot].backend >= 0 ? exchanges[slot].backend : frontends[frontend].backend
         notices.post(
@@ -24,7 +24,7 @@ extension Worker {
         case .closed, .truncated, .broken: return
         default: break
         }
-        guard noticed.take(.clientHandshake(failure)) else { return }
+        guard noticed.insert(.clientHandshake(failure)) else { return }
         let frontend = Int(connections[slot].frontend)
         let name = connections[slot].channel.session?.serverName ?? ""
         notices.post(
@@ -36,7 +36,7 @@ extension Worker {
 
     /// Reports why a client's HTTP/2 connection or stream was ended.
     mutating func notice(_ slot: ConnectionSlot, _ fault: HTTP2Fault) {
-        guard noticed.take(.session(fault)) else { return }
+        guard noticed.insert(.session(fault)) else { return }
         let frontend = Int(connections[slot].frontend)
         notices.post(
             RawNotice(

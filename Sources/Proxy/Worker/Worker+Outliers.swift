@@ -9,7 +9,7 @@
 
 extension Worker {
     /// Records that a server refused or broke a connection, or timed out.
-    @inline(__always) mutating func noteError(_ server: Int) {
+    @inline(__always) mutating func recordError(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backend >= 0, backends[backend].rules.outlierErrors > 0 { countError(server, backend) }
     }
@@ -27,7 +27,7 @@ extension Worker {
     }
 
     /// Records a good response, which resets the server's count of consecutive errors.
-    @inline(__always) mutating func noteSuccess(_ server: Int) {
+    @inline(__always) mutating func recordSuccess(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backend >= 0, backends[backend].rules.outlierErrors > 0, concurrency.failures(server: server) > 0 {
             concurrency.succeeded(server: server)
@@ -36,18 +36,18 @@ extension Worker {
     }
 
     /// Records the status of a server's final response as an error or a success.
-    @inline(__always) mutating func noteStatus(_ server: Int, _ status: Int) {
+    @inline(__always) mutating func recordStatus(_ server: Int, _ status: Int) {
         let backend = Int(servers[server].backend)
         guard backend >= 0, backends[backend].rules.outlierErrors > 0 else { return }
         if status >= 500, backends[backend].rules.outlier?.countsStatus == true {
             countError(server, backend)
         } else {
-            noteSuccess(server)
+            recordSuccess(server)
         }
     }
 
     /// Records that a server accepted a connection. This does not end the backoff of an outlier.
-    @inline(__always) mutating func noteConnected(_ server: Int) {
+    @inline(__always) mutating func recordConnected(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backends[backend].rules.outlierErrors > 0,
             concurrency.failures(server: server) >= backends[backend].rules.outlierErrors

@@ -39,7 +39,7 @@ extension Worker {
         switch passwords.outcome(key, nowMs: nowMs) {
         case .right: return .admitted
         case .wrong:
-            log.note(exchanges[slot].logEntry) { $0.isWrongPassword = true }
+            log.update(exchanges[slot].logEntry) { $0.isWrongPassword = true }
             return .refused
         case .late: return .busy
         case nil: break
@@ -76,7 +76,7 @@ extension Worker {
 
     mutating func applyPasswordResults(_ answers: [PasswordAnswer]) {
         for answer in answers {
-            passwords.note(answer.key, answer.outcome, nowMs: nowMs)
+            passwords.record(answer.key, answer.outcome, nowMs: nowMs)
             let slot = ExchangeSlot(answer.slot)
             guard exchanges.isCurrent(slot, answer.generation), exchanges[slot].awaitsPassword else { continue }
             exchanges[slot].awaitsPassword = false

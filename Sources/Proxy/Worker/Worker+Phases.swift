@@ -184,7 +184,7 @@ extension Worker {
 
     /// Takes a buffer for a request to the exchange's backend, and writes the PROXY header if its servers need one.
     @inline(__always) mutating func beginHead(_ slot: ExchangeSlot) -> HeadWriter {
-        var writer = HeadWriter(buffers, buffers.take())
+        var writer = HeadWriter(buffers, buffers.acquire())
         // Connections to such a server carry one request: each begins with the header.
         exchanges[slot].sendsHeader = backends[Int(exchanges[slot].backend)].rules.sendProxy != nil
         if let header = requestHeader(slot) {

@@ -21,7 +21,7 @@ extension Worker {
                 if connections[slot].input.isEmpty { buffers.release(&connections[slot].input) }
                 return awaitClient(slot)
             }
-            if !connections[slot].input.hasBuffer { takeFirstBuffer(slot) }
+            if !connections[slot].input.hasBuffer { acquireFirstBuffer(slot) }
             switch receive(slot) {
             case .moved, .wouldBlock: continue
             case .ended, .failed: return refusePreface(slot)
@@ -98,7 +98,7 @@ extension Worker {
         // Only a TLS session makes the header longer than the room before the first bytes, and none of its data has
         // been read yet.
         if connections[connection].input.isEmpty {
-            if !connections[connection].input.hasBuffer { takeFirstBuffer(connection) }
+            if !connections[connection].input.hasBuffer { acquireFirstBuffer(connection) }
             connections[connection].input.start = Int32(writer.at)
             connections[connection].input.end = Int32(writer.at)
         }

@@ -25,7 +25,7 @@ extension Worker {
             case .uncounted: break
             }
         }
-        if let rate, sourceCounts.take(source, .connections, rate, nowNs: nowMs * 1_000_000) != nil {
+        if let rate, sourceCounts.charge(source, .connections, rate, nowNs: nowMs * 1_000_000) != nil {
             if let connection = counted { sourceCounts.close(connection) }
             counted = nil
             counters.add(.sourceConnectionRate)
@@ -43,7 +43,7 @@ extension Worker {
             !exchanges[slot].rules.hasWaited
         else { return true }
         let name = source(frontend, client)
-        guard sourceCounts.take(name, .requests, rate, nowNs: nowMs * 1_000_000) != nil else { return true }
+        guard sourceCounts.charge(name, .requests, rate, nowNs: nowMs * 1_000_000) != nil else { return true }
         counters.add(.sourceRequestRate)
         answer(slot, .tooManyRequests, request)
         return false
@@ -105,7 +105,7 @@ extension Worker {
     }
 
     /// Records the size of the kernel's send queue when a write to the client blocks.
-    @inline(__always) func noteBlocked(_ slot: ExchangeSlot) {
+    @inline(__always) func recordBlocked(_ slot: ExchangeSlot) {
         exchanges[slot].unsent = connections[exchanges[slot].connection].channel.unsentBytes
     }
 
@@ -125,7 +125,7 @@ extension Worker {
     }
 
     /// Reports the limit that ends an exchange which has waited too long for its client.
-    mutating func noteClientTimeout(_ slot: ExchangeSlot) {
+    mutating func reportClientTimeout(_ slot: ExchangeSlot) {
         if exchanges[slot].isIdleStream { return notice(slot, .timeout(.stream)) }
         counters.add(exchanges[slot].owesClient ? .slowReaders : .slowBodies)
         exchanges[slot].minimumRate.rest(nowMs: nowMs)

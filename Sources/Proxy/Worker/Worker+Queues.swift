@@ -13,7 +13,7 @@ extension Worker {
     /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
     @inline(__always) mutating func acquirePermit(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         guard servers[server].isLimited else { return true }
-        guard concurrency.take(.server(server)) else { return false }
+        guard concurrency.acquire(.server(server)) else { return false }
         exchanges[slot].permitServer = Int32(server)
         return true
     }
@@ -33,14 +33,14 @@ extension Worker {
 
     /// Counts existing requests and clients against server and frontend limits that have just been configured.
     mutating func countPresent() {
-        for slot in connections.slots where connections.isTaken(slot) && !connections[slot].holdsPermit {
+        for slot in connections.slots where connections.isOccupied(slot) && !connections[slot].holdsPermit {
             let frontend = Int(connections[slot].frontend)
             // An HTTP/2 stream is covered by the permit of its parent connection, and would never release one of its own.
             guard frontends[frontend].isLimited, !connections[slot].parent.isThere else { continue }
             concurrency.add(.frontend(frontend))
             connections[slot].holdsPermit = true
         }
-        for link in links.slots where links.isTaken(link) && links[link].exchange.isThere {
+        for link in links.slots where links.isOccupied(link) && links[link].exchange.isThere {
             let (slot, server) = (links[link].exchange, Int(links[link].server))
             guard exchanges[slot].permitServer < 0, servers[server].isLimited else { continue }
             concurrency.add(.server(server))
@@ -162,7 +162,7 @@ extension Worker {
                 return true
             case .server(let server):
                 leaveQueue(slot)
-                if !send(slot, to: server) { sendOn(slot) }
+                if !send(slot, to: server) { dispatchRequest(slot) }
                 return true
             case .full:
                 if exchanges[slot].tried.isEmpty { return false }

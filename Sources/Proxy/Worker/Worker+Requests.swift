@@ -80,11 +80,11 @@ extension Worker {
         let toCome = framer.isDone ? 0 : framer.remaining
         guard toCome <= most, exchanges[slot].bodyBytes + toCome <= most,
             Int(request.end) + Int(exchanges[slot].framed) + Int(toCome) <= ProxyLimits.largeBufferBytes,
-            let large = buffers.takeLarge()
+            let large = buffers.acquireLarge()
         else { return false }
         let start = Int(request.start)
         buffers.copy(request.buffer, start, to: large, start, count: request.count)
-        buffers.give(request.buffer)
+        buffers.release(request.buffer)
         exchanges[slot].request.buffer = large
         return true
     }
@@ -199,8 +199,8 @@ extension Worker {
             buffers.release(&connections[connection].input)
         }
         if !connections[connection].input.hasBuffer {
-            let large = wantsLarge ? buffers.takeLarge() : nil
-            connections[connection].input.buffer = large ?? buffers.take()
+            let large = wantsLarge ? buffers.acquireLarge() : nil
+            connections[connection].input.buffer = large ?? buffers.acquire()
         }
         let start = exchanges[slot].requestFramer.kind == .chunked ? BodyFramer.roomBytes : 0
         connections[connection].input.start = start

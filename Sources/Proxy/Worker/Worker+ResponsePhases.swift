@@ -26,9 +26,9 @@ extension Worker {
         if response.head.status == 101 { return switchProtocols(slot, &response) }
         if response.head.isInterim { return forwardInterim(slot, &response) }
         // Record the server's status and latency, for metrics and outlier detection.
-        noteAnswer(slot, status: response.head.status)
+        recordResponse(slot, status: response.head.status)
         // If a login service has allowed the request, the request starts again and the response ends here.
-        guard judgeLogin(slot, response) else { return false }
+        guard handleLoginResponse(slot, response) else { return false }
         // Set up the body's framing, and decide which of the two connections stay open.
         adoptResponse(slot, &response)
         // Write the head for the client.
@@ -80,10 +80,10 @@ extension Worker {
     }
 
     /// Records the status and latency of the server's response.
-    @inline(__always) private mutating func noteAnswer(_ slot: ExchangeSlot, status: Int) {
+    @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, status: Int) {
         let server = Int(links[exchanges[slot].link].server)
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
-        noteStatus(server, status)
+        recordStatus(server, status)
     }
 
     /// Copies the properties of a final response into the exchange.
@@ -94,7 +94,7 @@ extension Worker {
         exchanges[slot].responseFramer = framing
         exchanges[slot].responseFramer.trailerBytesMax = UInt32(limits.headBytesMax)
         exchanges[slot].linkIsReusable = response.head.keepsAlive
-        noteHints(slot, response.head)
+        recordHints(slot, response.head)
         if exchanges[slot].unsentRequest.isEmpty { buffers.release(&exchanges[slot].request) }
         if exchanges[slot].request.hasBuffer == false { exchanges[slot].requestSent = 0 }
         let dechunks = exchanges[slot].isVersion10 && framing.kind == .chunked
@@ -108,7 +108,7 @@ extension Worker {
     }
 
     /// Records what the response says about its connection: connection-based authentication and the keep-alive timeout.
-    @inline(__always) func noteHints(_ slot: ExchangeSlot, _ head: ResponseHead) {
+    @inline(__always) func recordHints(_ slot: ExchangeSlot, _ head: ResponseHead) {
         let link = exchanges[slot].link
         if head.signsIn { links[link].isBound = true }
         guard head.idleSeconds >= 0 else { return }
@@ -208,7 +208,7 @@ extension Worker {
 
     /// Handles 101 Switching Protocols: turns the exchange into a tunnel.
     private mutating func switchProtocols(_ slot: ExchangeSlot, _ response: inout IncomingResponse) -> Bool {
-        noteAnswer(slot, status: 101)
+        recordResponse(slot, status: 101)
         guard exchanges[slot].upgrades, response.head.opensTunnel else {
             badResponse(slot, .protocolSwitch)
             return false

@@ -5,19 +5,20 @@
 
 extension Worker {
     /// Notes the response headers of the matching rules. They are applied before those that were noted earlier.
-    mutating func noteResponseEdits(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest) -> RuleStop? {
+    mutating func recordResponseEdits(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest) -> RuleStop?
+    {
         guard list.changesResponses else { return nil }
         if asked.head.hasBuffer { _ = tables.rules.prepare(&asked, for: list, scratch: scratch, buffers) }
-        var edits = HeadWriter(buffers, buffers.take())
+        var edits = HeadWriter(buffers, buffers.acquire())
         let exhausted = tables.rules.writeEdits(list, ofResponse: true, asked, fields, buffers, into: &edits)
         edits.append(buffers, exchanges[slot].rules.responseEdits)
         // The server's own headers need room too.
         guard !edits.overflowed, edits.at <= buffers.smallBytes * 3 / 4 else {
-            buffers.give(edits.buffer)
+            buffers.release(edits.buffer)
             return .refusal(.ruleHeaders)
         }
         buffers.release(&exchanges[slot].rules.responseEdits)
-        if edits.at > 0 { exchanges[slot].rules.responseEdits = edits.written() } else { buffers.give(edits.buffer) }
+        if edits.at > 0 { exchanges[slot].rules.responseEdits = edits.written() } else { buffers.release(edits.buffer) }
         return exhausted.map { .patternLimit(rule: $0 - Int(list.rules.first)) }
     }
 
@@ -37,19 +38,19 @@ extension Worker {
             // The request couldn't be read, so only the rules without conditions apply.
             var unread = RuleRequest(client: exchanges[slot].client)
             (unread.id, exchanges[slot].rules.isActive) = (exchanges[slot].id, true)
-            _ = noteResponseEdits(slot, of: list, &unread)
+            _ = recordResponseEdits(slot, of: list, &unread)
         }
         guard exchanges[slot].rules.isActive, exchanges[slot].rules.growth > 0 else { return }
-        var changed = HeadWriter(buffers, buffers.take())
+        var changed = HeadWriter(buffers, buffers.acquire())
         changed.append(buffers, head.written())
         changeHeaders(slot, &changed)
-        defer { buffers.give(changed.buffer) }
+        defer { buffers.release(changed.buffer) }
         if changed.overflowed { return }
         if changed.at + bodyBytes > buffers.size(head.buffer) {
-            guard changed.at + bodyBytes <= ProxyLimits.largeBufferBytes, let large = buffers.takeLarge() else {
+            guard changed.at + bodyBytes <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge() else {
                 return
             }
-            buffers.give(head.buffer)
+            buffers.release(head.buffer)
             exchanges[slot].response.buffer = large
         }
         head = HeadWriter(buffers, exchanges[slot].response.buffer)
@@ -66,12 +67,12 @@ extension Worker {
     private mutating func changeLocation(_ slot: ExchangeSlot, _ head: inout HeadWriter, of stage: RuleStage) {
         let kept = exchanges[slot].rules.locations[Int(stage.rawValue)]
         guard !kept.isEmpty, !head.overflowed else { return }
-        var changed = HeadWriter(buffers, buffers.take())
+        var changed = HeadWriter(buffers, buffers.acquire())
         let server = servers[Int(links[exchanges[slot].link].server)].address
         if Rewrite.location(head.written(), kept, server: server, buffers, into: &changed), !changed.overflowed {
             head.rewind(to: 0)
             head.append(buffers, changed.written())
         }
-        buffers.give(changed.buffer)
+        buffers.release(changed.buffer)
     }
 }

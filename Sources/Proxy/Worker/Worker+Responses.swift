@@ -62,7 +62,7 @@ extension Worker {
         let isLast = exchanges[slot].responseDone && !exchanges[slot].keepsAlive
         switch buffers.send(&connections[connection].channel, exchanges[slot].response, count: count, more: isLast) {
         case .moved(let moved):
-            noteSent(slot, moved)
+            recordSent(slot, moved)
             exchanges[slot].response.start += Int32(moved)
             exchanges[slot].ready -= Int32(moved)
             if exchanges[slot].hasResponseHead { exchanges[slot].responseStarted = true }
@@ -76,17 +76,17 @@ extension Worker {
         return false
     }
 
-    @inline(__always) private mutating func noteSent(_ slot: ExchangeSlot, _ count: Int) {
+    @inline(__always) private mutating func recordSent(_ slot: ExchangeSlot, _ count: Int) {
         counters.add(.bytesOut, count)
         clientMoved(slot, count)
-        log.note(exchanges[slot].logEntry) { $0.bytesOut += UInt64(count) }
+        log.update(exchanges[slot].logEntry) { $0.bytesOut += UInt64(count) }
     }
 
     /// Waits until the client's socket is writable again.
     private mutating func awaitRoom(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         connections[connection].channel.isWritable = false
-        noteBlocked(slot)
+        recordBlocked(slot)
         startInactivityTimeout(slot)
         awaitClient(connection)
     }
@@ -99,10 +99,10 @@ extension Worker {
         exchanges[slot].responseFramer.plainBytes >= ProxyLimits.pipedBodyBytesMin && exchanges[slot].response.isEmpty
             && exchanges[slot].filter == .none && exchanges[slot].piped.isWorthwhile
             && connections[exchanges[slot].connection].channel.isClear && links[exchanges[slot].link].channel.isClear
-            && takePipe(slot)
+            && acquirePipe(slot)
     }
 
-    private mutating func takePipe(_ slot: ExchangeSlot) -> Bool {
+    private mutating func acquirePipe(_ slot: ExchangeSlot) -> Bool {
         if exchanges[slot].piped.hasPipe { return true }
         var piped = exchanges[slot].piped
         guard piped.prepare(&pipes, nowMs: nowMs) else { return false }
@@ -147,7 +147,7 @@ extension Worker {
         let isLast = exchanges[slot].responseDone && !exchanges[slot].keepsAlive
         switch exchanges[slot].piped.drain(into: &connections[connection].channel, more: isLast, pipes) {
         case .moved(let moved):
-            noteSent(slot, moved)
+            recordSent(slot, moved)
             if exchanges[slot].piped.isEmpty { return true }
         case .wouldBlock, .ended: break
         case .failed:
@@ -183,8 +183,8 @@ extension Worker {
                 buffers.release(&exchanges[slot].response)
             }
             if !exchanges[slot].response.hasBuffer {
-                let large = wantsLarge ? buffers.takeLarge() : nil
-                exchanges[slot].response.buffer = large ?? buffers.take()
+                let large = wantsLarge ? buffers.acquireLarge() : nil
+                exchanges[slot].response.buffer = large ?? buffers.acquire()
             }
             let isPlain = exchanges[slot].responseFramer.kind != .chunked
             let start = exchanges[slot].hasResponseHead ? isPlain ? 0 : BodyFramer.roomBytes : headStart(slot)
@@ -244,7 +244,7 @@ extension Worker {
         }
         counters.add(.errors)
         counters.add(.errors, slot: server)
-        noteError(server)
+        recordError(server)
         suspect(server)
         cut(slot)
     }
@@ -254,7 +254,7 @@ extension Worker {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
         counters.add(.errors, slot: server)
-        noteError(server)
+        recordError(server)
         // The termination code is P, not S: the proxy refused the response.
         logCause(slot, .proxy, .head)
         dropLink(slot)
@@ -325,7 +325,7 @@ extension Worker {
         notice(slot, .response(refusal), server: server)
         counters.add(.errors)
         counters.add(.errors, slot: server)
-        noteError(server)
+        recordError(server)
         cut(slot, .proxy)
     }
 }

@@ -90,7 +90,7 @@ extension Worker {
         var asked = ruleRequest(slot, request)
         if list.readsCertificate { asked.certificate = certificateEdits(slot) }
         resumeGates(slot, of: list, .frontend, &asked)
-        let stop = noteResponseEdits(slot, of: list, &asked)
+        let stop = recordResponseEdits(slot, of: list, &asked)
         request.asked = asked
         return proceed(slot, unless: stop, of: .frontend, request)
     }
@@ -132,7 +132,7 @@ extension Worker {
     mutating func changeRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter) -> Bool {
         guard let asked = request.asked else { return true }
         let stop = change(slot, &head, by: frontends[Int(exchanges[slot].frontend)].ruleList, asked)
-        if stop != nil { buffers.give(head.buffer) }
+        if stop != nil { buffers.release(head.buffer) }
         return proceed(slot, unless: stop, of: .frontend, request)
     }
 
@@ -144,20 +144,20 @@ extension Worker {
     ) -> Bool {
         if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
         let original = request.asked ?? ruleRequest(slot, request)
-        var withheld = HeadWriter(buffers, buffers.take())
+        var withheld = HeadWriter(buffers, buffers.acquire())
         let front = frontends[Int(exchanges[slot].frontend)].ruleList
         tables.rules.writeWithheld(request, behind: front, original, fields, buffers, into: &withheld)
         swap(&fields, &sentFields)
         let stop =
             withheld.overflowed
-            ? .refusal(.headSize) : judgeSent(slot, &head, original: original, withheld: withheld.written())
-        buffers.give(withheld.buffer)
+            ? .refusal(.headSize) : evaluateBackendRules(slot, &head, original: original, withheld: withheld.written())
+        buffers.release(withheld.buffer)
         swap(&fields, &sentFields)
-        if stop != nil { buffers.give(head.buffer) }
+        if stop != nil { buffers.release(head.buffer) }
         return proceed(slot, unless: stop, of: .backend, request)
     }
 
-    private mutating func judgeSent(
+    private mutating func evaluateBackendRules(
         _ slot: ExchangeSlot, _ head: inout HeadWriter, original: RuleRequest, withheld: BufferRange
     ) -> RuleStop? {
         let list = backends[Int(exchanges[slot].backend)].ruleList
@@ -167,7 +167,7 @@ extension Worker {
             asked.withheld = withheld
             resumeGates(slot, of: list, .backend, &asked)
             var decision = Decision()
-            if let stop = noteResponseEdits(slot, of: list, &asked) { return stop }
+            if let stop = recordResponseEdits(slot, of: list, &asked) { return stop }
             if let stop = decide(slot, by: list, .backend, &asked, original: original, &decision) { return stop }
             return change(slot, &head, by: list, asked, target: decision.target)
         }
@@ -191,7 +191,8 @@ extension Worker {
     ) -> RuleStop? {
         var admitted = -1
         while true {
-            guard let verdict = tables.rules.judge(list, &asked, fields, admitted: admitted, scratch: scratch, buffers)
+            guard
+                let verdict = tables.rules.evaluate(list, &asked, fields, admitted: admitted, scratch: scratch, buffers)
             else { return .refusal(.pathReadings) }
             let decider = Int(verdict.decider - list.rules.first)
             if verdict.isExhausted { return .patternLimit(rule: decider) }
@@ -242,7 +243,7 @@ extension Worker {
     private mutating func stop(_ ruled: RuleTable.Answer, rule: Int, _ asked: RuleRequest) -> RuleStop {
         guard ruled.target != nil else { return .answer(ruled.answer, rule: rule, body: ruled.body) }
         if ruled.needsHost, asked.host.isEmpty { return .refusal(.hostCount) }
-        var line = HeadWriter(buffers, buffers.take())
+        var line = HeadWriter(buffers, buffers.acquire())
         line.append(buffers, "Location: ")
         tables.rules.writeTarget(ruled, asked, fields, buffers, into: &line)
         line.append(buffers, "\r\n")
@@ -250,7 +251,7 @@ extension Worker {
         if !line.overflowed, line.at <= buffers.smallBytes / 2 {
             return .answer(ruled.answer, rule: rule, line: line.written())
         }
-        buffers.give(line.buffer)
+        buffers.release(line.buffer)
         return .refusal(.targetLength)
     }
 

@@ -83,7 +83,7 @@ extension Worker {
     mutating func sampleOpenConnections() {
         let hour = UInt16(truncatingIfNeeded: nowMs / SampleTable.hourMs)
         var groups: [UInt64: (slot: ConnectionSlot, count: Int)] = [:]
-        for slot in connections.slots where connections.isTaken(slot) && connections[slot].sampleKey != 0 {
+        for slot in connections.slots where connections.isOccupied(slot) && connections[slot].sampleKey != 0 {
             guard hour &- connections[slot].sampleHour > 1 else { continue }
             connections[slot].sampleHour = hour
             // Beyond this many groups, clients are no longer told apart.

@@ -83,7 +83,7 @@ extension Worker {
     private mutating func closeExcludedServers() {
         while let server = excludedServers.popLast() {
             closeIdleLinks(server)
-            for link in links.slots where links.isTaken(link) && Int(links[link].server) == server {
+            for link in links.slots where links.isOccupied(link) && Int(links[link].server) == server {
                 // A reset also discards the bytes that the kernel has yet to deliver.
                 links[link].channel.resetOnClose()
                 if !links[link].exchange.isThere, links[link].owner.isThere { closeOwn(links[link].owner) }

@@ -148,7 +148,9 @@ extension Worker {
                 if links[parent].input.isEmpty { buffers.release(&links[parent].input) }
                 return
             }
-            if !links[parent].input.hasBuffer { links[parent].input.buffer = buffers.takeLarge() ?? buffers.take() }
+            if !links[parent].input.hasBuffer {
+                links[parent].input.buffer = buffers.acquireLarge() ?? buffers.acquire()
+            }
             buffers.makeRoom(&links[parent].input)
             switch buffers.receive(&links[parent].channel, links[parent].input) {
             case .moved(let count): links[parent].input.end += Int32(count)
@@ -241,7 +243,7 @@ extension Worker {
         }
         if links[parent].isConnected {
             idleLinks -= 1
-            session.sayGoodbye()
+            session.sendFinalGoAway()
             if !links[parent].channel.peerClosed { _ = links[parent].channel.flush(session) }
         }
         session.free()

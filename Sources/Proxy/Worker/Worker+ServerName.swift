@@ -40,7 +40,7 @@ extension Worker {
                 else { return route(slot, by: hello) }
             }
             guard connections[slot].channel.isReadable else { return awaitClient(slot) }
-            if !connections[slot].input.hasBuffer { takeFirstBuffer(slot) }
+            if !connections[slot].input.hasBuffer { acquireFirstBuffer(slot) }
             switch receive(slot) {
             case .moved, .wouldBlock: continue
             case .ended, .failed: return closeConnection(slot)
@@ -85,8 +85,8 @@ extension Worker {
     }
 
     /// Gives a client's first bytes a buffer, with room before them for the PROXY header that the server may get.
-    mutating func takeFirstBuffer(_ slot: ConnectionSlot) {
-        connections[slot].input.buffer = buffers.take()
+    mutating func acquireFirstBuffer(_ slot: ConnectionSlot) {
+        connections[slot].input.buffer = buffers.acquire()
         connections[slot].input.start = Int32(ProxyHeader.writtenBytesMax)
         connections[slot].input.end = connections[slot].input.start
     }

@@ -19,10 +19,10 @@ extension Worker {
         {
             return enqueue(slot)
         }
-        sendOn(slot)
+        dispatchRequest(slot)
     }
 
-    mutating func sendOn(_ slot: ExchangeSlot) {
+    mutating func dispatchRequest(_ slot: ExchangeSlot) {
         while true {
             switch choose(slot) {
             case .server(let server): if send(slot, to: server) { return }
@@ -73,9 +73,9 @@ extension Worker {
 
     /// Sends the exchange's request to a server. False when that failed at once and another one may be tried.
     mutating func send(_ slot: ExchangeSlot, to server: Int) -> Bool {
-        // For a request that cannot be retried, `takeIdle` first checks that the pooled connection is still open.
+        // For a request that cannot be retried, `acquireIdleLink` first checks that the pooled connection is still open.
         if !exchanges[slot].isTCP, !exchanges[slot].sendsHeader,
-            let link = takeOwn(slot, server) ?? takeIdle(server, for: slot)
+            let link = acquireBoundLink(slot, server) ?? acquireIdleLink(server, for: slot)
         {
             attach(slot, link, server)
             exchanges[slot].state = .exchanging
@@ -106,7 +106,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         let most = backends[backend].rules.retries.max ?? limits.retriesMax
         guard made < min(most, ProxyLimits.attemptsMax - 1) else { return false }
-        guard backends[backend].budget.take(nowMs: nowMs) else {
+        guard backends[backend].budget.spend(nowMs: nowMs) else {
             counters.add(.retriesDenied)
             return false
         }
@@ -150,7 +150,7 @@ extension Worker {
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
         releasePermit(slot)
-        noteFailure(server, isLocal: isLocal)
+        recordFailure(server, isLocal: isLocal)
     }
 
     /// Returns a socket on which a connect has started. If descriptors or ports have run out, evicts an idle link and
@@ -205,7 +205,7 @@ extension Worker {
     mutating func connected(_ link: LinkSlot) {
         let slot = links[link].exchange
         links[link].isConnected = true
-        noteConnected(Int(links[link].server))
+        recordConnected(Int(links[link].server))
         logConnected(slot)
         if exchanges[slot].isTCP { return openTunnel(slot) }
         exchanges[slot].state = .exchanging
@@ -218,18 +218,18 @@ extension Worker {
         let server = Int(links[link].server)
         logCause(slot, exchanges[slot].timedOut ? .serverTimeout : .server, .connect)
         dropLink(slot)
-        noteFailure(server, isLocal: isLocal)
+        recordFailure(server, isLocal: isLocal)
         if awaitSelectedServer(slot) { return }
         exchanges[slot].tried.insert(Int32(server))
         if spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
     }
 
-    private mutating func noteFailure(_ server: Int, isLocal: Bool) {
+    private mutating func recordFailure(_ server: Int, isLocal: Bool) {
         counters.add(.errors, slot: server)
         guard !isLocal else { return }
         let backend = Int(servers[server].backend)
         if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
-        noteError(server)
+        recordError(server)
         suspect(server)
     }
 
@@ -264,7 +264,7 @@ extension Worker {
             exchanges[slot].requestSent = 0
             if servers[server].isUsable, connect(slot, server) { return }
         } else {
-            noteFailure(server, isLocal: false)
+            recordFailure(server, isLocal: false)
         }
         releasePermit(slot)
         exchanges[slot].tried.insert(Int32(server))
@@ -347,7 +347,7 @@ extension Worker {
     }
 
     /// Takes the server's most recently used idle link; nil if the exchange cannot use any.
-    private mutating func takeIdle(_ server: Int, for slot: ExchangeSlot) -> LinkSlot? {
+    private mutating func acquireIdleLink(_ server: Int, for slot: ExchangeSlot) -> LinkSlot? {
         if backends[Int(exchanges[slot].backend)].rules.isBound { return nil }
         while servers[server].firstIdle.isThere {
             let link = servers[server].firstIdle

@@ -46,7 +46,7 @@ extension Worker {
         let size = 3 * Self.nameBytesMax
         let start = Int32(backends.count % (buffers.smallBytes / size) * size)
         var state = BackendState(settings, nowMs: nowMs)
-        let buffer = start == 0 ? buffers.take() : backends[backends.count - 1].host.buffer
+        let buffer = start == 0 ? buffers.acquire() : backends[backends.count - 1].host.buffer
         state.host = BufferRange(buffer: buffer, start: start, end: start)
         backends.append(state)
     }

@@ -33,8 +33,8 @@ extension Worker {
         connections[slot].channel.secure(by: session)
         if !connections[slot].input.isEmpty {
             // These bytes arrived together with the PROXY header.
-            let isTaken = buffers.bytes(connections[slot].input, session.begin)
-            guard isTaken else { return closeConnection(slot) }
+            let fits = buffers.bytes(connections[slot].input, session.begin)
+            guard fits else { return closeConnection(slot) }
         }
         buffers.release(&connections[slot].input)
         connections[slot].isSecure = true
@@ -73,12 +73,12 @@ extension Worker {
             if connections[slot].channel.session?.isChallenge == true {
                 return closeAfterResponse(slot, isMidBody: false)
             }
-            noteHandshake(slot)
+            recordHandshake(slot)
             start(slot)
         case .failed(let failure):
             counters.add(.refused)
             counters.add(.failedTLS, frontend: Int(connections[slot].frontend))
-            counters.add(failure.figure, frontend: Int(connections[slot].frontend))
+            counters.add(failure.metric, frontend: Int(connections[slot].frontend))
             notice(slot, failure)
             // Use a lingering close, so that the client can read the TLS alert.
             connections[slot].channel.forgetTLS()
@@ -86,7 +86,7 @@ extension Worker {
         }
     }
 
-    private mutating func noteHandshake(_ slot: ConnectionSlot) {
+    private mutating func recordHandshake(_ slot: ConnectionSlot) {
         guard let session = connections[slot].channel.session else { return }
         let metric: FrontendMetric =
             switch (session.version, session.isResumed) {
@@ -97,8 +97,8 @@ extension Worker {
             }
         counters.add(metric, frontend: Int(connections[slot].frontend))
         guard frontends[Int(connections[slot].frontend)].asksForCertificates, let peer = session.peer else { return }
-        let isWhole = secured[Int(connections[slot].frontend)]?.settings.forwardsCertificate == true
-        var certificate = ClientCertificate(peer, isWhole: isWhole)
+        let includesDER = secured[Int(connections[slot].frontend)]?.settings.forwardsCertificate == true
+        var certificate = ClientCertificate(peer, includesDER: includesDER)
         if tables.rules.writesCertificates { certificate.encode(peer, chain: session.peerChain) }
         keepCertificate(slot, certificate)
         connections[slot].hasCertificate = true

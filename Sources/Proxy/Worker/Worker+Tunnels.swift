@@ -131,7 +131,7 @@ extension Worker {
         if let server {
             counters.add(.errors)
             counters.add(.errors, slot: server)
-            noteError(server)
+            recordError(server)
             suspect(server)
         }
         logCause(slot, server == nil ? .clientTimeout : .serverTimeout)
@@ -141,7 +141,7 @@ extension Worker {
     /// Ends all exchanges of a server that the nodes agree is down. Requests are retried on other servers where
     /// possible.
     mutating func resetExchanges(of server: Int) {
-        for link in links.slots where links.isTaken(link) && Int(links[link].server) == server {
+        for link in links.slots where links.isOccupied(link) && Int(links[link].server) == server {
             let slot = links[link].exchange
             guard slot.isThere else { continue }
             switch exchanges[slot].state {
@@ -168,7 +168,7 @@ extension Worker {
         connections[connection].channel = ends.source
         links[link].channel = ends.sink
         counters.add(.bytesIn, ends.received)
-        log.note(exchanges[slot].logEntry) { $0.bytesIn += UInt64(ends.received) }
+        log.update(exchanges[slot].logEntry) { $0.bytesIn += UInt64(ends.received) }
         switch stop {
         case .waits: return false
         case .unfinished: return true
@@ -191,8 +191,8 @@ extension Worker {
         links[link].channel = ends.source
         connections[connection].channel = ends.sink
         counters.add(.bytesOut, ends.sent)
-        if ends.sent > 0 { noteSuccess(Int(links[link].server)) }
-        log.note(exchanges[slot].logEntry) { $0.bytesOut += UInt64(ends.sent) }
+        if ends.sent > 0 { recordSuccess(Int(links[link].server)) }
+        log.update(exchanges[slot].logEntry) { $0.bytesOut += UInt64(ends.sent) }
         switch stop {
         case .waits: return false
         case .unfinished: return true
@@ -240,7 +240,7 @@ extension Worker {
                 let server = Int(links[link].server)
                 counters.add(.errors)
                 counters.add(.errors, slot: server)
-                noteError(server)
+                recordError(server)
                 suspect(server)
                 logCause(slot, .server)
             } else {

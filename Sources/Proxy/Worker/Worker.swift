@@ -185,7 +185,7 @@ struct Worker: ~Copyable {
     var seen: SeenTime
     var idleLinks = 0
     /// The slot at which the search for an idle client continues.
-    var idleLook = 0
+    var idleScanCursor = 0
     var purgeMs: UInt64 = 0
     var isDraining = false
     var isStopping = false
@@ -239,9 +239,9 @@ struct Worker: ~Copyable {
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
             smallMax: 12 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax)
-        scratch = pool.take()
-        certificateScratch = pool.take()
-        date = BufferRange(buffer: pool.take(), start: 0, end: Int32(DateText.bytes))
+        scratch = pool.acquire()
+        certificateScratch = pool.acquire()
+        date = BufferRange(buffer: pool.acquire(), start: 0, end: Int32(DateText.bytes))
         buffers = pool
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
@@ -258,7 +258,7 @@ struct Worker: ~Copyable {
             let most = ProcessorShare.isLimited ? min(ProcessorShare.eventsMax, reactor.eventsMax) : reactor.eventsMax
             let count = reactor.wait(timeoutMs: waitMs(), most: most)
             turn(count, of: most, atUs: System.bootNanoseconds() / 1_000)
-            if ProcessorShare.isLimited { ProcessorShare.settle() }
+            if ProcessorShare.isLimited { ProcessorShare.throttle() }
         }
         closeEverything()
         http2.free()
@@ -289,14 +289,14 @@ struct Worker: ~Copyable {
         expireTimers()
         if !dueQueues.isEmpty || mustResume { serveQueues() }
         if http2.hasUnsent || gatherUntilUs > 0, !gathers(count) { flushSessions() }
-        if log.hasNews, log.mustWake() { System.signal(logWake) }
+        if log.hasNewRecords, log.mustWake() { System.signal(logWake) }
     }
 
     /// Does housekeeping off the request path, once a second while the worker has events.
     private mutating func eachSecond() {
         noticed = NoticedCauses()
         buffers.trim()
-        compressionLoad.noteRest(totalNs: ProcessorShare.restedNanoseconds, nowMs: nowMs)
+        compressionLoad.recordIdleTime(totalNs: ProcessorShare.restedNanoseconds, nowMs: nowMs)
         let milliseconds = max(Int(System.wallMilliseconds()), 0)
         DateText.write(milliseconds / 1_000, buffers, into: date)
         dateDueMs = nowMs + UInt64(1_000 - milliseconds % 1_000)

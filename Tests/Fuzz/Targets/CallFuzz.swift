@@ -15,19 +15,19 @@ enum CallFuzz {
         guard case .status(let status) = whole.outcome else { return }
         try require(whole.response.body == other.response.body, "other bodies in pieces")
         try require(
-            GRPCHealth.judge(whole.response, status: status) == GRPCHealth.judge(other.response, status: status),
+            GRPCHealth.evaluate(whole.response, status: status) == GRPCHealth.evaluate(other.response, status: status),
             "other verdicts in pieces")
     }
 
     private static func talk(_ input: [UInt8], piece: () -> Int) throws -> HTTP2Call {
         let call = HTTP2Call(GRPCHealth.request(for: "shop"), isSecure: true)
-        var (rest, said) = (input[...], call.takeOutput().count)
+        var (rest, said) = (input[...], call.drainOutput().count)
         while !rest.isEmpty, call.outcome == .needMore {
             let next = rest.prefix(piece())
             rest = rest.dropFirst(next.count)
             let turn = Turn()
-            call.hear(next)
-            said += call.takeOutput().count
+            call.receive(next)
+            said += call.drainOutput().count
             try turn.end()
         }
         try require(said <= outputBytesMax, "\(said) bytes said to a server")

@@ -51,7 +51,7 @@ enum CheckFuzz {
                 let heard = parts[min(part, parts.count - 1)].dropFirst(at).prefix(piece())
                 hasEnded = heard.isEmpty
                 at += heard.count
-                if hasEnded { conversation.end() } else { conversation.hear(Array(heard)) }
+                if hasEnded { conversation.end() } else { conversation.receive(Array(heard)) }
             }
             try turn.end()
         }

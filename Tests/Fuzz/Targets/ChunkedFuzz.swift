@@ -78,7 +78,7 @@ extension ChunkedFuzz {
             at = piece.end
         }
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
-        let (buffer, start) = (pool.take(), BodyFramer.roomBytes)
+        let (buffer, start) = (pool.acquire(), BodyFramer.roomBytes)
         var (framer, division, forwarded) = (BodyFramer.looselyChunked, Division(input), [UInt8]())
         at = 0
         while at < input.count, !framer.isDone, !framer.isBroken {

@@ -33,16 +33,16 @@ enum EncodingFuzz {
     private static func changeHead(_ received: [UInt8]) throws {
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 3)
         var fields = FieldTable(max: 2_000)
-        var from = BufferRange(buffer: pool.take(), start: 0, end: Int32(received.count))
+        var from = BufferRange(buffer: pool.acquire(), start: 0, end: Int32(received.count))
         pool.store(ContiguousArray(received), from.buffer, 0)
         var scan = HeadScan()
         guard case .complete(let count) = scan.advance(pool, from) else { return }
         from.end = Int32(count)
         guard let head = pool.bytes(from, { try? ResponseHead.parse($0, into: &fields, isHead: false) }) else { return }
-        var first = HeadWriter(pool, pool.take())
+        var first = HeadWriter(pool, pool.acquire())
         Rewrite.response(IncomingResponse(head: head, from: from, persistence: .stays), fields, pool, into: &first)
         let written = BufferRange(buffer: first.buffer, start: 0, end: Int32(first.at))
-        var second = HeadWriter(pool, pool.take())
+        var second = HeadWriter(pool, pool.acquire())
         pool.bytes(written) { CompressibleHead($0) }.write(written, .compress(.zstd), pool, into: &second)
         try require(second.at <= first.at + CompressibleHead.growthMax, "the head grew by \(second.at - first.at)")
         let changed = BufferRange(buffer: second.buffer, start: 0, end: Int32(second.at))

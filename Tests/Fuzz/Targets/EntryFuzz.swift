@@ -19,7 +19,7 @@ enum EntryFuzz {
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 2)
         let line = method + [Bytes.space] + Array(repeatElement(target, count: 1 + Int(numbers[0] & 3)).joined())
         let text = line + trace
-        let buffer = pool.take()
+        let buffer = pool.acquire()
         pool.store(ContiguousArray(text), buffer, 0)
         let ring = LogRing(capacity: 8_192)
         var log = RequestLog(ring: ring, capacity: 2)
@@ -59,7 +59,7 @@ enum EntryFuzz {
 
     private static func check(_ ring: LogRing) throws {
         var text = [UInt8](repeating: 0, count: LogRecord.textBytesMax)
-        guard let record = ring.take(text: &text) else { return try require(false, "the entry was dropped") }
+        guard let record = ring.popFirst(text: &text) else { return try require(false, "the entry was dropped") }
         let long = [UInt8](repeating: 0x6e, count: 300)
         let names = LogNames(frontends: [long], backends: [long], servers: [[0x2f] + long])
         for style in LogStyle.allCases {

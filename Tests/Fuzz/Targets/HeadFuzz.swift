@@ -10,8 +10,8 @@ struct HeadStage: ~Copyable {
     let target: Int32
 
     init(_ input: [UInt8]) {
-        source = pool.take()
-        target = pool.take()
+        source = pool.acquire()
+        target = pool.acquire()
         pool.store(ContiguousArray(input), source, 0)
     }
 
@@ -136,13 +136,13 @@ enum RequestFuzz {
         guard let head = stage.pool.bytes(from, { try? RequestHead.parse($0, into: &table, bodyMax: 1 << 40) }) else {
             return
         }
-        try judge(head, table, count: end - start)
+        try evaluate(head, table, count: end - start)
         let plain = try second(head, Array(input[start..<end]))
         try rewritten(head, table, plain, from: from, stage)
         try FramerPieces.compare(head.framing, Array(input[end...]))
     }
 
-    private static func judge(_ head: RequestHead, _ table: FieldTable, count: Int) throws {
+    private static func evaluate(_ head: RequestHead, _ table: FieldTable, count: Int) throws {
         for range in [head.path, head.authority, head.host] {
             try require(range.lowerBound >= 0 && range.upperBound <= count, "\(range) in a head of \(count) bytes")
         }

@@ -38,7 +38,7 @@ enum ProxyHeaderFuzz {
     private static func writeAnew(_ addresses: ProxyHeader.Addresses) throws {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
         for version in [ProxyVersion.v1, .v2] {
-            var writer = HeadWriter(pool, pool.take())
+            var writer = HeadWriter(pool, pool.acquire())
             ProxyHeader.append(version, addresses, pool, to: &writer)
             let outcome = pool.bytes(
                 BufferRange(buffer: writer.buffer, start: 0, end: Int32(writer.at)), ProxyHeader.parse)
@@ -46,7 +46,7 @@ enum ProxyHeaderFuzz {
             try require(
                 outcome == .complete(ProxyHeader(count: writer.at, addresses: addresses)),
                 "\(addresses) written as \(version) reads as \(outcome)")
-            pool.give(writer.buffer)
+            pool.release(writer.buffer)
         }
     }
 }

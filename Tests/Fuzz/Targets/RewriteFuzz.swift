@@ -51,7 +51,7 @@ enum RewriteFuzz {
         kept.keep(texts.store("a.example", pool), in: KeptTexts.host, pool)
         kept.keep(texts.store("/app", pool), in: KeptTexts.clientPrefix, pool)
         let head = texts.store("HTTP/1.1 302 Found\r\nLocation: \(line)\r\n\r\n", pool)
-        var writer = HeadWriter(pool, pool.take())
+        var writer = HeadWriter(pool, pool.acquire())
         guard Rewrite.location(head, kept, server: client, pool, into: &writer) else { return }
         let lines = bytes(writer.written(), pool).split(separator: Bytes.lf)
         try require(lines.count == 3, "\(line) changes the number of lines")
@@ -70,12 +70,12 @@ enum RewriteFuzz {
         var (table, texts, rule) = (RuleTable(), TextStore(), RequestRule())
         rule.forwardAuth = ForwardAuth(backend: 0, path: "/", copiedHeaders: ["Remote-User"])
         _ = table.append([rule], &texts, pool)
-        var (identity, cookies) = (HeadWriter(pool, pool.take()), HeadWriter(pool, pool.take()))
+        var (identity, cookies) = (HeadWriter(pool, pool.acquire()), HeadWriter(pool, pool.acquire()))
         let response = texts.store(head, pool)
         guard table.writeIdentity(table.logins[0], response, fields, pool, into: &identity),
             RuleTable.writeCookies(response, fields, pool, into: &cookies)
         else { return }
-        var writer = HeadWriter(pool, pool.take())
+        var writer = HeadWriter(pool, pool.acquire())
         writer.append(pool, "GET / HTTP/1.1\r\nRemote-User: earlier\0\r\n\r\n")
         HeaderEdits(identity.written()).apply(to: &writer, pool)
         writer.reopen()

@@ -23,12 +23,12 @@ enum RuleFuzz {
         rule.conditions = [.text(.path, [TextPattern("/admin", .segments), TextPattern(".php", .end)])]
         rule.answer = .status(403)
         let list = table.append([rule], &texts, pool)
-        let buffer = pool.take()
+        let buffer = pool.acquire()
         pool.store(ContiguousArray(path), buffer, 0)
         var request = RuleRequest(client: SocketAddress(high: 0, low: 0, port: 0, isIPv6: false))
         request.head = BufferRange(buffer: buffer, start: 0, end: Int32(path.count))
         request.target = 0..<path.count
-        let verdict = table.judge(list, &request, FieldTable(max: 1), scratch: pool.take(), pool)
+        let verdict = table.evaluate(list, &request, FieldTable(max: 1), scratch: pool.acquire(), pool)
         guard let verdict, verdict.answer == nil else { return }
         let text = String(decoding: path, as: UTF8.self)
         for (reader, segments) in PathReaders.all(path) {

@@ -77,11 +77,11 @@ final class FramePeer {
 
     init(isServer: Bool = true) {
         session = HTTP2Session(shared, isServer: isServer, isSecure: true, owner: 0)
-        if isServer { say(bytes: Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)) }
-        say(.settings())
+        if isServer { send(bytes: Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)) }
+        send(.settings())
         // A client's first bytes are no frame.
-        if !isServer { received = Array(session.takeOutput().dropFirst(24)) }
-        _ = hear()
+        if !isServer { received = Array(session.drainOutput().dropFirst(24)) }
+        _ = receive()
     }
 
     deinit {
@@ -92,18 +92,18 @@ final class FramePeer {
     }
 
     /// - Parameter pieces: how many bytes arrive at a time.
-    func say(_ frames: TestFrame..., pieces: Int = .max) { say(bytes: frames.flatMap(\.bytes), pieces: pieces) }
+    func send(_ frames: TestFrame..., pieces: Int = .max) { send(bytes: frames.flatMap(\.bytes), pieces: pieces) }
 
-    func say(bytes: [UInt8], pieces: Int = .max) {
+    func send(bytes: [UInt8], pieces: Int = .max) {
         var rest = bytes[...]
         while !rest.isEmpty {
             unread += rest.prefix(pieces)
             rest = rest.dropFirst(pieces)
-            take()
+            processInput()
         }
     }
 
-    private func take() {
+    private func processInput() {
         while true {
             let (count, event) = session.read(unread.span, nowMs: nowMs)
             unread.removeFirst(count)
@@ -122,8 +122,8 @@ final class FramePeer {
     }
 
     /// The frames that we sent since the last call.
-    func hear() -> [TestFrame] {
-        received += session.takeOutput()
+    func receive() -> [TestFrame] {
+        received += session.drainOutput()
         var frames: [TestFrame] = []
         while received.count >= 9 {
             let length = Int(received[0]) << 16 | Int(received[1]) << 8 | Int(received[2])

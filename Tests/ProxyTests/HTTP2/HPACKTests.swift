@@ -22,8 +22,8 @@ import Testing
             list.clear()
             try decoder.decode(bytes.span, into: &list)
             texts.append(
-                (0..<list.count).map { place in
-                    let field = list[place]
+                (0..<list.count).map { position in
+                    let field = list[position]
                     let text = list.read { all in (Int(field.start)..<Int(field.end)).map { all[$0] } }
                     let name = String(decoding: text.prefix(field.name.count), as: UTF8.self)
                     return "\(name): \(String(decoding: text.dropFirst(field.name.count), as: UTF8.self))"

@@ -134,9 +134,9 @@ struct BrokenRule: Sendable, CustomStringConvertible {
         for pieces in [Int.max, 1] {
             let peer = FramePeer()
 
-            peer.say(bytes: rule.frames.flatMap(\.bytes), pieces: pieces)
+            peer.send(bytes: rule.frames.flatMap(\.bytes), pieces: pieces)
             #expect(peer.faults == [rule.fault])
-            let answers = peer.hear()
+            let answers = peer.receive()
             let last = try #require(answers.last { $0.kind == (rule.fault.endsConnection ? 7 : 3) })
             #expect(last.payload.suffix(4) == TestFrame.big(rule.fault.code.rawValue)[...])
             if rule.fault.endsConnection {
@@ -144,7 +144,7 @@ struct BrokenRule: Sendable, CustomStringConvertible {
                 continue
             }
             // Everybody else goes on.
-            peer.say(.headers(99, Self.get + [("x-next", "1")]))
+            peer.send(.headers(99, Self.get + [("x-next", "1")]))
             #expect(peer.faults.count == 1 && peer.text(peer.streams.count - 1).contains("x-next: 1"))
         }
     }
@@ -161,7 +161,7 @@ struct BrokenRule: Sendable, CustomStringConvertible {
     /// What nobody knows is ignored (4.1, 5.5), and so is what only says something about other streams.
     @Test func unknownThingsAreIgnored() {
         let peer = FramePeer()
-        peer.say(
+        peer.send(
             TestFrame(kind: 0x16, flags: 0xff, stream: 7, payload: [1, 2, 3]), .settings([(0x99, 5)]),
             TestFrame(kind: 2, stream: 9, payload: [0, 0, 0, 1, 1]), TestFrame(kind: 0x10, payload: [0, 0, 0, 1, 117]),
             .headers(1, Self.get, flags: 4))

@@ -8,8 +8,8 @@ import Testing
     /// Sends one frame after the other until the connection ends; how many that took.
     private func flood(_ most: Int, _ peer: FramePeer, _ frames: (UInt32) -> [TestFrame]) -> Int {
         for count in 0..<most {
-            peer.say(bytes: frames(UInt32(count)).flatMap(\.bytes))
-            _ = peer.hear()
+            peer.send(bytes: frames(UInt32(count)).flatMap(\.bytes))
+            _ = peer.receive()
             if peer.session.fault != nil { return count }
         }
         return most
@@ -54,14 +54,14 @@ import Testing
 
     @Test func emptyData() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false))
         #expect(flood(10_000, peer) { _ in [.data(1)] } < HTTP2Limits.controlFramesMax + 10)
         #expect(peer.faults == [.controlFrames])
     }
 
     @Test func continuations() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.get, flags: 0))
+        peer.send(.headers(1, TestFrame.get, flags: 0))
         let count = flood(100, peer) { _ in [TestFrame(kind: 9, stream: 1)] }
         #expect(count == HTTP2Limits.continuationsMax && peer.faults == [.continuations])
     }
@@ -69,7 +69,7 @@ import Testing
     @Test func hugeHeaders() {
         let peer = FramePeer()
         let field = [("x-long", String(repeating: "x", count: 12_000))]
-        peer.say(.headers(1, TestFrame.get + field, flags: 0))
+        peer.send(.headers(1, TestFrame.get + field, flags: 0))
         let more = TestFrame(kind: 9, stream: 1, payload: TestFrame.block(field))
         #expect(flood(100, peer) { _ in [more] } < 6)
         #expect(peer.faults == [.headBytes])
@@ -77,26 +77,26 @@ import Testing
 
     @Test func streamsAtATime() {
         let peer = FramePeer()
-        for number in 0..<UInt32(HTTP2Limits.streamsMax + 5) { peer.say(.headers(2 * number + 1, TestFrame.get)) }
+        for number in 0..<UInt32(HTTP2Limits.streamsMax + 5) { peer.send(.headers(2 * number + 1, TestFrame.get)) }
         #expect(peer.streams.count == HTTP2Limits.streamsMax)
         #expect(peer.faults == [HTTP2Fault](repeating: .streamCount, count: 5))
-        #expect(peer.hear().suffix(5).allSatisfy { $0.kind == 3 && $0.payload == [0, 0, 0, 7] })
+        #expect(peer.receive().suffix(5).allSatisfy { $0.kind == 3 && $0.payload == [0, 0, 0, 7] })
         peer.close()
-        peer.say(.headers(999, TestFrame.get))
+        peer.send(.headers(999, TestFrame.get))
         #expect(peer.streams.count == HTTP2Limits.streamsMax)
     }
 
     /// What isn't read here is no more than the window, and holds up no other stream.
     @Test func unreadData() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false), .headers(3, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false), .headers(3, TestFrame.post, ends: false))
         _ = peer.text(1)
         let piece = String(repeating: "x", count: 16_000)
-        for _ in 0..<4 { peer.say(.data(1, piece)) }
+        for _ in 0..<4 { peer.send(.data(1, piece)) }
         #expect(peer.faults.isEmpty)
-        peer.say(.data(3, "more", ends: true))
+        peer.send(.data(3, "more", ends: true))
         #expect(peer.text(1) == "4\r\nmore\r\n0\r\n\r\n")
-        peer.say(.data(1, piece))
+        peer.send(.data(1, piece))
         #expect(peer.faults == [.streamWindow])
     }
 
@@ -108,7 +108,7 @@ import Testing
             1, [(":status", "103"), ("link", String(repeating: "x", count: 8_000))], ends: false)
         var count = 0
         while peer.faults.isEmpty, count < 1_000 {
-            peer.say(early)
+            peer.send(early)
             count += 1
         }
         #expect(peer.faults == [.interims] && count < 12 && peer.session.fault == nil)
@@ -120,7 +120,7 @@ import Testing
         var count = 0
         while !peer.session.isCongested, count < 1_000_000, peer.session.fault == nil {
             peer.nowMs += 10
-            peer.say(.ping())
+            peer.send(.ping())
             count += 1
         }
         #expect(peer.session.isCongested && peer.session.output.count < 2 * HTTP2Limits.outputBytesLast)

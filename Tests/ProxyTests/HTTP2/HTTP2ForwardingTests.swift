@@ -42,7 +42,7 @@ import Testing
     @Test func aWebSocketKeyHasSixteenRandomBytes() throws {
         let keys = try (0..<2).map { _ -> [UInt8] in
             let peer = FramePeer()
-            peer.say(.headers(1, Self.connect, ends: false))
+            peer.send(.headers(1, Self.connect, ends: false))
             // The key is the last field, and CRLF is one character.
             let digits = String(peer.text().dropLast(2).suffix(24))
             return try #require(Base64.decode(digits))
@@ -57,28 +57,28 @@ import Testing
         let (frontend, backend) = (FramePeer(), FramePeer(isServer: false))
         let field = [representation] + TestFrame.block([("x-key", "secret")]).dropFirst()
         let agent: [UInt8] = [0x0f, 58 - 15, 1, 0x61]
-        frontend.say(TestFrame(kind: 1, flags: 5, stream: 1, payload: TestFrame.block(TestFrame.get) + field + agent))
+        frontend.send(TestFrame(kind: 1, flags: 5, stream: 1, payload: TestFrame.block(TestFrame.get) + field + agent))
         let stream = try #require(backend.session.open())
         stream.inheritMarks(from: frontend.streams[0])
         _ = stream.send(Array(frontend.text().utf8))
-        let block = try #require(backend.hear().first { $0.kind == 1 }).payload
+        let block = try #require(backend.receive().first { $0.kind == 1 }).payload
         #expect(Array(block.suffix(field.count + agent.count)) == field + agent)
     }
 
     /// RFC 9113, 6.1.
     @Test func invalidPaddingEndsTheConnectionAfterAReset() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false))
         peer.close()
-        peer.say(TestFrame(kind: 0, flags: 8, stream: 1, payload: [9, 1, 2]))
+        peer.send(TestFrame(kind: 0, flags: 8, stream: 1, payload: [9, 1, 2]))
         #expect(peer.faults == [.frameStream])
     }
 
     @Test func framesWithOnlyPaddingCountAsEmpty() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false))
         for _ in 0...HTTP2Limits.controlFramesMax {
-            peer.say(TestFrame(kind: 0, flags: 8, stream: 1, payload: [1, 0]))
+            peer.send(TestFrame(kind: 0, flags: 8, stream: 1, payload: [1, 0]))
         }
         #expect(peer.faults == [.controlFrames])
     }

@@ -9,8 +9,8 @@ import Testing
 
     private func request(_ fields: [(String, String)], _ more: TestFrame..., ends: Bool = true) -> String {
         let peer = FramePeer()
-        peer.say(.headers(1, fields, ends: ends))
-        peer.say(bytes: more.flatMap(\.bytes))
+        peer.send(.headers(1, fields, ends: ends))
+        peer.send(bytes: more.flatMap(\.bytes))
         #expect(peer.faults.isEmpty)
         return peer.streams.isEmpty ? "" : peer.text()
     }
@@ -59,7 +59,7 @@ import Testing
                 let peer = FramePeer()
                 let first = TestFrame(
                     kind: 1, flags: 0x29, stream: 1, payload: [2, 0, 0, 0, 9, 5] + block[..<cut] + [0, 0])
-                peer.say(first, TestFrame(kind: 9, flags: 4, stream: 1, payload: Array(block[cut...])), pieces: pieces)
+                peer.send(first, TestFrame(kind: 9, flags: 4, stream: 1, payload: Array(block[cut...])), pieces: pieces)
                 #expect(peer.faults.isEmpty && peer.text() == head + "x: y\r\n\r\n")
             }
         }
@@ -70,7 +70,7 @@ import Testing
     /// What the peer gets for a response, sent in pieces.
     private func respond(_ text: String, method: String = "GET", pieces: Int = .max) -> [TestFrame] {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.get.map { ($0.0, $0.0 == ":method" ? method : $0.1) }))
+        peer.send(.headers(1, TestFrame.get.map { ($0.0, $0.0 == ":method" ? method : $0.1) }))
         let bytes = Array(text.utf8)
         let headEnd = bytes.indices.first { bytes[$0...].starts(with: "\r\n\r\n".utf8) }
         let first = (headEnd ?? bytes.count) + 4
@@ -80,10 +80,10 @@ import Testing
             guard case .moved(let count) = peer.streams[0].send(Array(bytes[at..<end])) else { return [] }
             at += count
         }
-        let isWhole = !text.contains("Connection: close")
-        if !isWhole { peer.streams[0].endSending() }
+        let isComplete = !text.contains("Connection: close")
+        if !isComplete { peer.streams[0].endSending() }
         peer.close()
-        return peer.hear().filter { $0.stream == 1 }
+        return peer.receive().filter { $0.stream == 1 }
     }
 
     private func body(_ frames: [TestFrame]) -> String {
@@ -130,7 +130,7 @@ import Testing
         let stream = try #require(peer.session.open())
         _ = stream.send(Array("GET / HTTP/1.1\r\nHost: a\r\n\r\n".utf8))
         let value = name == "trailer" ? "x-sum" : "application/grpc+proto"
-        peer.say(
+        peer.send(
             .headers(1, [(":status", "200"), ("content-length", "2"), (name, value)], ends: false), .data(1, "hi"),
             .headers(1, [("x-sum", "7")]))
         let text = String(decoding: stream.readAll(), as: UTF8.self)
@@ -141,29 +141,29 @@ import Testing
     /// One that is cut must not pass for a whole one.
     @Test func cutResponses() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.get))
+        peer.send(.headers(1, TestFrame.get))
         _ = peer.streams[0].send(Array("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhel".utf8))
         peer.close()
-        #expect(peer.hear().last == .reset(1, HTTP2Code.internalError.rawValue))
+        #expect(peer.receive().last == .reset(1, HTTP2Code.internalError.rawValue))
     }
 
     /// Before the request's end: the response is whole, and the rest isn't wanted (8.1).
     @Test func earlyResponses() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false), .data(1, "ab"))
+        peer.send(.headers(1, TestFrame.post, ends: false), .data(1, "ab"))
         _ = peer.streams[0].send(Array("HTTP/1.1 413 Large\r\nContent-Length: 0\r\n\r\n".utf8))
         peer.close()
         // The client reads no answer before it has sent everything: it isn't interrupted, and gets room for all of it.
-        #expect(peer.hear().last?.stream == 1 && peer.session.usedCount == 0 && peer.session.streamCount == 1)
+        #expect(peer.receive().last?.stream == 1 && peer.session.usedCount == 0 && peer.session.streamCount == 1)
         var room = 0
         for _ in 0..<20 {
-            peer.say(.data(1, String(repeating: "x", count: 16_000)))
-            for frame in peer.hear() where frame.kind == 8 && frame.stream == 1 {
+            peer.send(.data(1, String(repeating: "x", count: 16_000)))
+            for frame in peer.receive() where frame.kind == 8 && frame.stream == 1 {
                 room += Int(frame.payload.reduce(0) { $0 << 8 | UInt32($1) })
             }
         }
         #expect(room > 250_000)
-        peer.say(.data(1, "cd", ends: true))
+        peer.send(.data(1, "cd", ends: true))
         #expect(peer.session.streamCount == 0 && peer.faults == [] && peer.session.fault == nil)
     }
 
@@ -174,53 +174,53 @@ import Testing
         ]
         for (end, faults) in ends {
             let peer = FramePeer()
-            peer.say(.headers(1, TestFrame.post, ends: false))
+            peer.send(.headers(1, TestFrame.post, ends: false))
             _ = peer.streams[0].send(Array("HTTP/1.1 413 Large\r\nContent-Length: 0\r\n\r\n".utf8))
             peer.close()
-            peer.say(end)
+            peer.send(end)
             #expect(peer.session.streamCount == 0 && peer.faults.count == faults && peer.session.fault == nil)
         }
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false))
         _ = peer.streams[0].send(Array("HTTP/1.1 413 Large\r\nContent-Length: 0\r\n\r\n".utf8))
         peer.close()
-        var said: [TestFrame] = []
+        var sentFrames: [TestFrame] = []
         for _ in 0...(HTTP2Limits.forgottenBytesMax / 16_000) where peer.session.streamCount > 0 {
-            peer.say(.data(1, String(repeating: "x", count: 16_000)))
-            said = peer.hear()
+            peer.send(.data(1, String(repeating: "x", count: 16_000)))
+            sentFrames = peer.receive()
         }
-        #expect(said.last == .reset(1, HTTP2Code.none.rawValue) && peer.session.streamCount == 0)
+        #expect(sentFrames.last == .reset(1, HTTP2Code.none.rawValue) && peer.session.streamCount == 0)
     }
 
     // MARK: windows
 
     @Test func theirWindowsAreKept() {
         let peer = FramePeer()
-        peer.say(.settings([(4, 3)]), .headers(1, TestFrame.get), .headers(3, TestFrame.get))
-        _ = peer.hear()
+        peer.send(.settings([(4, 3)]), .headers(1, TestFrame.get), .headers(3, TestFrame.get))
+        _ = peer.receive()
         let text = Array("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n0123456789".utf8)
         #expect(peer.streams[0].send(text) == .moved(text.count - 7))
-        #expect(body(peer.hear()) == "012" && peer.session.takeWaiting() == nil)
+        #expect(body(peer.receive()) == "012" && peer.session.nextUnblocked() == nil)
         // The other one isn't held up; a smaller window counts for both, also below zero (6.9.2).
         #expect(peer.streams[1].send(text) == .moved(text.count - 7))
-        peer.say(.settings([(4, 1)]), .window(1, 4))
-        #expect(peer.session.takeWaiting() == peer.streams[0])
+        peer.send(.settings([(4, 1)]), .window(1, 4))
+        #expect(peer.session.nextUnblocked() == peer.streams[0])
         #expect(peer.streams[0].send(Array("3456789".utf8)) == .moved(2))
-        peer.say(.window(0, 1_000_000), .window(1, 5))
+        peer.send(.window(0, 1_000_000), .window(1, 5))
         #expect(peer.streams[0].send(Array("56789".utf8)) == .moved(5))
-        #expect(peer.hear().last?.flags == 1)
+        #expect(peer.receive().last?.flags == 1)
     }
 
     /// A body that is read at once gets more room than others.
     @Test func ourWindowsGrow() {
         let peer = FramePeer()
-        peer.say(.headers(1, TestFrame.post, ends: false))
+        peer.send(.headers(1, TestFrame.post, ends: false))
         var allowed = HTTP2Limits.windowBytes
         for _ in 0..<400 {
-            peer.say(.data(1, String(repeating: "x", count: 16_000)))
+            peer.send(.data(1, String(repeating: "x", count: 16_000)))
             allowed -= 16_000
             _ = peer.text()
-            for frame in peer.hear() where frame.kind == 8 && frame.stream == 1 {
+            for frame in peer.receive() where frame.kind == 8 && frame.stream == 1 {
                 allowed += Int(frame.payload.reduce(0) { $0 << 8 | UInt32($1) })
             }
         }
@@ -234,20 +234,20 @@ import Testing
     @Test func webSocket() {
         let peer = FramePeer()
         let fields = [(":method", "CONNECT"), (":protocol", "websocket")] + TestFrame.get.dropFirst()
-        peer.say(.headers(1, fields + [("sec-websocket-version", "13")], ends: false))
+        peer.send(.headers(1, fields + [("sec-websocket-version", "13")], ends: false))
         let text = peer.text()
         #expect(text.hasPrefix(head) && text.contains("upgrade: websocket\r\n") && text.hasSuffix("==\r\n\r\n"))
         _ = peer.streams[0].send(Array("HTTP/1.1 101 Go\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\nhi".utf8))
-        peer.say(.data(1, "yes"))
+        peer.send(.data(1, "yes"))
         #expect(peer.text() == "yes")
-        let frames = peer.hear().filter { $0.stream == 1 && $0.kind < 2 }
+        let frames = peer.receive().filter { $0.stream == 1 && $0.kind < 2 }
         #expect(frames.map(\.kind) == [1, 0] && frames[0].payload.suffix(1) == [0x88] && body(frames) == "hi")
     }
 
     /// The same to servers, if they take it; the answer is the one of RFC 6455, 1.3.
     @Test(arguments: [true, false]) func webSocketToServers(isTaken: Bool) throws {
         let (client, server) = (FramePeer(isServer: false), FramePeer())
-        client.say(.settings([(8, isTaken ? 1 : 0)]))
+        client.send(.settings([(8, isTaken ? 1 : 0)]))
         let stream = try #require(client.session.open())
         stream.mayUpgrade()
         let request = """
@@ -255,19 +255,19 @@ import Testing
             Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nConnection: upgrade\r\n\r\n
             """
         #expect(stream.send(Array(request.utf8)) == .moved(request.utf8.count))
-        server.say(bytes: client.hear().filter { $0.kind < 2 }.flatMap(\.bytes))
+        server.send(bytes: client.receive().filter { $0.kind < 2 }.flatMap(\.bytes))
         let asked = server.text()
         #expect(asked.hasPrefix("GET /chat HTTP/1.1\r\nhost: b.example\r\n"))
         #expect(asked.contains("upgrade: websocket\r\n") == isTaken && server.faults.isEmpty)
         guard isTaken else { return }
         let answer = "HTTP/1.1 101 Go\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\nhi"
         _ = server.streams[0].send(Array(answer.utf8))
-        client.say(bytes: server.hear().filter { $0.kind < 2 }.flatMap(\.bytes))
-        let heard = String(decoding: stream.readAll(), as: UTF8.self)
-        #expect(heard.hasPrefix("HTTP/1.1 101 ") && heard.hasSuffix("\r\n\r\nhi"))
-        #expect(heard.contains("sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"))
+        client.send(bytes: server.receive().filter { $0.kind < 2 }.flatMap(\.bytes))
+        let received = String(decoding: stream.readAll(), as: UTF8.self)
+        #expect(received.hasPrefix("HTTP/1.1 101 ") && received.hasSuffix("\r\n\r\nhi"))
+        #expect(received.contains("sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"))
         #expect(stream.send(Array("yes".utf8)) == .moved(3))
-        server.say(bytes: client.hear().filter { $0.kind < 2 }.flatMap(\.bytes))
+        server.send(bytes: client.receive().filter { $0.kind < 2 }.flatMap(\.bytes))
         #expect(server.text() == "yes")
     }
 
@@ -278,14 +278,14 @@ import Testing
         let sent =
             "POST /a HTTP/1.1\r\nHost: b.example\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\nx-sum: 7\r\n\r\n"
         #expect(stream.send(Array(sent.utf8)) == .moved(sent.utf8.count))
-        server.say(bytes: client.hear().filter { $0.kind < 2 }.flatMap(\.bytes))
+        server.send(bytes: client.receive().filter { $0.kind < 2 }.flatMap(\.bytes))
         #expect(
             server.text()
                 == "POST /a HTTP/1.1\r\nhost: b.example\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\nx-sum: 7\r\n\r\n"
         )
         let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\ngrpc-status: 0\r\n\r\n"
         _ = server.streams[0].send(Array(answer.utf8))
-        client.say(bytes: server.hear().filter { $0.kind < 2 }.flatMap(\.bytes))
+        client.send(bytes: server.receive().filter { $0.kind < 2 }.flatMap(\.bytes))
         #expect(
             String(decoding: stream.readAll(), as: UTF8.self)
                 == "HTTP/1.1 200 \r\ntransfer-encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\ngrpc-status: 0\r\n\r\n")

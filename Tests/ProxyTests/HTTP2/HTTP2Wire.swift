@@ -9,12 +9,12 @@ final class HTTP2Wire {
     private var unread: [UInt8] = []
     /// By stream: what has come of its response.
     private var texts: [HTTP2Stream] = []
-    private var heard: [[UInt8]] = []
+    private var received: [[UInt8]] = []
 
     init(_ wire: Wire) throws {
         self.wire = wire
         session = HTTP2Session(shared, isServer: false, isSecure: false, owner: 0)
-        try wire.send(session.takeOutput())
+        try wire.send(session.drainOutput())
     }
 
     deinit {
@@ -27,9 +27,9 @@ final class HTTP2Wire {
     func send(_ request: String) throws -> Int {
         guard let stream = session.open() else { throw WireFailure.ended }
         texts.append(stream)
-        heard.append([])
+        received.append([])
         _ = stream.send(Array(request.utf8))
-        try wire.send(session.takeOutput())
+        try wire.send(session.drainOutput())
         return texts.count - 1
     }
 
@@ -37,8 +37,8 @@ final class HTTP2Wire {
     /// - Throws: when the stream or the connection ends without one.
     func response(_ number: Int) throws -> String {
         while true {
-            heard[number] += texts[number].readAll()
-            if texts[number].isReceived { return String(decoding: heard[number], as: UTF8.self) }
+            received[number] += texts[number].readAll()
+            if texts[number].isReceived { return String(decoding: received[number], as: UTF8.self) }
             if texts[number].isOver || session.fault != nil { throw WireFailure.reset }
             unread += try wire.readSome()
             var event = HTTP2Event.readable(texts[number])
@@ -47,7 +47,7 @@ final class HTTP2Wire {
                 unread.removeFirst(outcome.count)
                 event = outcome.event
             }
-            try wire.send(session.takeOutput())
+            try wire.send(session.drainOutput())
         }
     }
 }

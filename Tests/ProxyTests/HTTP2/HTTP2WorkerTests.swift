@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test("a body that is shorter than its length gets 400, and no server takes it for whole") func shortBody() throws {
-        let server = try TestServer { wire, _, log in log.note(try wire.readMessage()) }
+        let server = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let plane = try plane(server)
         let client = try HTTP2Wire(plane.connect())
         let request = try client.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nab")

@@ -85,9 +85,9 @@ import Testing
         #expect(SealedBytes.open(sealed, key: key, context: [1]) == Array("secret".utf8))
         #expect(SealedBytes.open(sealed, key: key, context: [2]) == nil && SealedBytes.open(sealed, key: key) == nil)
         #expect(SealedBytes.open(sealed, key: [UInt8](repeating: 4, count: 32), context: [1]) == nil)
-        for place in sealed.indices {
+        for position in sealed.indices {
             var damaged = sealed
-            damaged[place] ^= 1
+            damaged[position] ^= 1
             #expect(SealedBytes.open(damaged, key: key, context: [1]) == nil)
         }
     }

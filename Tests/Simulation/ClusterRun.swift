@@ -1,4 +1,4 @@
-// ClusterLife: a schedule carried out on a world, and what must be true when faults are over.
+// ClusterRun: a schedule carried out on a world, and what must be true when faults are over.
 //
 //   episode   trouble ── mended, but for one cut that stays ── all well (── disks stand still ── all well) ── idle to the end
 //
@@ -11,13 +11,13 @@
 
 import Gossip
 
-struct ClusterLife {
+struct ClusterRun {
     struct End {
         var violation: String?
         var nanoseconds: UInt64 = 0
         var steps = 0
         var trace: UInt64 = 0
-        var story: [String] = []
+        var eventLog: [String] = []
         /// How often clients went to another selected server.
         var switches = 0
     }
@@ -25,7 +25,7 @@ struct ClusterLife {
     let seed: UInt64
     var settings: ClusterSettings
     let schedule: ClusterSchedule
-    var tellsMessages = false
+    var logsMessages = false
 
     /// - Parameter hasFiles: members, addresses and timings change as well (ClusterFiles).
     init(seed: UInt64, members: Int = 3, seconds: Int = 60, hasFiles: Bool = false) {
@@ -43,34 +43,34 @@ struct ClusterLife {
     }
 
     /// - Parameter kept: places of the schedule's entries that happen; nil: all.
-    func run(keeping kept: [Int]? = nil, teller: Teller = .silent) -> End {
-        let world = ClusterWorld(seed: seed, settings, teller: teller)
-        world.tellsMessages = tellsMessages
-        let places = kept ?? Array(schedule.faults.indices)
+    func run(keeping kept: [Int]? = nil, logging: EventLogging = .silent) -> End {
+        let world = ClusterWorld(seed: seed, settings, logging: logging)
+        world.logsMessages = logsMessages
+        let positions = kept ?? Array(schedule.faults.indices)
         var violation: String?
         for episode in 0..<schedule.episodes where violation == nil {
-            let faults = places.map { schedule.faults[$0] }.filter { $0.episode == episode }
+            let faults = positions.map { schedule.faults[$0] }.filter { $0.episode == episode }
             violation = live(world, faults, isLast: episode == schedule.episodes - 1)
         }
         return End(
             violation: world.violation ?? violation, nanoseconds: world.now, steps: world.steps, trace: world.trace,
-            story: world.story, switches: world.selections?.switches ?? 0)
+            eventLog: world.eventLog, switches: world.selections?.switches ?? 0)
     }
 
     /// One episode; what went wrong, or nil.
     private func live(_ world: ClusterWorld, _ faults: [Fault], isLast: Bool) -> String? {
         let start = world.now
         world.settings.noise = world.usualNoise
-        world.isMended = false
+        world.isRepaired = false
         var persistent: Cut?
         for fault in faults {
-            if case .persist(let cut) = fault.deed { persistent = cut } else { plan(fault, world) }
+            if case .persist(let cut) = fault.kind { persistent = cut } else { plan(fault, world) }
         }
         if settings.hasBadDisks { planBadDisks(world) }
         world.disturbServices()
         world.run(.nanoseconds(Int64(schedule.trouble)))
         if world.violation != nil { return nil }
-        world.mend()
+        world.repairAll()
         var lead: Lead?
         if let persistent {
             world.apply(persistent, span: nil)
@@ -90,7 +90,7 @@ struct ClusterLife {
     }
 
     private func plan(_ fault: Fault, _ world: ClusterWorld) {
-        world.after(.nanoseconds(Int64(fault.at))) { $0.perform(fault.deed) }
+        world.after(.nanoseconds(Int64(fault.at))) { $0.perform(fault.kind) }
     }
 
     // MARK: liveness
@@ -121,8 +121,8 @@ struct ClusterLife {
         // On slow and hanging disks a candidate and its voters wait for each other, and notice a cut after three summaries. Where disks
         // fail, the first campaign may begin right after the cut.
         let isWaiting = settings.hasBadDisks || writingTime > .zero && world.isElecting
-        let patience = timing.electionTimeoutMax + writingTime + timing.summary * 3
-        let limit = limit + (isWaiting ? patience : .zero)
+        let timeout = timing.electionTimeoutMax + writingTime + timing.summary * 3
+        let limit = limit + (isWaiting ? timeout : .zero)
         while world.violation == nil {
             if condition(world) { return true }
             let failed = min(8, max(0, world.campaigns - campaigns - 1))
@@ -154,11 +154,11 @@ struct ClusterLife {
     private func endure(_ world: ClusterWorld) -> Endurance {
         // What files say now is heard first. While members change, who can lead may change, too.
         if settings.spares > 0 { world.run(.milliseconds(2)) }
-        guard world.someoneCanLead, settings.spares == 0 || world.areRostersSettled else {
+        guard world.someoneCanLead, settings.spares == 0 || world.haveRostersConverged else {
             world.run(.seconds(1))
             return .settled(nil)
         }
-        world.tell("this stays; someone reaches a majority that may vote for it")
+        world.logEvent("this stays; someone reaches a majority that may vote for it")
         // Who lags behind hears of the others' terms one after the other, each from one that refuses it.
         let terms = Set(world.nodes.compactMap { $0.member?.term }).count
         let electionTime = electionTime + timing.electionTimeoutMax * (terms - 1)
@@ -194,18 +194,18 @@ struct ClusterLife {
         if !await(world, within: electionTime + fencingTime, { $0.isServed }) {
             return "no owner \(electionTime + fencingTime) after all was mended: \(world.portrait)"
         }
-        if !await(world, within: Self.changeTime, { $0.areMembersSettled }) {
+        if !await(world, within: Self.changeTime, { $0.haveMembersConverged }) {
             return "members don't become what all files say within \(Self.changeTime): \(world.portrait)"
         }
-        if !await(world, within: .seconds(2) + writingTime, { $0.isSettled }) {
+        if !await(world, within: .seconds(2) + writingTime, { $0.hasConverged }) {
             return "not settled \(.seconds(2) + writingTime) after there was an owner: \(world.portrait)"
         }
-        if !await(world, within: .seconds(8) + writingTime * 2, { $0.areSelectionsSettled }) {
+        if !await(world, within: .seconds(8) + writingTime * 2, { $0.haveSelectionsConverged }) {
             return "the nodes don't all use an eligible server although all is well: \(world.portrait)"
         }
         // Hand-overs that were under way come to their end.
         world.run(.milliseconds(400) + writingTime * 2)
-        if !await(world, within: .seconds(2) + writingTime, { $0.isSettled }) {
+        if !await(world, within: .seconds(2) + writingTime, { $0.hasConverged }) {
             return "not settled for good: \(world.portrait)"
         }
         return nil
@@ -214,7 +214,7 @@ struct ClusterLife {
     /// Nothing is wrong: nothing may change but by an operator.
     private func idle(_ world: ClusterWorld, for span: UInt64) -> String? {
         guard world.violation == nil else { return nil }
-        world.tell("all is well")
+        world.logEvent("all is well")
         // One change of a node follows the other, so some still wait behind slow disks or many documents; each is answered within 5 s.
         if settings.diskTime > .zero || settings.isMixed {
             world.run(atMost: .seconds(6)) { $0.nodes.allSatisfy(\.asked.isEmpty) }
@@ -236,8 +236,8 @@ struct ClusterLife {
                 "the leader changes although all is well: n\(leader ?? -1) of term \(term ?? 0), now \(world.portrait)"
         }
         if world.ownership.count != changes { return "the VIP changes hands although all is well: \(world.portrait)" }
-        // Somebody who left may have lost its seat just now.
-        if !world.run(atMost: .milliseconds(settings.spares > 0 ? 100 : 0), until: \.isSettled) {
+        // Somebody who left may have lost its slot just now.
+        if !world.run(atMost: .milliseconds(settings.spares > 0 ? 100 : 0), until: \.hasConverged) {
             return world.violation ?? "nodes differ although all is well: \(world.portrait)"
         }
         world.checkTableAgainstLog()
@@ -269,7 +269,7 @@ extension ClusterWorld {
     }
 
     /// Whoever may be asked has the same members in mind, and no file another one.
-    var areRostersSettled: Bool {
+    var haveRostersConverged: Bool {
         let file = nodes[0].file.nodes
         return voters.allSatisfy { voter in
             nodes[voter].roster.map { $0.nodes == file && $0.members.count == file.count } ?? false
@@ -303,14 +303,14 @@ extension ClusterWorld {
     }
 
     var portrait: String {
-        let told = nodes.enumerated().map { index, node in
+        let descriptions = nodes.enumerated().map { index, node in
             guard let member = node.member else { return "n\(index) down" }
             let members =
                 settings.spares > 0
-                ? " of \(member.configuration.roster.voters.map { nodes[index].seats[$0.index] ?? -1 })" : ""
+                ? " of \(member.configuration.roster.voters.map { nodes[index].slots[$0.index] ?? -1 })" : ""
             return "n\(index) \(member.role) term \(member.term) commit \(member.commitIndex) "
                 + "applied \(member.appliedIndex)\(isOwner(index) ? " owner" : "")\(members)"
         }
-        return told.joined(separator: ", ")
+        return descriptions.joined(separator: ", ")
     }
 }

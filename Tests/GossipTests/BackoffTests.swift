@@ -1,4 +1,4 @@
-// PatienceTests: elections that wait for disks, and members that let better owners go first.
+// BackoffTests: elections that wait for disks, and members that let better owners go first.
 
 import Testing
 
@@ -110,7 +110,7 @@ extension ClusterWorld {
     func witness(_ seed: UInt64) throws {
         let world = ClusterWorld(seed: seed, Self.withWitness([false, false, true]))
         for _ in 0..<4 {
-            #expect(world.run(atMost: .seconds(4)) { $0.isSettled }, "\(world.portrait)")
+            #expect(world.run(atMost: .seconds(4)) { $0.hasConverged }, "\(world.portrait)")
             let leader = try world.someLeader()
             #expect(leader != 2)
             let start = world.now
@@ -145,7 +145,7 @@ extension ClusterWorld {
     @Test("where only witnesses are left one leads without the VIP, until another node is back")
     func onlyWitnessesAreLeft() throws {
         let world = ClusterWorld(seed: 5, Self.withWitness([false, false, true, true, true]))
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         world.crash(0)
         world.crash(1)
         #expect(world.run(atMost: .seconds(5)) { $0.hasLeader && $0.leader.map { $0 > 1 } ?? false })
@@ -160,7 +160,7 @@ extension ClusterWorld {
 
     @Test("nobody can send the VIP to a witness") func refusesWitness() throws {
         let world = ClusterWorld(seed: 1, Self.withWitness([false, false, true]))
-        #expect(world.run(atMost: .seconds(4)) { $0.isSettled })
+        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         let leader = try world.someLeader()
         let problem = world.nodes[leader].member?.handoverProblem(to: MemberID(2), now: world.local(leader))
         #expect(problem == "n2 only votes (votesOnly): it never owns the VIP")
@@ -176,7 +176,7 @@ extension ClusterWorld {
         world.step(2, .vipLink(isHere: false))
         for _ in 0..<4 {
             world.allAnswerClients()
-            #expect(world.run(atMost: .seconds(6)) { $0.isSettled && $0.leader != 2 }, "\(world.portrait)")
+            #expect(world.run(atMost: .seconds(6)) { $0.hasConverged && $0.leader != 2 }, "\(world.portrait)")
             world.run(.seconds(1))
             let leader = try world.someLeader()
             world.crash(leader)
@@ -215,7 +215,7 @@ extension ClusterWorld {
         let world = ClusterWorld(seed: 4, .allGated)
         for node in [1, 2] { world.step(node, .vipLink(isHere: false)) }
         world.allAnswerClients()
-        #expect(world.run(atMost: .seconds(6)) { $0.isSettled && $0.leader == 0 }, "\(world.portrait)")
+        #expect(world.run(atMost: .seconds(6)) { $0.hasConverged && $0.leader == 0 }, "\(world.portrait)")
         world.run(.milliseconds(500))
         world.crash(0)
         #expect(world.run(atMost: .seconds(2)) { $0.isServed }, "\(world.portrait)")
@@ -237,8 +237,8 @@ extension ClusterWorld {
         #expect(bytes[0] == 7 && Role(code: bytes[2]) == nil)
         summary.role = .leader
         summary.condition.isOffLink = false
-        var told = summary
-        told.condition.isOffLink = true
-        #expect(Message.summary(told).encode() == Message.summary(summary).encode(), "a leader must show as one")
+        var reported = summary
+        reported.condition.isOffLink = true
+        #expect(Message.summary(reported).encode() == Message.summary(summary).encode(), "a leader must show as one")
     }
 }

@@ -1,13 +1,13 @@
-// ClusterStandstill: disks that are full, fail or hang: one, some or all of them. Among other faults, where only what is always promised
+// ClusterDiskStalls: disks that are full, fail or hang: one, some or all of them. Among other faults, where only what is always promised
 // counts; and while all else is well. Then whoever has the VIP keeps it as long as too few disks work to elect another one, verdicts
 // go on, and the network may be cut for a moment. Drawn apart, so that lives without it stay as they are.
 
 import Gossip
 
-extension ClusterLife {
+extension ClusterRun {
     /// A planned move may leave the VIP without an owner for so long.
     private static var gapMax: Duration { .milliseconds(50) }
-    private static var look: Duration { .milliseconds(5) }
+    private static var pollInterval: Duration { .milliseconds(5) }
 
     /// In an episode's trouble.
     func planBadDisks(_ world: ClusterWorld) {
@@ -17,9 +17,9 @@ extension ClusterLife {
             let span = min(random.within(50_000_000...7_000_000_000), schedule.trouble - at)
             let isHanging = random.happens(500)
             for node in Self.drawIll(&random, of: Array(world.nodes.indices)) {
-                let deed: Deed =
+                let kind: FaultKind =
                     isHanging ? .hangingDisk(.node(node), span: span) : .fullDisk(.node(node), span: span)
-                world.after(.nanoseconds(Int64(at))) { if !$0.isMended { $0.perform(deed) } }
+                world.after(.nanoseconds(Int64(at))) { if !$0.isRepaired { $0.perform(kind) } }
             }
             at += random.within(500_000_000...4_000_000_000)
         }
@@ -43,16 +43,16 @@ extension ClusterLife {
         let isHanging = random.happens(500)
         // Nobody can be elected.
         let isFixed = voters.count - ill.count <= voters.count / 2
-        world.tell("the disks of \(ill.map { "n\($0)" }) \(isHanging ? "hang" : "are full")")
+        world.logEvent("the disks of \(ill.map { "n\($0)" }) \(isHanging ? "hang" : "are full")")
         for node in ill { (world.nodes[node].disk.hangs, world.nodes[node].disk.refuses) = (isHanging, !isHanging) }
         defer {
-            world.tell("disks work again")
+            world.logEvent("disks work again")
             for node in ill { (world.nodes[node].disk.hangs, world.nodes[node].disk.refuses) = (false, false) }
         }
         world.propose(.setWeight(settings.servers[0], weight: 5), at: voters[Int(random.below(UInt64(voters.count)))])
         // Until every node knows of its disk.
         if let failure = serve(world, for: .seconds(isHanging ? 7 : 3), by: isFixed ? owner : nil) { return failure }
-        if let failure = judge(world, .down, owner: isFixed ? owner : nil) { return failure }
+        if let failure = verify(world, .down, owner: isFixed ? owner : nil) { return failure }
         if isFixed, voters.count > 1 {
             for node in world.nodes.indices { world.isolate(node) }
             world.run(.milliseconds(Int(random.within(50...1500))))
@@ -63,27 +63,27 @@ extension ClusterLife {
                 return world.violation ?? "n\(owner) doesn't come back after a cut, and no other can: \(world.portrait)"
             }
         }
-        return judge(world, .up, owner: isFixed ? owner : nil)
+        return verify(world, .up, owner: isFixed ? owner : nil)
     }
 
     /// Somebody answers for the VIP all the time.
     /// - Parameter owner: who; nil: it may move.
     private func serve(_ world: ClusterWorld, for span: Duration, by owner: Int?) -> String? {
         var gap = Duration.zero
-        for _ in 0..<Int(span / Self.look) {
-            world.run(Self.look)
+        for _ in 0..<Int(span / Self.pollInterval) {
+            world.run(Self.pollInterval)
             if let violation = world.violation { return violation }
             if let owner, world.owners != [owner] {
                 return "n\(owner) loses the VIP to a disk, and no other node can be elected: \(world.portrait)"
             }
-            gap = world.owners.isEmpty ? gap + Self.look : .zero
+            gap = world.owners.isEmpty ? gap + Self.pollInterval : .zero
             if gap > Self.gapMax { return "nobody has the VIP for \(gap), only because of disks: \(world.portrait)" }
         }
         return nil
     }
 
     /// All see a server change: its owner goes by that.
-    private func judge(_ world: ClusterWorld, _ health: Health, owner: Int?) -> String? {
+    private func verify(_ world: ClusterWorld, _ health: Health, owner: Int?) -> String? {
         let isChecked = { (server: ServerID) in
             world.leader.map { world.nodes[$0].member?.table[server]?.admin != .maint } ?? false
         }

@@ -1,4 +1,4 @@
-// ClusterDeeds: the entries of a schedule, done to a world. Each one ends by itself, or when all is mended.
+// ClusterFaults: the entries of a schedule, done to a world. Each one ends by itself, or when all is mended.
 
 import Gossip
 
@@ -15,11 +15,11 @@ extension ClusterWorld {
     }
 
     /// The ways that a cut means, from sender to receiver.
-    func ways(of cut: Cut) -> [(from: Int, to: Int)] {
-        var ways: [(from: Int, to: Int)] = []
+    func directedLinks(of cut: Cut) -> [(from: Int, to: Int)] {
+        var links: [(from: Int, to: Int)] = []
         func block(where isBlocked: (Int, Int) -> Bool) {
             for from in nodes.indices {
-                for to in nodes.indices where from != to && isBlocked(from, to) { ways.append((from, to)) }
+                for to in nodes.indices where from != to && isBlocked(from, to) { links.append((from, to)) }
             }
         }
         switch cut {
@@ -39,28 +39,28 @@ extension ClusterWorld {
             let node = resolve(aim)
             block { from, _ in from == node }
         case .chain(let order):
-            let place = nodes.indices.map { node in order.firstIndex(of: node) ?? 0 }
-            block { abs(place[$0] - place[$1]) > 1 }
+            let position = nodes.indices.map { node in order.firstIndex(of: node) ?? 0 }
+            block { abs(position[$0] - position[$1]) > 1 }
         case .star(let aim):
             let node = resolve(aim)
             block { $0 != node && $1 != node }
         case .halves(let half): block { half.contains($0) != half.contains($1) }
         }
-        return ways
+        return links
     }
 
     /// Cuts, and heals after a while; nil: not by itself.
     func apply(_ cut: Cut, span: UInt64?) {
-        let ways = ways(of: cut)
-        guard !ways.isEmpty else { return }
-        tell("cut: " + ways.map { "n\($0.from)→n\($0.to)" }.joined(separator: " "))
-        for (from, to) in ways { blocked[from][to] += 1 }
+        let links = directedLinks(of: cut)
+        guard !links.isEmpty else { return }
+        logEvent("cut: " + links.map { "n\($0.from)→n\($0.to)" }.joined(separator: " "))
+        for (from, to) in links { blocked[from][to] += 1 }
         guard let span else { return }
         let era = era
         after(.nanoseconds(Int64(span))) { world in
             guard world.era == era else { return }
-            for (from, to) in ways { world.blocked[from][to] -= 1 }
-            world.tell("healed: " + ways.map { "n\($0.from)→n\($0.to)" }.joined(separator: " "))
+            for (from, to) in links { world.blocked[from][to] -= 1 }
+            world.logEvent("healed: " + links.map { "n\($0.from)→n\($0.to)" }.joined(separator: " "))
         }
     }
 
@@ -72,14 +72,14 @@ extension ClusterWorld {
         }
     }
 
-    func perform(_ deed: Deed) {
-        switch deed {
+    func perform(_ kind: FaultKind) {
+        switch kind {
         case .fault(let aim, let down): meetFault(resolve(aim), down: down)
         case .faultAll(let down):
             for node in nodes.indices {
                 after(.nanoseconds(Int64(random.below(100_000_000)))) { $0.meetFault(node, down: down) }
             }
-        case .killMain, .killAll, .crash, .stop, .wipe, .powerCut, .killFence: end(deed)
+        case .killMain, .killAll, .crash, .stop, .wipe, .powerCut, .killFence: end(kind)
         case .freeze(let aim, let whole, let span):
             let node = resolve(aim)
             freeze(node, whole: whole && settings.fencing != .trust)
@@ -96,20 +96,20 @@ extension ClusterWorld {
         case .cut(let cut, let span): apply(cut, span: span)
         case .persist(let cut): apply(cut, span: nil)
         case .noise(let noise, let span):
-            tell("the network is bad: \(noise)")
+            logEvent("the network is bad: \(noise)")
             let usual = usualNoise
             settings.noise = noise
             later(span) { $0.settings.noise = usual }
-        case .slowDisk, .fullDisk, .hangingDisk: hurtDisk(deed)
+        case .slowDisk, .fullDisk, .hangingDisk: hurtDisk(kind)
         case .handover(let asked, let target):
             let node = resolve(asked)
             let chosen = target.map { resolve($0) }
             let member = chosen.flatMap { self.member($0, of: node) }
-            tell("n\(node) is told to hand over to \(chosen.map { "n\($0)" } ?? "anyone")")
+            logEvent("n\(node) is told to hand over to \(chosen.map { "n\($0)" } ?? "anyone")")
             if member != nil || chosen == nil { step(node, .requestHandover(to: member)) }
         case .unfit(let aim, let span):
             let node = resolve(aim)
-            tell("n\(node) can't answer clients")
+            logEvent("n\(node) can't answer clients")
             step(node, .fitness(answersClients: false, reachesGateway: true))
             later(span) { $0.step(node, .fitness(answersClients: true, reachesGateway: true)) }
         case .observe(let aim, let server, let health):
@@ -127,8 +127,8 @@ extension ClusterWorld {
     }
 
     /// Ends processes, machines or disks, and brings them back.
-    private func end(_ deed: Deed) {
-        switch deed {
+    private func end(_ kind: FaultKind) {
+        switch kind {
         case .killMain(let aim, let down):
             let node = resolve(aim)
             killMain(node)
@@ -146,7 +146,7 @@ extension ClusterWorld {
             stop(resolve(aim), down: down)
         case .wipe(let aim, let down): wipe(resolve(aim), down: down)
         case .powerCut(let down):
-            tell("power cut")
+            logEvent("power cut")
             for node in nodes.indices {
                 crash(node)
                 later(down + random.below(50_000_000)) { $0.start(node) }
@@ -162,7 +162,7 @@ extension ClusterWorld {
     /// An orderly end: it lets go, and leaves a little later.
     private func stop(_ node: Int, down: UInt64) {
         guard nodes[node].member != nil, !nodes[node].isFrozen else { return }
-        tell("n\(node) is stopped")
+        logEvent("n\(node) is stopped")
         nodes[node].isStopping = true
         step(node, .resign)
         let incarnation = nodes[node].incarnation
@@ -184,7 +184,7 @@ extension ClusterWorld {
                     && $0.disk.pendingOperations == 0 && $0.member?.isRecovering == false
             })
         else { return }
-        tell("n\(node)'s disk is replaced")
+        logEvent("n\(node)'s disk is replaced")
         // Whoever gives a machine an empty disk gives it the present file.
         if let roster = nodes[node].roster, settings.spares > 0 { nodes[node].file.nodes = roster.nodes }
         crash(node)
@@ -192,21 +192,21 @@ extension ClusterWorld {
         later(down) { $0.start(node) }
     }
 
-    private func hurtDisk(_ deed: Deed) {
-        switch deed {
+    private func hurtDisk(_ kind: FaultKind) {
+        switch kind {
         case .slowDisk(let aim, let worst, let span):
             let node = resolve(aim)
-            tell("n\(node)'s disk takes up to \(worst / 1_000_000) ms")
+            logEvent("n\(node)'s disk takes up to \(worst / 1_000_000) ms")
             nodes[node].disk.slowness = worst / 10...worst
             later(span) { $0.nodes[node].disk.slowness = nil }
         case .fullDisk(let aim, let span):
             let node = resolve(aim)
-            tell("n\(node)'s disk is full")
+            logEvent("n\(node)'s disk is full")
             nodes[node].disk.refuses = true
             later(span) { $0.nodes[node].disk.refuses = false }
         case .hangingDisk(let aim, let span):
             let node = resolve(aim)
-            tell("n\(node)'s disk hangs")
+            logEvent("n\(node)'s disk hangs")
             nodes[node].disk.hangs = true
             later(span) { $0.nodes[node].disk.hangs = false }
         default: break
@@ -214,9 +214,9 @@ extension ClusterWorld {
     }
 
     /// Everything is well again, at once.
-    func mend() {
-        tell("everything is mended")
-        isMended = true
+    func repairAll() {
+        logEvent("everything is mended")
+        isRepaired = true
         healAll()
         settings.noise = Noise()
         for node in nodes.indices {
@@ -231,11 +231,11 @@ extension ClusterWorld {
             if nodes[node].isStopping { killMain(node) }
             start(node)
         }
-        mendFiles()
+        repairFiles()
         // After what waited for those that stood still.
         after(.milliseconds(1)) { world in
-            world.mendSelections()
-            world.mendServices()
+            world.repairSelections()
+            world.repairServices()
             for node in world.nodes.indices {
                 if world.settings.spares > 0 { world.step(node, .wanted(world.nodes[node].file.nodes)) }
                 if world.settings.spares > 0 { world.step(node, .vips(hasAny: true)) }
