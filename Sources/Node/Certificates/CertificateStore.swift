@@ -1,67 +1,47 @@
-// CertificateStore: gives all threads of a node access to the replicated certificates.
+// CertificateStore: gives the scout's ordering thread access to the replicated certificates. That is its only writer.
 //
-//   control thread ── documents, keys ──▶ decrypting thread ── AgreedState ──▶ control thread, orders, commands
+//   ordering thread ── DocumentChange ──▶ the scout's loop ──▶ the daemon (`Documents`)
+//                   ◀── result, AgreedState ──┘
 //
-// A write waits until all live nodes have it and it appears in this node's `state`. So a writer always reads its own
-// writes.
+// A write waits until all live nodes have it and it appears in `state`. So the writer always reads its own writes.
 
-import Glibc
-package import Gossip
+import Gossip
+import NodeSupport
 package import Proxy
 
 package final class CertificateStore: Sendable {
+    /// Longer than the daemon's own timeout for a write.
+    private static let commitTimeout = Duration.seconds(60)
+
     private struct Shared {
-        var documents: [Document] = []
-        var vault = Vault(gossipKeys: [])
-        var isStale = false
         var state = AgreedState()
-        var isNew = false
-        var hasThread = false
+        var vault = Vault(gossipKeys: [])
+        /// The number of the last write, that write until the loop has fetched it, and its result.
+        var count: UInt64 = 0
+        var change: DocumentChange?
+        var result: DocumentResult?
     }
 
-    /// Readable when `take` has something.
-    package var descriptor: Int32 { shared.descriptor }
-    package let desk: DocumentWriteQueue
-    private let wake: SignaledState<Void>
+    private let loop: SignaledState<Void>
+    /// Wakes the writer.
     private let shared: SignaledState<Shared>
 
-    private let challenges: TLSChallenges
-
-    /// - Parameter challenges: receives the tls-alpn-01 certificates that the frontends present to the CA.
-    package init(challenges: TLSChallenges) throws(SystemError) {
-        self.challenges = challenges
+    /// - Parameter loop: signaled when `nextChange` has something.
+    package init(waking loop: SignaledState<Void>) throws(SystemError) {
+        self.loop = loop
         shared = try SignaledState(Shared())
-        wake = try SignaledState(())
-        desk = try DocumentWriteQueue()
     }
 
     package var state: AgreedState { shared.withLock { $0.state } }
 
-    /// Replaces the documents and keys. The decrypting thread starts with the first document.
-    package func update(_ documents: [Document], _ vault: Vault) throws(SystemError) {
-        let needsThread = shared.withLock { shared in
-            if documents != shared.documents || vault != shared.vault {
-                (shared.documents, shared.vault, shared.isStale) = (documents, vault, true)
-            }
-            defer { shared.hasThread = shared.hasThread || !documents.isEmpty }
-            return !shared.hasThread && !documents.isEmpty
-        }
-        wake.signal()
-        guard needsThread else { return }
-        do {
-            _ = try BackgroundThread(name: "documents") { [self] in run() }
-        } catch {
-            shared.withLock { $0.hasThread = false }
-            throw error
-        }
+    package func update(_ state: AgreedState?, _ vault: Vault) {
+        shared.post { ($0.state, $0.vault) = (state ?? $0.state, vault) }
     }
 
-    /// Returns the state if it changed since the last call.
-    package func take() -> AgreedState? {
-        shared.take { shared in
-            defer { shared.isNew = false }
-            return shared.isNew ? shared.state : nil
-        }
+    package func nextChange() -> DocumentChange? { shared.withLock { $0.change.take() } }
+
+    package func finish(_ number: UInt64, _ result: DocumentResult) {
+        shared.post { if $0.count == number { $0.result = result } }
     }
 
     /// - Parameters:
@@ -72,44 +52,28 @@ package final class CertificateStore: Sendable {
         _ name: String, _ bytes: [UInt8]?, replacing replaced: UInt64? = nil
     ) throws(DocumentProblem) -> WrittenDocument {
         let (vault, known) = shared.withLock { ($0.vault, $0.state.revisions[name] ?? 0) }
-        var sealed: [UInt8]?
-        if let bytes {
-            sealed = vault.seal(bytes, as: name)
-            if sealed == nil {
-                throw DocumentProblem(
-                    description: "shared certificates are encrypted with the gossip key, but none is configured")
-            }
+        var change = try DocumentChange(name, bytes, replacing: replaced ?? known, sealedBy: vault)
+        shared.withLock { shared in
+            shared.count += 1
+            change.number = shared.count
+            (shared.change, shared.result) = (change, nil)
         }
-        let written = try desk.change(name, to: sealed, replacing: replaced ?? known)
-        for _ in 0..<2_500 {
-            let seen = state.revisions[name]
-            if bytes == nil ? seen == nil : seen ?? 0 >= written.revision { return written }
-            usleep(2_000)
+        loop.signal()
+        guard let written = try wait(Self.commitTimeout, for: \.result)?.get() else {
+            throw DocumentProblem(description: "timed out waiting for the cluster to commit the change")
         }
-        throw DocumentProblem(description: "timed out waiting for this node to apply its change to \(name)")
+        let applied = wait(DocumentChange.applyTimeout) { change.isApplied(written, in: $0.state) ? written : nil }
+        guard let applied else { throw change.notApplied }
+        return applied
     }
 
-    private static func shown(_ proofs: [ACMEProof]) -> [String: TLSCertificate] {
-        var shown: [String: TLSCertificate] = [:]
-        for proof in proofs where proof.way == .tls {
-            shown[proof.name] = try? SigningKey().challenge(for: proof.name, digest: proof.digest)
-        }
-        return shown
-    }
-
-    private func run() {
+    private func wait<Value: Sendable>(_ timeout: Duration, for read: (Shared) -> Value?) -> Value? {
+        let end = Instant.now.advanced(by: timeout)
         while true {
-            wake.drain()
-            let (documents, vault, former, isStale) = shared.withLock { shared in
-                defer { shared.isStale = false }
-                return (shared.documents, shared.vault, shared.state, shared.isStale)
-            }
-            if isStale {
-                let state = AgreedState(documents, vault, former: former)
-                if state.proofs != former.proofs { challenges.replace(Self.shown(state.proofs)) }
-                shared.post { ($0.state, $0.isNew) = (state, true) }
-            }
-            wake.wait()
+            if let value = shared.take({ read($0) }) { return value }
+            let now = Instant.now
+            if now >= end { return nil }
+            shared.wait(timeoutMs: Int32(now.duration(to: end).milliseconds) + 1)
         }
     }
 }

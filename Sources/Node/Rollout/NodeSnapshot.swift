@@ -1,11 +1,9 @@
-// NodeSnapshot: the state of this node as the control thread publishes it to the threads of `Changes`. A value, with no
-// reference to the runtime.
+// NodeSnapshot: this node as the control thread hands it to a background task. The methods block: they read and write
+// the history directory, and fetch missing content from other nodes.
 
 package import Gossip
-import NodeCertificates
 package import NodeConfiguration
-package import NodeScout
-package import NodeSupport
+import NodeSupport
 package import Proxy
 
 package struct NodeSnapshot: Sendable {
@@ -18,87 +16,79 @@ package struct NodeSnapshot: Sendable {
         package var boot: UInt64
 
         package init(id: String, address: SocketAddress? = nil, isAlive: Bool, boot: UInt64) {
-            (self.id, self.address, self.isAlive) = (id, address, isAlive)
-            self.boot = boot
+            (self.id, self.address, self.isAlive, self.boot) = (id, address, isAlive, boot)
         }
     }
 
     /// The configuration in use.
-    package var configuration: Configuration
-    /// The proposed configuration that the data plane uses during a canary.
-    package var candidate: Configuration?
-    /// This node's id, member index and incarnation.
-    package var node = ""
-    var me = MemberID(0)
-    package var boot: UInt64 = 0
+    package let configuration: Configuration
+    package let me: MemberID
+    package let inspectors: Inspectors
     package var peers: [Peer] = []
     /// The agreed revisions; nil: a later version of Triad wrote them.
     package var log: RevisionLog? = RevisionLog()
-    /// The agreed list of machines that were admitted.
-    var admissions: Document?
     /// The configured and the retired gossip keys (`Keyring`).
-    var documentKeys: [[UInt8]] = []
+    package var documentKeys: [[UInt8]] = []
     package var hasQuorum = false
-    /// How often the file was reloaded, and why the last reload was refused.
-    var readings = 0
-    var refusal: String?
-    /// This node's checks, the agreed state of the servers, and DNS results. Only set while `Changes.wantsChecks`.
-    var checks: Prober.Views?
-    package var table: BackendTable?
-    package var answers: [HostName: NameAnswer] = [:]
-    var ports = OwnPorts()
-    /// The unconfirmed revision that this node has to undo alone.
-    package var expiredRevision: Int?
-    /// Per minute.
-    package var rates = TrafficRates.Counts()
+    package var ports = OwnPorts()
     /// The nodes that keep the cluster from selecting a server for `balance: "single"`.
-    var nodesWithoutSelections: [String] = []
+    package var nodesWithoutSelections: [String] = []
+    /// Milliseconds since 1970.
+    package var wallMs: Int64 = 0
 
-    package init(
-        configuration: Configuration, candidate: Configuration? = nil, node: String = "", me: MemberID = MemberID(0),
-        boot: UInt64 = 0, peers: [Peer] = [], log: RevisionLog? = RevisionLog(), admissions: Document? = nil, documentKeys: [[UInt8]] = [],
-        hasQuorum: Bool = false, readings: Int = 0, refusal: String? = nil, checks: Prober.Views? = nil,
-        table: BackendTable? = nil, answers: [HostName: NameAnswer] = [:], ports: OwnPorts = OwnPorts(),
-        expiredRevision: Int? = nil, rates: TrafficRates.Counts = TrafficRates.Counts(),
-        nodesWithoutSelections: [String] = []
-    ) {
-        (self.configuration, self.candidate, self.node) = (configuration, candidate, node)
-        (self.me, self.boot, self.peers) = (me, boot, peers)
-        (self.log, self.admissions, self.hasQuorum) = (log, admissions, hasQuorum)
-        (self.readings, self.refusal, self.checks) = (readings, refusal, checks)
-        (self.table, self.answers, self.ports) = (table, answers, ports)
-        (self.expiredRevision, self.rates, self.nodesWithoutSelections) = (
-            expiredRevision, rates, nodesWithoutSelections
-        )
+    package init(_ configuration: Configuration, me: MemberID, _ inspectors: Inspectors) {
+        (self.configuration, self.me, self.inspectors) = (configuration, me, inspectors)
     }
 
-    var living: [Peer] { peers.filter(\.isAlive) }
-
+    package var id: String { configuration.nodes[me.index].id }
+    package var living: [Peer] { peers.filter(\.isAlive) }
     /// The hash of the configuration in use.
-    var running: String { configuration.source.hash }
+    package var running: String { configuration.source.hash }
+    package var file: NodeFile { NodeFile(configuration) }
 
-    var file: NodeFile { NodeFile(configuration) }
+    /// A digest of this node's configuration file as it is on disk now.
+    package func fileDigest() -> String { History.hash((try? file.read().text) ?? []) }
 
-    /// The configuration in use, provided that the file on disk still has it.
-    func ownText() throws -> [UInt8] {
-        let text = configuration.source.text
-        if try file.read().text == text { return text }
-        throw ChangeProblem(
-            description: "the configuration file on \(node) was edited but not loaded; run `triad reload` there")
+    /// A configuration or files, from this node's history or from another node's.
+    /// - Parameter node: the node that most likely has them.
+    package func content(_ hash: String, _ kind: History.Kind, from node: String) throws -> [UInt8] {
+        if let own = file.history.bytes(hash, kind) { return own }
+        var problem = "no other node is reachable"
+        for peer in living.filter({ $0.id == node }) + living.filter({ $0.id != node }) {
+            switch Result(catching: { try inspectors.histories.content(hash, kind, of: peer, configuration) }) {
+            case .success(let bytes) where History.hash(bytes) == hash:
+                try file.history.keep(bytes, as: kind)
+                return bytes
+            case .success: problem = "\(peer.id) doesn't have it"
+            case .failure(let failure): problem = "\(peer.id): \(failure)"
+            }
+        }
+        throw ChangeProblem(status: 503, description: "the revision's content can't be fetched: \(problem)")
     }
 
-    /// Seals the requests between nodes.
-    var vault: Vault { Vault(gossipKeys: configuration.gossip.keys, purpose: "changes") }
-}
+    /// The files that came with a revision.
+    func carried(by revision: Revision) throws -> [CarriedFile] {
+        try revision.files.flatMap { CarriedFiles(try content($0, .files, from: revision.node)) }?.files ?? []
+    }
 
-extension RevisionLog {
-    /// nil: a later version of Triad wrote the document.
-    package init?(_ document: Document?, keys: [[UInt8]]) {
-        if let unsealed = document.flatMap(Vault(gossipKeys: keys).open) {
-            self.init(unsealed.bytes)
-        } else {
-            // A single node without a key doesn't seal it. A log that an unknown key sealed starts again.
-            self = document.flatMap { RevisionLog($0.bytes) } ?? RevisionLog()
+    /// A plan for this node's files that starts from the disk and has no changes yet.
+    /// - Parameter text: the configuration that the node will use.
+    func filePlan(_ text: [UInt8], _ log: RevisionLog, _ record: NodeRecord) -> FilePlan {
+        FilePlan(file: file, text: text, inUse: configuration, log: log, record: record) {
+            CarriedFiles(try content($0, .files, from: $1))?.files ?? []
         }
+    }
+
+    /// - Returns: all that this node would write, and the part of it that the proposal causes.
+    func filePlan(for proposal: Proposal, _ text: [UInt8]) throws -> (plan: FilePlan, changes: FileChanges) {
+        let (log, record) = (log ?? RevisionLog(), file.record(of: id))
+        var plan = filePlan(text, log, record)
+        try plan.catchUp(after: record.taken ?? log.last?.number ?? 0)
+        plan.warnings = []
+        let changes =
+            if let target = proposal.rollbackTarget { plan.undo(after: target) } else {
+                try plan.put(proposal.files, from: proposal.asker)
+            }
+        return (plan, changes)
     }
 }

@@ -71,9 +71,7 @@ package struct ScoutProcess: ~Copyable {
         let (names, orders) = (try NameWatch(), try ScoutOrders())
         try reactor.registerForReading(STDIN_FILENO, Token(kind: Source.main.rawValue, slot: 0))
         try reactor.registerForReading(names.descriptor, Token(kind: Source.names.rawValue, slot: 0))
-        for descriptor in orders.descriptors {
-            try reactor.registerForReading(descriptor, Token(kind: Source.orders.rawValue, slot: 0))
-        }
+        try reactor.registerForReading(orders.wake.descriptor, Token(kind: Source.orders.rawValue, slot: 0))
         self.reactor = reactor
         self.names = names
         self.orders = orders
@@ -128,7 +126,7 @@ package struct ScoutProcess: ~Copyable {
         case .lookUp(let wanted, let resolvers, let known):
             try names.watch(Set(wanted), asking: resolvers, known: known)
         case .documents(let documents, let gone, let keys):
-            try orders.take(documents, gone: gone, gossipKeys: keys)
+            orders.take(documents, gone: gone, gossipKeys: keys)
             try passOnChanges()
         case .order(let duty):
             orders.take(duty)
@@ -151,7 +149,7 @@ package struct ScoutProcess: ~Copyable {
     }
 
     private mutating func passOnChanges() throws(SystemError) {
-        for change in try orders.settle() { main.put(ScoutAnswer.change(change).encoded()) }
+        if let change = try orders.settle() { main.put(ScoutAnswer.change(change).encoded()) }
     }
 
     private mutating func report(now: UInt64) {

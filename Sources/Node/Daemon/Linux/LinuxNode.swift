@@ -54,11 +54,13 @@ final class LinuxNode {
         try dataPlane.start()
         try reporter.start { dataPlane.metrics }
         _ = clinux_raise_priority()
+        let tasks = ThreadRunner(waking: inputs.finishedTasks)
         let drivers = Drivers(
-            clock: SystemClock(), tasks: ThreadRunner(waking: inputs.finishedTasks), storage: storage,
+            clock: SystemClock(), tasks: tasks, storage: storage,
             statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
-            connections: KernelConnections(), installation: LocalInstallation(), reporter: reporter,
-            writeLog: Console.errorIfReady)
+            connections: KernelConnections(), installation: LocalInstallation(), peers: HTTPPeerTransport(tasks),
+            inspectors: Inspectors(dataPlane: dataPlane, machine: LinuxInspector(), histories: HTTPPeerHistories()),
+            reporter: reporter, writeLog: Console.errorIfReady)
         loop = ControlLoop(start, drivers)
 
         for note in storage.notes { loop.perform(.log(.warning, note)) }

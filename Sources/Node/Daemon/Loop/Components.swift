@@ -28,7 +28,17 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         Reload(start, drivers, outputs.reload),
         AddressLists(dataPlane, tasks),
         Restartability(drivers.installation, tasks),
-        // ROLLOUTS
+        Documents(scout, drivers.clock),
+        // It decodes the revision log for those after it.
+        Revisions(drivers, outputs.revisions),
+        OperatorRequests(drivers),
+        Joins(drivers),
+        Rollouts(drivers),
+        Examinations(drivers),
+        Queries(drivers),
+        PeerCalls(drivers),
+        AgreedCertificates(drivers, outputs.certificates),
+        CertificateRequests(tasks),
         SessionTickets(now: start.now),
         Bans(dataPlane, tasks),
 

@@ -27,6 +27,8 @@ struct Drivers {
     let machine: any Machine
     let connections: any ConnectionTable
     let installation: any Installation
+    let peers: any PeerTransport
+    let inspectors: Inspectors
     let reporter: Reporter
     /// Returns false if the line was dropped.
     let writeLog: (String) -> Bool
@@ -77,6 +79,12 @@ protocol StatusPortDriver: AnyObject {
     func publish(_ events: [StatusEvent], now: UInt64)
     func show(_ frame: [UInt8], now: UInt64)
     func takeDenials(now: UInt64) -> String?
+}
+
+/// Carries requests to other nodes' status ports. Each call gets exactly one result.
+protocol PeerTransport: AnyObject {
+    func send(_ call: PeerCall)
+    func takeResult() -> (call: PeerCall, result: PeerResult)?
 }
 
 protocol DataPlaneDriver: AnyObject, Sendable {

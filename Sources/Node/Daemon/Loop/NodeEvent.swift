@@ -2,6 +2,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeCertificates
 import NodeConfiguration
 import NodeFence
 import NodeRollout
@@ -53,6 +54,12 @@ indirect enum NodeEvent {
     case install(PreparedConfiguration, file: FileProposal?)
     /// - Parameter text: returns the configuration with this hash. It may block.
     case canary(CanaryDemand, text: @Sendable (String) throws -> [UInt8])
+    /// The result is `documentWritten`.
+    case writeDocument(DocumentChange, DocumentWriter)
+    /// The result is `procedureFinished` with the same id.
+    case startProcedure(UInt64, OperatorRequest)
+    case procedure(UInt64, ProcedureEvent)
+    case query(Query)
     /// Hands over, drains, and executes the installed binary.
     case restart
     /// Ends all drains now, and resets their connections.
@@ -64,6 +71,13 @@ indirect enum NodeEvent {
 
     /// The outcome of a proposal by `Proposer.documents`.
     case documentStepDecided(Outcome)
+    case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
+    case procedureFinished(UInt64, ChangeOutcome)
+    case answer(Query, PeerResult)
+    /// This node's state after a query of a canary's coordinator.
+    case canaryStepped(Query, CanaryState)
+    /// Nobody has confirmed this revision, and this node has to undo it alone.
+    case revisionExpired(Int)
     case fence(FenceAnswer)
     /// This node's own checks of these servers have a new result.
     case healthChanged([ProbeChange])

@@ -29,8 +29,7 @@ final class Outputs {
     let kernel = Output(KernelState())
     let selectionNumber = Output(0)
     let reload = Output(ReloadState())
-    /// Why this node doesn't use the cluster's last revision.
-    let revisionProblem = Output(String?.none)
+    let revisions = Output(RevisionState())
     let certificates = Output(AgreedState())
     let telemetry = Output(TelemetryState())
 
@@ -82,7 +81,7 @@ struct NodeView {
     var kernel: KernelState { outputs.kernel.wrappedValue }
     var selectionNumber: Int { outputs.selectionNumber.wrappedValue }
     var reload: ReloadState { outputs.reload.wrappedValue }
-    var revisionProblem: String? { outputs.revisionProblem.wrappedValue }
+    var revisions: RevisionState { outputs.revisions.wrappedValue }
     var certificates: AgreedState { outputs.certificates.wrappedValue }
     var telemetry: TelemetryState { outputs.telemetry.wrappedValue }
 

@@ -63,7 +63,7 @@ package struct Examination: Sendable, Equatable {
     var taken = 0
     /// The hash of the configuration that the node uses.
     var running = ""
-    /// `Changes.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older
+    /// `NodeSnapshot.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older
     /// version.
     var fileDigest = ""
     /// The files that the change would replace, add or remove on the node.

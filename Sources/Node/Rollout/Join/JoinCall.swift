@@ -6,7 +6,7 @@ import Gossip
 import NodeAdminAPI
 import NodeCertificates
 package import NodeConfiguration
-import NodeHTTPClient
+package import NodeHTTPClient
 import NodeSupport
 package import Proxy
 
@@ -119,7 +119,7 @@ extension Vault {
 
 extension HTTPCall {
     /// Posts to another node's status port. TLS isn't verified: the body's seal authenticates both sides.
-    static func post(
+    package static func post(
         _ body: [UInt8], to path: String, at address: SocketAddress, usesTLS: Bool, timeoutMs: Int
     ) throws -> HTTPAnswer {
         let request = clientRequest(path, host: "\(address)", body: body, type: "application/octet-stream")

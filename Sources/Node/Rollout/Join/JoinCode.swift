@@ -28,9 +28,9 @@ package struct JoinCode: Sendable, Equatable {
 
     /// Creates a new code.
     /// - Parameter key: the first of the gossip keys.
-    package init(to address: SocketAddress, usesTLS: Bool, key: [UInt8]) {
+    package init(to address: SocketAddress, usesTLS: Bool, key: [UInt8], wallMs: Int64 = System.wallMilliseconds()) {
         (self.address, self.usesTLS) = (address, usesTLS)
-        id = (Self.now +| Self.lifeSeconds) << 32 | UInt64.random(in: 0...0xffff_ffff)
+        id = (UInt64(clamping: wallMs / 1_000) +| Self.lifeSeconds) << 32 | UInt64.random(in: 0...0xffff_ffff)
         secret = Self.secret(of: id, key: key)
     }
 
@@ -61,8 +61,6 @@ package struct JoinCode: Sendable, Equatable {
 
     // MARK: Values derived from a code's id
 
-    private static var now: UInt64 { UInt64(clamping: System.wallMilliseconds() / 1_000) }
-
     package static func secret(of id: UInt64, key: [UInt8]) -> [UInt8] {
         var writer = ByteWriter(reserving: 8)
         writer.fixed64(id)
@@ -70,7 +68,7 @@ package struct JoinCode: Sendable, Equatable {
     }
 
     /// Whether the code has expired by this machine's clock.
-    static func isOver(_ id: UInt64) -> Bool { id >> 32 < now }
+    static func isOver(_ id: UInt64, wallMs: Int64) -> Bool { id >> 32 < UInt64(clamping: wallMs / 1_000) }
 
     /// `14:05 UTC`
     static func end(of id: UInt64) -> String {

@@ -1,29 +1,54 @@
-// JoinServer: the node's side of joining (`POST /join`, `triad invite`). It admits machines and adds them to the
-// cluster's file. Each request runs on its own thread.
-//
-// A cluster has an odd number of nodes. An admitted machine therefore polls, and as soon as two are waiting, a file
-// that lists both is applied as by `triad apply`.
+// JoinServer: the node's side of joining (`POST /join`, `triad invite`). It works out responses and changes nothing;
+// the daemon's `Joins` keeps the state. Only `authenticate` and `response` may run on the control thread.
 
-import Gossip
+package import Gossip
 package import NodeAdminAPI
-import NodeCertificates
+package import NodeCertificates
 import NodeConfiguration
 import NodeSupport
 import Proxy
 
 package struct JoinServer: Sendable {
+    /// An authenticated request.
+    package enum Request: Sendable {
+        case hello(code: UInt64, key: [UInt8], secret: [UInt8])
+        case admission(Newcomers.Exchange, sealed: [UInt8])
+        case poll(Presence)
+    }
+
+    package enum Reply: Sendable {
+        case respond(StatusResponse)
+        case welcome(Newcomers.Exchange, StatusResponse)
+        /// The response may be sent once the write has succeeded.
+        case admit(DocumentChange, Newcomers.Exchange, StatusResponse)
+        /// The cluster's file lists this machine.
+        case belongs(String, StatusResponse)
+        case waits(Presence, error: String?)
+    }
+
+    /// The change that adds waiting machines.
+    package struct Growth: Sendable {
+        let names: String
+        package var order = ChangeOrder()
+
+        package func error(_ reason: String) -> String { "the cluster can't add \(names): \(reason)" }
+    }
+
     /// The author of the revisions that add nodes.
     static let author = "triad join"
+    package static let busy = "the cluster is busy: repeat the command"
 
-    package let newcomers = Newcomers()
-    private let changes: Changes
+    private let snapshot: NodeSnapshot
+    /// The agreed `Admissions`.
+    private let document: Document?
+    package let waiting: [Newcomer]
 
-    package init(_ changes: Changes) { self.changes = changes }
-
-    private var snapshot: NodeSnapshot { changes.snapshot }
+    package init(_ snapshot: NodeSnapshot, _ admissions: Document? = nil, waiting: [Newcomer] = []) {
+        (self.snapshot, document, self.waiting) = (snapshot, admissions, waiting)
+    }
 
     /// A new code for two machines.
-    package func invite(from client: AdminClient) -> StatusResponse {
+    func invite(from client: AdminClient) -> StatusResponse {
         do { return .admin(200, try code(for: client)) } catch { return .admin(error.status, error.description) }
     }
 
@@ -45,72 +70,90 @@ package struct JoinServer: Sendable {
         let own = configuration.nodes[snapshot.me.index]
         guard let address = SocketAddress(address: configuration.status.address ?? own.address, port: own.statusPort)
         else { throw ChangeProblem(description: "this node has no address") }
-        return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key).text
+        return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key, wallMs: snapshot.wallMs).text
     }
 
     /// Checks that another machine knows a code or the gossip key. That is cheap, so the control thread does it.
-    /// - Returns: the work that makes the response.
-    package func authenticate(_ body: [UInt8]) throws(ChangeProblem) -> @Sendable () -> StatusResponse {
+    package func authenticate(_ body: [UInt8], _ newcomers: inout Newcomers, now: Instant) throws(ChangeProblem)
+        -> Request
+    {
         switch JoinMessage(body) {
         case .hello(let code, let key, let proof):
             let secret = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }.first {
                 equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
             }
             guard let secret else { throw ChangeProblem(status: 403, description: "unknown join code") }
-            if JoinCode.isOver(code) {
+            if JoinCode.isOver(code, wallMs: snapshot.wallMs) {
                 throw ChangeProblem(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
             }
-            return { welcome(code, key, secret) }
+            return .hello(code: code, key: key, secret: secret)
         case .request(let key, let sealed):
-            guard let exchange = newcomers.take(key) else {
+            guard let exchange = newcomers.removeExchange(with: key, now: now) else {
                 throw ChangeProblem(status: 403, description: "unknown key exchange")
             }
-            return { admit(exchange, sealed) }
+            return .admission(exchange, sealed: sealed)
         case .presence(let sealed):
-            guard
-                let presence = Vault.joining(snapshot.configuration).open(sealed, as: "presence").flatMap({
-                    Presence($0)
-                })
-            else {
+            let bytes = Vault.joining(snapshot.configuration).open(sealed, as: "presence")
+            guard let presence = bytes.flatMap({ Presence($0) }) else {
                 throw ChangeProblem(status: 403, description: "the request isn't sealed with this cluster's gossip key")
             }
-            return { attend(presence) }
+            return .poll(presence)
         case nil: throw ChangeProblem(status: 400, description: "triad \(Version.text) doesn't support this request")
+        }
+    }
+
+    package func reply(to request: Request) -> Reply {
+        switch request {
+        case .hello(let code, let key, let secret): welcome(code, key, secret)
+        case .admission(let exchange, let sealed): admit(exchange, sealed)
+        case .poll(let presence): poll(presence)
         }
     }
 
     // MARK: By a code
 
-    private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> StatusResponse {
-        guard let own = try? KeyExchange() else { return StatusResponse(503, "joining needs OpenSSL 3 or 4") }
-        newcomers.begin(Newcomers.Exchange(own: own, peer: key, code: code))
+    private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> Reply {
+        guard let own = try? KeyExchange() else { return .respond(StatusResponse(503, "joining needs OpenSSL 3 or 4")) }
         let ownKey = own.publicKey(for: key)
-        return StatusResponse(
-            sealed: [ownKey, JoinSide.node.proof(secret, code: code, keys: [key, ownKey])].flatMap(\.self))
+        let proof = JoinSide.node.proof(secret, code: code, keys: [key, ownKey])
+        return .welcome(Newcomers.Exchange(own: own, peer: key, code: code), StatusResponse(sealed: ownKey + proof))
     }
 
-    private func admit(_ exchange: Newcomers.Exchange, _ sealed: [UInt8]) -> StatusResponse {
+    private func admit(_ exchange: Newcomers.Exchange, _ sealed: [UInt8]) -> Reply {
         guard let request = exchange.own.open(sealed, from: exchange.peer).flatMap({ JoinRequest($0) })
-        else { return StatusResponse(403, "the request isn't sealed for this key exchange") }
-        var admission = Admission()
-        do { admission = try answer(to: request.address, by: exchange.code) } catch { admission.problem = "\(error)" }
-        return StatusResponse(sealed: exchange.own.seal(admission.bytes, for: exchange.peer))
+        else { return .respond(StatusResponse(403, "the request isn't sealed for this key exchange")) }
+        do {
+            let (admission, change) = try admission(of: request.address, by: exchange.code)
+            let response = exchange.response(admission)
+            return change.map { .admit($0, exchange, response) } ?? .respond(response)
+        } catch { return .respond(exchange.refusal("\(error)")) }
     }
 
-    private func answer(to address: String, by code: UInt64) throws -> Admission {
+    private func admission(of address: String, by code: UInt64) throws -> (Admission, DocumentChange?) {
         let text = try SavedText.decode(snapshot.configuration.source.text)
         let nodes = NodeList.nodes(in: text)
         try require(address, beside: nodes)
         var admission = Admission()
         admission.file = try sharedFile()
-        let (node, admissions) = try name(address, by: code, beside: nodes)
+        let vault = Vault(gossipKeys: snapshot.documentKeys)
+        let agreed = try agreedAdmissions(vault)
+        var admissions = agreed
+        guard let node = admissions.admit(address, by: code, beside: nodes) else {
+            let remedy = "run `triad invite` on a node to get a new one"
+            throw ChangeProblem(description: "\(Admissions.perCode) other machines have used this code: \(remedy)")
+        }
         admission.node = node
         // A machine that used the same code a moment ago hasn't polled yet.
-        let others = Set(newcomers.present.map(\.id)).union(admissions.nodes(by: code)).subtracting(nodes.map(\.id))
+        let others = Set(waiting.map(\.id)).union(admissions.nodes(by: code)).subtracting(nodes.map(\.id))
         admission.waits =
             !nodes.contains(NodeList.Machine(id: node, address: address))
             && others.subtracting([node]).count.isMultiple(of: 2)
-        return admission
+        if admissions == agreed { return (admission, nil) }
+        // The node id goes through the log, so that no other node assigns the same one.
+        guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else {
+            throw ChangeProblem(description: Self.busy)
+        }
+        return (admission, DocumentChange(name: Admissions.document, bytes: bytes, replaced: document?.revision ?? 0))
     }
 
     /// Checks that `address` can be the address of a new node.
@@ -123,7 +166,7 @@ package struct JoinServer: Sendable {
                 description: "the other nodes can't reach this machine at \(address): choose an address like "
                     + "\(first?.host ?? "theirs") with --address")
         }
-        let (node, living) = (snapshot.node, snapshot.living.map(\.id))
+        let (node, living) = (snapshot.id, snapshot.living.map(\.id))
         if let twin = nodes.first(where: { $0.address == address }), twin.id == node || living.contains(twin.id) {
             throw ChangeProblem(
                 description:
@@ -138,59 +181,32 @@ package struct JoinServer: Sendable {
         }
     }
 
-    /// Assigns the machine's node id through the log, so that no other node assigns the same one.
-    private func name(
-        _ address: String, by code: UInt64, beside nodes: [NodeList.Machine]
-    ) throws(ChangeProblem) -> (String, Admissions) {
-        for _ in 0..<5 {
-            let snapshot = snapshot
-            guard snapshot.hasQuorum else {
-                throw ChangeProblem(
-                    description:
-                        "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
-                )
-            }
-            let vault = Vault(gossipKeys: snapshot.documentKeys)
-            let known = snapshot.admissions.map { vault.open($0).flatMap { Admissions($0.bytes) } } ?? Admissions()
-            guard var admissions = known else {
-                throw ChangeProblem(
-                    description:
-                        "the cluster's list of admissions is sealed with a key that this node doesn't know, or a later version "
-                        + "of Triad wrote it: run `triad invite` on another node")
-            }
-            let former = admissions
-            guard let name = admissions.admit(address, by: code, beside: nodes) else {
-                throw ChangeProblem(
-                    description:
-                        "\(Admissions.perCode) other machines have used this code: run `triad invite` on a node to get a "
-                        + "new one")
-            }
-            if admissions == former { return (name, admissions) }
-            do throws(DocumentProblem) {
-                guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else { break }
-                _ = try changes.desk.change(
-                    Admissions.document, to: bytes, replacing: snapshot.admissions?.revision ?? 0)
-                return (name, admissions)
-            } catch {
-                if !error.isOvertaken {
-                    throw ChangeProblem(description: "the cluster can't commit the admission now: \(error)")
-                }
-                // Another machine was admitted at the same time.
-                let seen = snapshot.admissions?.revision
-                _ = changes.wait(Changes.Limit.heartbeatMs) { self.snapshot.admissions?.revision == seen ? nil : true }
-            }
+    private func agreedAdmissions(_ vault: Vault) throws(ChangeProblem) -> Admissions {
+        guard snapshot.hasQuorum else {
+            throw ChangeProblem(
+                description:
+                    "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
+            )
         }
-        throw ChangeProblem(description: "the cluster is busy: repeat the command")
+        guard let document else { return Admissions() }
+        guard let admissions = vault.open(document).flatMap({ Admissions($0.bytes) }) else {
+            throw ChangeProblem(
+                description:
+                    "the cluster's list of admissions is sealed with a key that this node doesn't know, or a later version "
+                    + "of Triad wrote it: run `triad invite` on another node")
+        }
+        return admissions
     }
 
     /// This node's configuration, with the keys and files that belong to it.
     private func sharedFile() throws -> SharedFile {
         let configuration = snapshot.configuration
         var file = SharedFile()
-        file.text = try snapshot.ownText()
+        file.text = configuration.source.text
+        try snapshot.file.requireUnedited(file.text, on: snapshot.id)
         let json = JSONValue(JSON5.parse(Array(try SavedText.decode(file.text).utf8)).value)
         // The current content of every file that a revision has distributed. `join` reports the missing ones.
-        let travelled = (snapshot.log?.revisions ?? []).flatMap { (try? changes.carried(by: $0)) ?? [] }
+        let travelled = (snapshot.log?.revisions ?? []).flatMap { (try? snapshot.carried(by: $0)) ?? [] }
         file.others = try CarriedFiles(travelled).present(in: snapshot.file.folder)
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
         var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
@@ -214,55 +230,51 @@ package struct JoinServer: Sendable {
 
     // MARK: With the gossip key
 
-    private func attend(_ presence: Presence) -> StatusResponse {
-        let vault = Vault.joining(snapshot.configuration)
-        var answer: PresenceAnswer
+    private func poll(_ presence: Presence) -> Reply {
         do {
             let own = NodeList.Machine(id: presence.newcomer.id, address: presence.newcomer.address)
-            if NodeList.nodes(in: try SavedText.decode(snapshot.configuration.source.text)).contains(own) {
-                newcomers.forget(own.id)
-                answer = .belongs(try sharedFile())
-            } else {
-                answer = .waits(ticket: newcomers.note(presence), problem: newcomers.problem)
-                grow()
-            }
-        } catch { answer = .waits(ticket: newcomers.note(presence), problem: "\(error)") }
+            let nodes = NodeList.nodes(in: try SavedText.decode(snapshot.configuration.source.text))
+            guard nodes.contains(own) else { return .waits(presence, error: nil) }
+            return .belongs(own.id, response(.belongs(try sharedFile()), to: presence))
+        } catch { return .waits(presence, error: "\(error)") }
+    }
+
+    package func response(_ answer: PresenceAnswer, to presence: Presence) -> StatusResponse {
+        let vault = Vault.joining(snapshot.configuration)
         return StatusResponse(sealed: vault.seal(answer.bytes, as: "answer to \(presence.number)"))
     }
 
-    /// Adds the waiting machines to the cluster as soon as there are two.
-    private func grow() {
-        guard newcomers.present.count > 1, newcomers.beginGrowth() else { return }
-        do {
-            _ = try BackgroundThread(name: "grows") {
-                var problem = ""
-                do { try takeIn(newcomers.present) } catch { problem = "\(error)" }
-                if newcomers.endGrowth(problem), !problem.isEmpty { changes.tell(problem, isError: true) }
-            }
-        } catch { newcomers.endGrowth("\(error)") }
-    }
-
-    private func takeIn(_ present: [Newcomer]) throws {
-        // Reread the file: other machines may have been added a moment ago.
-        let text = try SavedText.decode(snapshot.ownText())
+    /// - Returns: nil unless two of the waiting machines are missing from the file.
+    package func growth() throws -> Growth? {
+        // Other machines may have been added a moment ago.
+        try snapshot.file.requireUnedited(snapshot.configuration.source.text, on: snapshot.id)
+        let text = try SavedText.decode(snapshot.configuration.source.text)
         let nodes = NodeList.nodes(in: text)
-        let missing = present.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
+        let missing = waiting.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
         let chosen = Array(missing.prefix(min(missing.count, Limits.membersMax -| nodes.count) / 2 * 2))
-        if chosen.isEmpty { return }
+        if chosen.isEmpty { return nil }
         let names = chosen.map(\.id).listed
-        func problem(_ text: String) -> ChangeProblem {
-            ChangeProblem(description: "the cluster can't add \(names): \(text)")
-        }
         guard let fresh = NodeList.text(text, with: chosen) else {
             let entries = chosen.map(\.entry).joined(separator: ", ")
-            throw problem(
-                "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it")
+            let reason = "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it"
+            throw ChangeProblem(description: Growth(names: names).error(reason))
         }
         // The health of servers has nothing to do with new members.
         let order = ChangeOrder(
             text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: Self.author,
-            atMs: System.wallMilliseconds(), isAtOnce: true)
-        let outcome = changes.perform(.apply(order))
-        if outcome.status != 200 { throw problem(outcome.text) }
+            atMs: snapshot.wallMs, isAtOnce: true)
+        return Growth(names: names, order: order)
+    }
+}
+
+extension Newcomers.Exchange {
+    fileprivate func response(_ admission: Admission) -> StatusResponse {
+        StatusResponse(sealed: own.seal(admission.bytes, for: peer))
+    }
+
+    package func refusal(_ reason: String) -> StatusResponse {
+        var admission = Admission()
+        admission.problem = reason
+        return response(admission)
     }
 }

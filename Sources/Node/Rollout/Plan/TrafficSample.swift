@@ -5,7 +5,7 @@
 // of an earlier line.
 
 import Gossip
-import NodeConfiguration
+package import NodeConfiguration
 import Proxy
 
 package struct TrafficSample: Sendable, Equatable {
@@ -31,7 +31,7 @@ package struct TrafficSample: Sendable, Equatable {
 
     /// Waits briefly for the workers, so the control thread must not call it. Leaves out ports that have been closed
     /// since.
-    init(_ dataPlane: DataPlane, _ configuration: Configuration) {
+    package init(_ dataPlane: any DataPlaneInspector, _ configuration: Configuration) {
         let ports = Set(configuration.frontends.map(\.port))
         entries = dataPlane.trafficSample().filter { ports.contains($0.request.local.port) }
     }

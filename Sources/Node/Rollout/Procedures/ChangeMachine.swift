@@ -1,7 +1,7 @@
 // ChangeMachine: everything that one node decides about configuration changes and restarts. Pure: no I/O, clock or
 // thread.
 //
-// Like `Member`, it has `step`, `nextEffect` and `deadline`. `Changes` is its shell, and a seeded simulation drives the
+// Like `Member`, it has `step`, `nextEffect` and `deadline`. `Rollouts` is its shell, and a seeded simulation drives the
 // same code. It runs one procedure for each operator request, takes part in canaries that other nodes coordinate, and
 // starts procedures of its own: to undo a revision that nobody confirmed, and to stop a change after a reload or after
 // its procedure has ended.

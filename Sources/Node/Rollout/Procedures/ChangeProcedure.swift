@@ -42,6 +42,8 @@ package struct ChangeDraft: Sendable {
     var revision: RevisionDraft?
     /// nil with `--at-once` and for a rollback.
     var plan: Plan?
+
+    package init(revision: RevisionDraft? = nil, plan: Plan? = nil) { (self.revision, self.plan) = (revision, plan) }
 }
 
 /// The state machines' view of their node and the cluster.
@@ -114,4 +116,11 @@ package struct ChangeProblem: Error, Sendable, Equatable, CustomStringConvertibl
     package var description: String
 
     package init(status: Int = 409, description: String) { (self.status, self.description) = (status, description) }
+}
+
+extension ChangeProblem {
+    /// An error of another type, such as a disk's, is reported with the node's name.
+    package init(_ error: any Error, on node: String) {
+        self = error as? ChangeProblem ?? ChangeProblem(status: 503, description: "\(node): \(error)")
+    }
 }

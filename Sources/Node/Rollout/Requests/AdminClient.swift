@@ -19,12 +19,11 @@ package struct AdminClient: Sendable {
 }
 
 extension AdminClient {
-    /// - Parameter scout: the process that runs this node's health checks.
-    package init(_ origin: RequestOrigin, scout: Int32?) {
+    init(_ origin: RequestOrigin, isOtherProgram: @autoclosure () -> Bool) {
         address = origin.client.host
         if origin.isForwarded {
             restriction = "the request came through a proxy; send it to the status port directly"
-        } else if origin.hasMachineAddress, Self.isOtherProgram(origin, scout: scout) {
+        } else if origin.hasMachineAddress, isOtherProgram() {
             address = ""
         } else if !origin.isTLS {
             let isIndirect = origin.hasMachineAddress
@@ -32,7 +31,8 @@ extension AdminClient {
         }
     }
 
-    private static func isOtherProgram(_ origin: RequestOrigin, scout: Int32?) -> Bool {
+    /// - Parameter scout: the process that runs this node's health checks.
+    package static func isOtherProgram(_ origin: RequestOrigin, scout: Int32?) -> Bool {
         // WHY this order: a socket of this node that is closed during the scan has no inode afterwards.
         let own = (["self"] + (scout.map { ["\($0)"] } ?? [])).map(openFiles)
         guard let server = origin.server, let inode = ConnectionList.inode(ofSocketAt: origin.client, to: server)

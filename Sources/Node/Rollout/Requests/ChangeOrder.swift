@@ -29,7 +29,7 @@ package struct ChangeOrder: Sendable {
     /// Manual edits may be lost.
     var overwrites = false
     /// No plan, no checks of servers and no canary.
-    var isAtOnce = false
+    package var isAtOnce = false
     var skipsCanary = false
     /// The operator accepts that current traffic is refused or redirected.
     package var acceptsPlan = false
@@ -50,8 +50,10 @@ extension ChangeOrder {
         return String(author.cut(toBytes: Revision.Limit.fromBytes))
     }
 
-    init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient) throws(AdminRequest.Problem) {
-        self.init(isRollback: verb == .rollback, atMs: System.wallMilliseconds(), isPlan: verb == .plan, client: client)
+    init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient, atMs: Int64 = 0)
+        throws(AdminRequest.Problem)
+    {
+        self.init(isRollback: verb == .rollback, atMs: atMs, isPlan: verb == .plan, client: client)
         revision = try fields.integer("revision", in: Self.revisions)
         if !isRollback { try readContent(&fields) }
         if !isRollback, revision != nil {

@@ -1,6 +1,6 @@
 // ChangeOutcome: the result of an operator's request, as text and as the JSON that `--json` prints. Pure.
 
-import NodeAdminAPI
+package import NodeAdminAPI
 import NodeSupport
 
 package struct ChangeOutcome: Sendable {
@@ -39,7 +39,7 @@ package struct ChangeOutcome: Sendable {
         self.files = files
     }
 
-    var response: StatusResponse { StatusResponse(status, type: "application/json", body: json) }
+    package var response: StatusResponse { StatusResponse(status, type: "application/json", body: json) }
 
     package var json: [UInt8] {
         var writer = JSONWriter()
@@ -64,6 +64,9 @@ package struct ChangeOutcome: Sendable {
 }
 
 extension ChangeOutcome {
+    package static let timedOut = ChangeOutcome(
+        result: .unknown, status: 503, text: "the request didn't finish in time")
+
     init(nothingChanged problem: ChangeProblem, _ result: Result = .refused) {
         self.init(result: result, status: problem.status, text: "nothing changed: \(problem)")
     }

@@ -41,7 +41,7 @@ package enum InstalledBinary {
 
     /// Checks that the installed binary, which may be an older version, knows every setting of a valid configuration.
     /// Other errors don't count, because `triad check` runs here without the node's environment.
-    static func checkSettings(in file: String) throws(NodeProblem) {
+    package static func checkSettings(in file: String) throws(NodeProblem) {
         let output = run("check", file)
         let errors = output?.end == .exited(1) ? output?.text.split(separator: "\n") ?? [] : []
         // Versions without `check-data` read fewer forms of address lists, and keep no last good copy.
@@ -59,7 +59,7 @@ package enum InstalledBinary {
     }
 
     /// Checks that the installed binary can open the data directory.
-    static func checkData(in directory: String) throws(NodeProblem) {
+    package static func checkData(in directory: String) throws(NodeProblem) {
         let output = run(dataCheckCommand, directory)
         if output?.end == .exited(0) { return }
         // A version that doesn't know the command exits with 2.

@@ -7,7 +7,7 @@ package import NodeConfiguration
 import NodeFence
 import NodeNetlink
 import NodeSupport
-import Proxy
+package import Proxy
 
 package struct StartupCheck {
     struct Problem: Equatable {
@@ -31,12 +31,7 @@ package struct StartupCheck {
             }
         }
         let known = used.index(of: node).map { problems(of: used, at: $0, FileChanges()) } ?? []
-        var found = problems(of: fresh, at: place, files).filter { !known.contains($0) }
-        if fresh.gateUse != used.gateUse, !fresh.nodes[place].votesOnly {
-            found += FencePreflight.check(vips: fresh.fenceAddresses(on: MemberID(place)), gate: fresh.gateUse)
-                .filter(\.isFatal).map { Problem(text: $0.text, isFatal: true) }
-        }
-        return found
+        return problems(of: fresh, at: place, files).filter { !known.contains($0) }
     }
 
     /// Why the node wouldn't start with this configuration; nil if it would.
@@ -85,7 +80,7 @@ package struct StartupCheck {
     }
 
     // WHY not a trial bind: with `ip_nonlocal_bind`, which is common on load balancers, it succeeds for any address.
-    static func machineAddresses() -> [SocketAddress]? {
+    package static func machineAddresses() -> [SocketAddress]? {
         guard var watch = try? AddressWatch() else { return nil }
         return (try? watch.look())?.map(\.address)
     }

@@ -53,7 +53,7 @@ package struct History: Sendable {
     }
 
     /// nil: the content is missing or doesn't match its hash.
-    func bytes(_ hash: String, _ kind: Kind) -> [UInt8]? {
+    package func bytes(_ hash: String, _ kind: Kind) -> [UInt8]? {
         guard let bytes = try? disk.read(path(hash, kind), limit: kind.bytesMax), Self.hash(bytes) == hash else {
             return nil
         }

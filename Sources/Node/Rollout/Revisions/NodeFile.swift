@@ -16,7 +16,7 @@ import Proxy
 package struct NodeFile: Sendable {
     /// The path from the command line.
     package let usual: String
-    let history: History
+    package let history: History
     package let standIn: String
     private let disk = Disk()
 
@@ -42,6 +42,13 @@ package struct NodeFile: Sendable {
     package func read() throws(DiskError) -> (text: [UInt8], place: String) {
         if let text = standInText(history.record) { return (text, standIn) }
         return (try disk.read(usual, limit: JSON5.Limit.bytes), usual)
+    }
+
+    /// Throws unless the effective file still has the text that the node has loaded.
+    func requireUnedited(_ loaded: [UInt8], on node: String) throws {
+        if try read().text == loaded { return }
+        throw ChangeProblem(
+            description: "the configuration file on \(node) was edited but not loaded; run `triad reload` there")
     }
 
     /// Parses and validates the effective file.

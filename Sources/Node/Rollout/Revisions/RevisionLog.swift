@@ -2,7 +2,8 @@
 // Configurations are too large for a document, so each node stores them itself (`History`), and the log refers to them
 // by hash.
 
-import Gossip
+package import Gossip
+package import NodeCertificates
 import NodeConfiguration
 import NodeSupport
 import Proxy
@@ -87,6 +88,24 @@ package struct RevisionLog: Sendable, Equatable {
         }
         if reader.failed { return nil }
         if !reader.finished { pending = PendingChange(reader.block(limit: PendingChange.bytesMax)) }
+    }
+}
+
+extension RevisionLog {
+    /// nil: a later version of Triad wrote the document.
+    package init?(_ document: Document?, keys: [[UInt8]]) {
+        if let unsealed = document.flatMap(Vault(gossipKeys: keys).open) {
+            self.init(unsealed.bytes)
+        } else {
+            // A single node without a key doesn't seal it. A log that an unknown key sealed starts again.
+            self = document.flatMap { RevisionLog($0.bytes) } ?? RevisionLog()
+        }
+    }
+
+    /// The write that makes this the agreed log; nil if it can't be sealed.
+    package func change(replacing version: UInt64, keys: [[UInt8]]) -> DocumentChange? {
+        let sealed = keys.isEmpty ? bytes : Vault(gossipKeys: keys).seal(bytes, as: Self.document)
+        return sealed.map { DocumentChange(name: Self.document, bytes: $0, replaced: version) }
     }
 }
 

@@ -1,4 +1,4 @@
-// Changes+Drafting: the content of a change, from the operator's order to the revision for the log. These functions
+// NodeSnapshot+Drafting: the content of a change, from the operator's order to the revision for the log. These functions
 // block and write only to the history directory. They never publish anything.
 
 import Gossip
@@ -6,34 +6,34 @@ import NodeConfiguration
 import NodeSupport
 import Proxy
 
-struct RevisionDraft: Sendable, Equatable {
+package struct RevisionDraft: Sendable, Equatable {
     /// The revision log, ending with the new revision.
-    var log: RevisionLog
+    package var log: RevisionLog
     /// Remarks for the operator, such as files that a rollback doesn't restore.
     var notes: [String] = []
 }
 
-extension Changes {
+extension NodeSnapshot {
     /// Stores the order's configuration and files in the history, without secrets. A rollback takes them from the log.
-    func propose(_ order: ChangeOrder, _ log: RevisionLog) throws -> Proposal {
-        let snapshot = snapshot
+    /// - Parameter driftedFrom: the revision that a manual edit has replaced on this node; 0 if there is none.
+    package func propose(_ order: ChangeOrder, _ log: RevisionLog, driftedFrom: Int) throws -> Proposal {
         if order.files != nil, let restriction = order.client.restriction {
             throw ChangeProblem(description: "sending files is a privileged change: \(restriction)")
         }
         // After a manual edit, the last revision is the configuration before the current one.
-        let drifted = follower.driftedFrom > 0 ? follower.driftedFrom : nil
+        let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         let text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
         var proposal = Proposal(
-            text: try snapshot.file.history.keep(text, as: .text), asker: snapshot.node,
-            name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? snapshot.running],
+            text: try file.history.keep(text, as: .text), asker: id,
+            name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],
             isAtOnce: order.isAtOnce || order.isPlan, isPrivileged: order.client.restriction == nil)
         proposal.rollbackTarget = target?.number
         // Each node works out the files of a rollback itself. Older versions can't, so they get this node's result.
         let files =
             order.isRollback
-            ? try filePlan(for: proposal, text, snapshot).changes.after.files
-            : withoutSecrets(order.files?.files ?? [], text, snapshot)
+            ? try filePlan(for: proposal, text).changes.after.files
+            : withoutSecrets(order.files?.files ?? [], text)
         proposal.files = try keep(files)
         return proposal
     }
@@ -41,12 +41,11 @@ extension Changes {
     /// Builds the revision for a proposal that all reachable nodes have accepted.
     /// - Returns: nil if all nodes already use exactly this configuration and these files.
     /// - Throws: if manual edits would be lost and the order doesn't allow that.
-    func draft(
+    package func draft(
         _ order: ChangeOrder, _ proposal: Proposal, _ findings: [String: Examination], _ log: RevisionLog
     ) throws -> RevisionDraft? {
-        let snapshot = snapshot
         let text = try content(proposal.text, .text, from: proposal.asker)
-        let former = try formerText(text, findings, log, overwrites: order.overwrites, snapshot)
+        let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
@@ -60,7 +59,7 @@ extension Changes {
         var next = log.keepingSentFiles
         var number = max(log.last?.number ?? 0, findings.values.map(\.taken).max() ?? 0) + 1
         if log.last == nil, former != text || proposal.files != nil {
-            var first = revision(number, text: try snapshot.file.history.keep(former, as: .text), files: nil)
+            var first = revision(number, text: try file.history.keep(former, as: .text), files: nil)
             first.note = "initial configuration"
             next.add(first)
             number += 1
@@ -74,27 +73,26 @@ extension Changes {
         let sent = try carried(by: fresh)
         let replaces = target == nil && !sent.isEmpty
         let edited = replaces ? formerVersions(findings) : []
-        next.add(fresh, replacing: replaces ? try keepReplaced(by: sent, edited, after: log.last, text, snapshot) : nil)
+        next.add(fresh, replacing: replaces ? try keepReplaced(by: sent, edited, after: log.last, text) : nil)
 
         var notes = Self.notes(findings, isRollback: target != nil)
         if fresh.fileNames != changed { notes.append("all changed files: \(changed.joined(separator: ", "))") }
         for file in order.files?.files ?? [] where !sent.contains(file) {
             notes.append("\(file.path.printable) is not sent, because it holds the admin token or a gossip key")
         }
-        if target != nil { notes += secretNotes(text, snapshot) }
+        if target != nil { notes += secretNotes(text) }
         return RevisionDraft(log: next, notes: notes)
     }
 
     /// Builds the revision that returns to the last confirmed one.
-    func draftReversal(_ log: RevisionLog, from: String, note: String) throws -> RevisionDraft {
+    package func draftReversal(_ log: RevisionLog, from: String, note: String) throws -> RevisionDraft {
         guard let last = log.last, let target = log.confirmed(before: last.number) else {
             throw ChangeProblem(description: "there is no earlier revision to return to")
         }
-        let snapshot = snapshot
         let text = try content(target.text, .text, from: target.node)
-        var proposal = Proposal(text: target.text, asker: snapshot.node, name: "", known: [])
+        var proposal = Proposal(text: target.text, asker: id, name: "", known: [])
         proposal.rollbackTarget = target.number
-        let (plan, files) = try filePlan(for: proposal, text, snapshot)
+        let (plan, files) = try filePlan(for: proposal, text)
         let undone = log.revisions.filter { $0.number > target.number }
         var fresh = revision(last.number + 1, text: target.text, files: try keep(files.after.files))
         fresh.from = String(from.cut(toBytes: Revision.Limit.fromBytes))
@@ -110,8 +108,8 @@ extension Changes {
 
     private func revision(_ number: Int, text: String, files: String?) -> Revision {
         Revision(
-            number: number, text: text, files: files, sentFiles: files ?? "", atMs: System.wallMilliseconds(),
-            node: snapshot.node)
+            number: number, text: text, files: files, sentFiles: files ?? "", atMs: wallMs,
+            node: id)
     }
 
     private static func rollbackTarget(_ number: Int?, in log: RevisionLog) throws(ChangeProblem) -> Revision {
@@ -129,11 +127,10 @@ extension Changes {
     /// The configuration that the change replaces.
     /// - Throws: the manual edits that would be lost.
     private func formerText(
-        _ text: [UInt8], _ findings: [String: Examination], _ log: RevisionLog, overwrites: Bool,
-        _ snapshot: NodeSnapshot
+        _ text: [UInt8], _ findings: [String: Examination], _ log: RevisionLog, overwrites: Bool
     ) throws -> [UInt8] {
         let edited = findings.filter { !$0.value.ownText.isEmpty }.mapValues(\.ownText)
-        let running = snapshot.configuration.source.text
+        let running = configuration.source.text
         // Before the first revision, the operator may have loaded the new file on this node only.
         if log.last == nil, running == text, Set(edited.values).count == 1, let others = edited.values.first {
             return others
@@ -159,32 +156,31 @@ extension Changes {
 
     /// - Returns: their hash; nil if there are none.
     private func keep(_ files: [CarriedFile]) throws(DiskError) -> String? {
-        files.isEmpty ? nil : try snapshot.file.history.keep(CarriedFiles(files).bytes, as: .files)
+        files.isEmpty ? nil : try file.history.keep(CarriedFiles(files).bytes, as: .files)
     }
 
-    private func withoutSecrets(_ files: [CarriedFile], _ text: [UInt8], _ snapshot: NodeSnapshot) -> [CarriedFile] {
+    private func withoutSecrets(_ files: [CarriedFile], _ text: [UInt8]) -> [CarriedFile] {
         if files.isEmpty { return [] }
-        let secrets = SecretFiles(NamedFile.all(in: text, file: snapshot.file.usual), inUse: snapshot.configuration)
-        return files.filter { !secrets.includes($0, in: snapshot.file.folder) }
+        let secrets = SecretFiles(NamedFile.all(in: text, file: file.usual), inUse: configuration)
+        return files.filter { !secrets.includes($0, in: file.folder) }
     }
 
     /// Stores this node's current version of the files that are sent, and of those that came with the last revision
     /// (`Revision.files`).
     /// - Parameter former: versions to store instead of this node's.
     private func keepReplaced(
-        by sent: [CarriedFile], _ former: [CarriedFile], after last: Revision?, _ text: [UInt8],
-        _ snapshot: NodeSnapshot
+        by sent: [CarriedFile], _ former: [CarriedFile], after last: Revision?, _ text: [UInt8]
     ) throws -> String {
         let known = try last.map { try carried(by: $0) } ?? []
-        let present = try former + CarriedFiles(known + sent).present(in: snapshot.file.folder).files
-        return try snapshot.file.history.keep(CarriedFiles(withoutSecrets(present, text, snapshot)).bytes, as: .files)
+        let present = try former + CarriedFiles(known + sent).present(in: file.folder).files
+        return try file.history.keep(CarriedFiles(withoutSecrets(present, text)).bytes, as: .files)
     }
 
     /// The former content of files that the operator has changed in place: this node has the new content already, and
     /// all other nodes have the same different one. Without it, a rollback would leave this node with the new content.
     private func formerVersions(_ findings: [String: Examination]) -> [CarriedFile] {
-        guard let own = findings[snapshot.node] else { return [] }
-        let others = findings.filter { $0.key != snapshot.node }
+        guard let own = findings[id] else { return [] }
+        let others = findings.filter { $0.key != id }
         if others.values.allSatisfy({ Set($0.changedFiles).isSubset(of: own.changedFiles) }) { return [] }
         let replaced = others.map { replacedFiles(on: $0, $1) }
         return (replaced.first ?? []).filter { file in
@@ -220,9 +216,9 @@ extension Changes {
     }
 
     /// A rollback never writes a secret, but the earlier configuration may name another file for it.
-    private func secretNotes(_ text: [UInt8], _ snapshot: NodeSnapshot) -> [String] {
-        let inUse = SecretFiles([], inUse: snapshot.configuration)
-        return NamedFile.all(in: text, file: snapshot.file.usual).filter {
+    private func secretNotes(_ text: [UInt8]) -> [String] {
+        let inUse = SecretFiles([], inUse: configuration)
+        return NamedFile.all(in: text, file: file.usual).filter {
             $0.kind == .secret && !inUse.includes($0.path)
         }
         .map { "\($0.key) names \($0.path.printable) again; replace its content if it was revoked" }

@@ -1,45 +1,12 @@
-// Changes+Checking: checks the servers that a proposed configuration adds, moves or checks differently, before clients
-// use them. Each node does so, because the agreed health applies only to the current addresses and checks.
+// ServerPreview: predicts the servers' health under a proposed configuration. The agreed health applies only to the
+// current addresses and checks, so each node checks the servers that are new, moved or checked differently. Pure.
 
 package import Gossip
 package import NodeConfiguration
 package import NodeSupport
 package import Proxy
 
-extension Changes {
-    /// Sets the findings' `note` and `leadership`.
-    /// - Parameters:
-    ///   - fresh: the configuration that this node would use.
-    ///   - files: the files that come with it.
-    /// - Returns: what would stop working; empty: nothing.
-    package func check(_ fresh: Configuration, with files: FileChanges, into findings: inout Examination) -> String {
-        let known = checking { [self] () -> (ServerPreview, Examination.Leadership)? in
-            let names = fresh.names.subtracting(snapshot.configuration.names)
-            let snapshot = resolve(names)
-            guard let table = snapshot.table else { return nil }
-            var preview = ServerPreview(
-                from: snapshot.configuration.located(by: snapshot.answers), to: fresh.located(by: snapshot.answers),
-                table)
-            for name in names where snapshot.answers[name]?.latest.isEmpty ?? true {
-                preview.take(unresolved: name, snapshot.answers[name]?.problem ?? "no response", in: fresh)
-            }
-            let trial = LeadershipTrial(from: snapshot.configuration, to: fresh, with: files, on: snapshot.node)
-            let views = views(of: preview.candidates + preview.portChecks, and: trial.checks)
-            preview.take(views)
-            return (preview, trial.result(views, today: snapshot.checks ?? [:]))
-        }
-        guard let (preview, leadership) = known ?? nil else { return "" }
-        let (waiting, closed) = (preview.waiting, preview.closedPorts)
-        findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
-        findings.leadership = leadership
-        findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
-        if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
-        return (preview.losses + closed.filter(\.isServed).map(\.text)).prefix(5).joined(separator: "; ")
-    }
-}
-
-/// Predicts the servers' health under a proposed configuration. Pure.
-package struct ServerPreview {
+package struct ServerPreview: Sendable {
     private static let candidatesMax = 300
 
     private let before: ServerList

@@ -1,26 +1,30 @@
-// Changes+Planning: the plan of a proposal, from the nodes' traffic samples and their findings about its files. Blocks.
+// NodeSnapshot+Planning: the plan of a proposal, from the nodes' traffic samples and their findings about its files.
 
-import Gossip
+package import Gossip
 import NodeConfiguration
 import NodeSupport
 import Proxy
 
-extension Changes {
+extension NodeSnapshot {
     /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
-    func plan(_ proposal: Proposal, _ findings: [String: Examination], _ table: BackendTable) throws -> Plan {
+    package func plan(
+        _ proposal: Proposal, _ findings: [String: Examination], _ responses: [String: PeerResult],
+        _ table: BackendTable
+    ) throws -> Plan {
         var samples: [TrafficSample] = []
         var missing: [String] = []
-        for node in findings.keys.sorted() {
-            switch request(.sample, of: node) {
+        for (node, response) in responses.sorted(by: { $0.key < $1.key }) {
+            switch response {
             case .success(.sample(let sample)): samples.append(sample)
             case .success: break
             case .failure(let problem): missing.append("the traffic of \(node) is missing from this plan: \(problem)")
             }
         }
-        let snapshot = snapshot
-        let (old, unknown) = Self.baseline(snapshot.configuration, on: snapshot.node, findings, replacedFiles)
+        let (old, unknown) = Self.baseline(configuration, on: id, findings, replacedFiles)
+        let text = try content(proposal.text, .text, from: proposal.asker)
+        let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
         var plan = Plan(
-            from: old, to: try configuration(of: proposal), samples: samples, table: table,
+            from: old, to: new, samples: samples, table: table,
             replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted(),
             fileChanges: unknown.map {
                 let text = "file \($0.printable) differs on other nodes, and can't be compared"

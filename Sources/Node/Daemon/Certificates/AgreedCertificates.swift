@@ -1,0 +1,77 @@
+// AgreedCertificates: decodes the cluster's certificates for the other components, serves the ACME challenges, and tells
+// the scout (the process that orders certificates) whether this node leads.
+
+import Gossip
+import NodeCertificates
+import NodeConfiguration
+import NodeStatus
+import Proxy
+
+final class AgreedCertificates: Component {
+    private let scout: any ScoutDriver
+    private let dataPlane: any DataPlaneDriver
+    private var decoder: DocumentDecoder
+    @Output private var state: AgreedState
+
+    init(_ drivers: Drivers, _ output: Output<AgreedState>) {
+        (scout, dataPlane) = (drivers.scout, drivers.dataPlane)
+        decoder = DocumentDecoder(challenges: Configuration.challenges, on: drivers.tasks)
+        _state = output
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        // A reload may change the gossip keys, which decrypt the documents.
+        case .started, .core(.documentsChanged), .configurationChanged(.file):
+            let documents = view.core.table.documents.published
+            if !documents.isEmpty { System.forbidCoreDumps() }
+            decoder.update(documents, gossipKeys: view.documentKeys)
+            publish()
+            if decoder.isStalled {
+                record(.certificate, "agreed certificates can't be read now: no thread can be started", level: .error)
+            }
+            sendDuty(view)
+        case .secondElapsed:
+            sendDuty(view)
+            for event in scout.takeNews() { record(.certificate, event.text, level: event.isGood ? .info : .warning) }
+        case .tick: publish()
+        default: break
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        let late = view.members(before: WireVersion.documents)
+        if !late.isEmpty, !view.configuration.orderedSites.isEmpty { situation.late = late.map(view.name) }
+    }
+
+    private func publish() {
+        guard let fresh = decoder.poll() else { return }
+        announce(.discard(exchange(&state, with: fresh)))
+        dataPlane.answer(
+            fresh.proofs.filter { $0.way == .http }.map { HTTPChallenge(token: $0.token, text: $0.authorization) })
+        announce(.agreedCertificatesChanged)
+    }
+
+    private func sendDuty(_ view: NodeView) {
+        let duty = CertificateOrders.Duty(
+            leads: view.maintainsDocuments, sites: view.configuration.orderedSites, acme: view.configuration.acme,
+            ways: view.configuration.proofWays)
+        scout.order(duty, view.core.table.documents.published, gossipKeys: view.documentKeys)
+    }
+}
+
+extension Configuration {
+    /// The ACME challenge types to try, best first. The CA connects to port 443 or 80, which may be forwarded to other
+    /// ports.
+    var proofWays: [ACMEProof.Way] {
+        if acme.dns != nil { return [.dns] }
+        let secure = frontends.filter { $0.tlsOptions != nil }.map(\.port)
+        let clear = frontends.filter { $0.tlsOptions == nil && $0.settings.mode == .http }.map(\.port)
+        var ways: [ACMEProof.Way] = []
+        if secure.contains(443) { ways.append(.tls) }
+        if clear.contains(80) { ways.append(.http) }
+        if !secure.isEmpty, !ways.contains(.tls) { ways.append(.tls) }
+        if !clear.isEmpty, !ways.contains(.http) { ways.append(.http) }
+        return ways
+    }
+}

@@ -1,0 +1,41 @@
+// NodeView+Rollouts: this node as values, for the state machines and the background tasks of configuration changes.
+
+import Gossip
+import NodeRollout
+import Proxy
+
+extension NodeView {
+    /// Why this node doesn't use the cluster's last revision.
+    var revisionProblem: String? { revisions.follower.problem }
+
+    var peerEndpoints: [NodeSnapshot.Peer] {
+        let boots = boots
+        return peers.map { peer in
+            let node = configuration.nodes[peer.member.index]
+            return NodeSnapshot.Peer(
+                id: node.id, address: SocketAddress(address: node.address, port: node.statusPort),
+                isAlive: peer.isAlive, boot: boots[peer.member.index])
+        }
+    }
+
+    var changeView: ChangeView {
+        var view = ChangeView()
+        (view.node, view.boot, view.peers) = (node.id, boot, peerEndpoints)
+        (view.hasQuorum, view.leads, view.owner) = (hasQuorum, leads, owner.map(name))
+        (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
+        view.unready = members(before: WireVersion.documents).filter { $0 != me }.map(name)
+        (view.reloads, view.canary, view.peerTimeout) = (
+            reload.requested, canaryProgress, core.configuration.timing.silence
+        )
+        (view.canServe, view.index) = (unready == nil, core.appliedIndex)
+        return view
+    }
+
+    func snapshot(_ inspectors: Inspectors) -> NodeSnapshot {
+        var node = NodeSnapshot(configuration, me: me, inspectors)
+        (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
+        (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
+        node.nodesWithoutSelections = members(before: WireVersion.selections).map(name)
+        return node
+    }
+}

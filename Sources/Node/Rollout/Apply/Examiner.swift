@@ -1,0 +1,216 @@
+// Examiner: finds out whether this node could load a proposed configuration, write its files, and restart with it.
+//
+//   fetch ──▶ open the new files ──▶ validate ──▶ resolve new names ──▶ check new servers ──▶ probe new VIPs
+//
+// Each step blocks, and writes only to the history directory. The control thread does the waiting between the steps.
+
+import Glibc
+package import Gossip
+import NodeConfiguration
+package import NodeScout
+package import NodeSupport
+package import Proxy
+
+/// What an examination needs next. `then` continues it, in a background task.
+package enum ExaminationStep: Sendable {
+    package typealias Next<Input> = @Sendable (Input) -> ExaminationStep
+
+    /// Continues with the reason why the files didn't open, if they didn't.
+    case open(FileProbe, then: Next<String?>)
+    /// Continues with nil if another examination keeps the scout busy for too long.
+    case resolve(Set<HostName>, then: Next<(answers: [HostName: NameAnswer], table: BackendTable)?>)
+    /// Continues with the results that arrived in time.
+    case check([ProbeTarget], MachineChecks, then: Next<Prober.Views>)
+    case done(Examination)
+}
+
+package struct Examiner: Sendable {
+    /// A configuration that this node can load.
+    private struct Candidate {
+        let file: Configuration
+        /// The part of `file` that takes effect without a restart.
+        let effective: Configuration
+        let files: FileChanges
+    }
+
+    private let proposal: Proposal
+    private let node: NodeSnapshot
+    private var findings = Examination()
+
+    package init(_ proposal: Proposal, on node: NodeSnapshot) { (self.proposal, self.node) = (proposal, node) }
+
+    package func begin() -> ExaminationStep { attempt { try $0.fetch() } }
+
+    /// An error ends the examination, and becomes its objection.
+    private func attempt(_ step: (inout Examiner) throws -> ExaminationStep) -> ExaminationStep {
+        var examiner = self
+        do { return try step(&examiner) } catch {
+            examiner.findings.objection = (error as? DiskError)?.explained ?? "\(error)"
+            return .done(examiner.findings)
+        }
+    }
+
+    private func next<Input>(
+        _ step: @escaping @Sendable (inout Examiner, Input) throws -> ExaminationStep
+    ) -> ExaminationStep.Next<Input> {
+        { input in attempt { try step(&$0, input) } }
+    }
+
+    // MARK: Files
+
+    private mutating func fetch() throws -> ExaminationStep {
+        let (file, used) = (node.file, node.configuration)
+        (findings.taken, findings.running) = (file.history.record?.taken ?? 0, node.running)
+        let own = try? file.read().text
+        findings.fileDigest = History.hash(own ?? [])
+        let text = try node.content(proposal.text, .text, from: proposal.asker)
+        // A rollback needs it.
+        if proposal.known.contains(node.running) { try file.history.keep(used.source.text, as: .text) }
+        if let own, own != text, !proposal.known.contains(findings.fileDigest) { findings.ownText = own }
+        let named = NamedFile.all(in: text, file: used.file)
+        let added = named.filter { !used.source.namedFiles.contains(where: $0.isSame) }
+        let load = next { (examiner, error: String?) in
+            if let error { throw ChangeProblem(description: error) }
+            try examiner.requireAllowed(text, naming: named, added: added)
+            return try examiner.load(text, naming: named)
+        }
+        return added.isEmpty ? load(nil) : .open(FileProbe(added.map(\.path)), then: load)
+    }
+
+    /// Refuses a change that the client may not make, or whose files would hang the reader. No file's content is read
+    /// before this.
+    private func requireAllowed(_ text: [UInt8], naming named: [NamedFile], added: [NamedFile]) throws {
+        if !proposal.isPrivileged,
+            let reason = PrivilegedChange.reason(from: node.configuration, to: text, naming: named)
+        {
+            throw ChangeProblem(
+                description: "\(reason) is a privileged change, and the request wasn't local: \(AdminClient.remedy). "
+                    + "A request through a frontend or proxy is never local")
+        }
+        for file in added where FileAccess(file)?.use == .read {
+            guard let mode = Disk.mode(of: file.path), ![S_IFREG, S_IFDIR].contains(mode & S_IFMT) else { continue }
+            throw ChangeProblem(
+                description: "\(file.key): \(file.path.printable) is a pipe or device; name a regular file")
+        }
+    }
+
+    private mutating func load(_ text: [UInt8], naming named: [NamedFile]) throws -> ExaminationStep {
+        let file = node.file
+        let (plan, changes) = try node.filePlan(for: proposal, text)
+        if let path = changes.paths.first(where: { node.configuration.isInDataDirectory("\(file.folder)/\($0)") }) {
+            throw ChangeProblem(description: "\(path.printable) would be written into the data directory")
+        }
+        (findings.changedFiles, findings.warnings) = (changes.paths, plan.warnings)
+        // The node must have room for the files that it replaces.
+        findings.replacedFiles = try file.history.keep(changes).first ?? ""
+        try plan.net.rehearse(in: file.folder)
+        return try plan.net.preview(text, of: file) { result in
+            switch result {
+            case .failure(var problems):
+                for index in problems.all.indices { problems.all[index].file = proposal.name }
+                throw ChangeProblem(description: problems.explained(by: named).description)
+            case .success(let fresh): return resolve(try validate(fresh, with: plan.net))
+            }
+        }
+    }
+
+    private mutating func validate(_ fresh: Configuration, with files: FileChanges) throws -> Candidate {
+        let (used, dataPlane, machine) = (node.configuration, node.inspectors.dataPlane, node.inspectors.machine)
+        let effective = used.after(fresh, connectionsMax: dataPlane.connectionPlaces)
+        findings.awaitsRestart = effective.whatNeedsRestart(comparedTo: fresh)
+        let written = Set(files.paths.map { Disk.absolute("\(node.file.folder)/\($0)") })
+        let edits = used.source.edits(in: fresh.source).filter { !written.contains(Disk.absolute($0.file.path)) }
+        findings.warnings += edits.map { Examination.warning(ofEdit: $0.file.name, locksOut: $0.locksOut) }
+        let objection =
+            used.incompatibility(with: fresh) ?? machine.error(in: fresh, node)
+            ?? used.objection(toFilesOf: fresh)?.replacing("\(fresh.file):", with: "\(proposal.name):")
+            ?? dataPlane.objection(to: effective.ownProxySettings(workers: dataPlane.workers))?.description
+        if let objection { throw ChangeProblem(description: objection) }
+
+        let startup = StartupCheck(node: node.id, addresses: machine.addresses)
+        var problems = startup.problems(of: fresh, with: files, replacing: used)
+        if fresh.gateUse != used.gateUse, let index = fresh.index(of: node.id), !fresh.nodes[index].votesOnly {
+            problems += machine.fenceErrors(in: fresh, on: MemberID(index)).map { .init(text: $0, isFatal: true) }
+        }
+        let refusals = problems.filter { $0.isFatal || proposal.rollbackTarget == nil }
+        if !refusals.isEmpty { throw ChangeProblem(description: refusals.map(\.text).joined(separator: "\n")) }
+        findings.warnings += problems.map(\.text) + startup.warnings(of: fresh, replacing: used)
+
+        if !node.nodesWithoutSelections.isEmpty, let single = fresh.backends.first(where: { $0.balance == .single }) {
+            let reason = SelectionObstacle.oldNodes(node.nodesWithoutSelections)
+            throw ChangeProblem(description: reason.text(backend: single.name))
+        }
+        return Candidate(file: fresh, effective: effective, files: files)
+    }
+
+    // MARK: Servers and VIPs
+
+    private mutating func resolve(_ candidate: Candidate) -> ExaminationStep {
+        let (used, fresh) = (node.configuration, candidate.effective)
+        // A witness may reach neither the servers nor the VIPs' network.
+        if fresh.witness != nil { findings.leadership = .ineligible }
+        if fresh.witness != nil || proposal.isAtOnce { return .done(findings) }
+        let names = fresh.names.subtracting(used.names)
+        return .resolve(
+            names,
+            then: next { examiner, known in
+                guard let (answers, table) = known else { return try examiner.conclude(candidate, losses: []) }
+                var preview = ServerPreview(from: used.located(by: answers), to: fresh.located(by: answers), table)
+                for name in names.sorted(by: { $0.name < $1.name }) where answers[name]?.latest.isEmpty ?? true {
+                    preview.take(unresolved: name, answers[name]?.problem ?? "no response", in: fresh)
+                }
+                return examiner.check(candidate, preview)
+            })
+    }
+
+    private func check(_ candidate: Candidate, _ preview: ServerPreview) -> ExaminationStep {
+        let trial = LeadershipTrial(
+            from: node.configuration, to: candidate.effective, with: candidate.files, on: node.id)
+        return .check(
+            preview.candidates + preview.portChecks, trial.checks,
+            then: next { examiner, views in
+                var checked = preview
+                checked.take(views)
+                let losses = examiner.record(checked, trial.result(views, today: views))
+                return try examiner.conclude(candidate, losses: losses)
+            })
+    }
+
+    /// - Returns: what would stop working.
+    private mutating func record(_ preview: ServerPreview, _ leadership: Examination.Leadership) -> [String] {
+        let (waiting, closed) = (preview.waiting, preview.closedPorts)
+        findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
+        findings.leadership = leadership
+        findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
+        if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
+        return preview.losses + closed.filter(\.isServed).map(\.text)
+    }
+
+    private func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
+        let problem = losses.isEmpty ? conflict(ofVIPsIn: candidate.file) : losses.prefix(5).joined(separator: "; ")
+        if let problem { throw ChangeProblem(description: "\(problem). \(Examination.override)") }
+        return .done(findings)
+    }
+
+    /// Probes the network for the VIPs that `fresh` adds, except in a cloud, whose network responds for every address.
+    private func conflict(ofVIPsIn fresh: Configuration) -> String? {
+        guard let index = fresh.index(of: node.id) else { return nil }
+        let used = node.configuration
+        let added = zip(fresh.vips, fresh.fenceAddresses(on: MemberID(index))).filter { vip, _ in
+            vip.platform == nil && !used.vips.contains { $0.host == vip.host }
+        }
+        return node.inspectors.machine.conflict(of: added.map(\.1), members: used.nodes.compactMap(\.gossipAddress))
+    }
+}
+
+extension Configuration {
+    /// Why the nodes can't switch to `fresh` one after another; nil if they can.
+    fileprivate func incompatibility(with fresh: Configuration) -> String? {
+        if cluster != fresh.cluster {
+            return
+                "another `cluster` name makes it another cluster: stop all nodes, move their data away, and start them with the file"
+        }
+        guard members.count > 1, let key = fresh.gossip.keys.first, !gossip.keys.contains(key) else { return nil }
+        return "the other nodes don't know the first gossip key yet: add it as the last one first"
+    }
+}

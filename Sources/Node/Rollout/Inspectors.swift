@@ -1,0 +1,52 @@
+// Inspectors: what configuration changes ask of the data plane, the machine and the other nodes' disks. The daemon
+// passes in the real ones, and a simulation its own. The calls may block, so only background tasks make them.
+
+package import Gossip
+package import NodeAdminAPI
+package import NodeConfiguration
+package import NodeFence
+package import Proxy
+
+package struct Inspectors: Sendable {
+    package let dataPlane: any DataPlaneInspector
+    package let machine: any MachineInspector
+    let histories: any PeerHistories
+
+    package init(dataPlane: any DataPlaneInspector, machine: any MachineInspector, histories: any PeerHistories) {
+        (self.dataPlane, self.machine, self.histories) = (dataPlane, machine, histories)
+    }
+}
+
+extension DataPlane: DataPlaneInspector {}
+
+package protocol DataPlaneInspector: Sendable {
+    var workers: Int { get }
+    var connectionPlaces: Int { get }
+    var bans: AddressSet { get }
+    var metrics: Metrics { get }
+    func trafficSample() -> [SampleEntry]
+    func busiestClientShare() -> Double
+    func objection(to settings: ProxySettings) -> ProxyProblem?
+}
+
+package protocol MachineInspector: Sendable {
+    /// The machine's IP addresses; nil if they are unknown.
+    var addresses: [SocketAddress]? { get }
+    /// Whether a program on this machine, other than the node and its scout, has sent the request.
+    func isLocal(_ origin: RequestOrigin, scout: Int32?) -> Bool
+    /// Why this machine can't set up the VIPs or bind the node's ports in `fresh`.
+    func error(in fresh: Configuration, _ node: NodeSnapshot) -> String?
+    /// Why the fence wouldn't start with another `gate` setting.
+    func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String]
+    /// Probes the network for other machines that have one of these addresses.
+    func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String?
+    /// Throws unless the installed binary can read the data directory, and the configuration file if one is given.
+    func checkBinary(file: String?, data: String) throws(NodeProblem)
+}
+
+package protocol PeerHistories: Sendable {
+    /// Empty if the peer doesn't have it.
+    func content(
+        _ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration
+    ) throws(NodeProblem) -> [UInt8]
+}
