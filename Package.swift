@@ -60,6 +60,45 @@ let nodeModules = [
     node("Demo", on: ["NodeStatus"], level: tool),
 ]
 
+/// The unit tests of one module, which is the first that they name.
+func tests(_ name: String, on modules: [Target.Dependency], exclude: [String] = []) -> Target {
+    .testTarget(name: "\(name)Tests", dependencies: modules, exclude: exclude, swiftSettings: strict)
+}
+
+/// Code that several test targets share. It is a test target itself, so that a plain `swift build` leaves it out.
+func testSupport(_ folder: String, on modules: [Target.Dependency]) -> Target {
+    .testTarget(
+        name: "\(folder)TestSupport", dependencies: modules, path: "Tests/TestSupport/\(folder)", swiftSettings: strict)
+}
+
+let unitTests = [
+    testSupport("Common", on: ["NodeSupport"]),
+    testSupport("Fence", on: ["NodeFence", "CommonTestSupport"]),
+    testSupport("Configuration", on: ["NodeConfiguration", "CommonTestSupport"]),
+    testSupport("Status", on: ["NodeAdminServer", "ConfigurationTestSupport"]),
+    tests("ProxySystem", on: ["ProxySystem", "CommonTestSupport"]),
+    tests("Support", on: ["NodeSupport", "ConfigurationTestSupport"]),
+    tests("Netlink", on: ["NodeNetlink", "CommonTestSupport"]),
+    tests("Fence", on: ["NodeFence", "NodeDemo", "FenceTestSupport"]),
+    tests("Storage", on: ["NodeStorage", "CommonTestSupport"]),
+    tests("HTTPClient", on: ["NodeHTTPClient"]),
+    tests("Configuration", on: ["NodeConfiguration", "ConfigurationTestSupport"], exclude: ["Fixtures"]),
+    tests("Certificates", on: ["NodeCertificates", "ConfigurationTestSupport"]),
+    tests("Scout", on: ["NodeScout", "NodeDemo", "ConfigurationTestSupport"]),
+    tests("Forwarding", on: ["NodeForwarding", "NodeFirewall", "NodeStatus", "ConfigurationTestSupport"]),
+    tests("Firewall", on: ["NodeFirewall", "ConfigurationTestSupport"], exclude: ["Fixtures"]),
+    tests("AdminAPI", on: ["NodeAdminAPI", "ConfigurationTestSupport"]),
+    tests("Rollout", on: ["NodeRollout", "StatusTestSupport"]),
+    tests("Status", on: ["NodeStatus", "ConfigurationTestSupport"]),
+    tests("Platform", on: ["NodePlatform"]),
+    tests("AdminServer", on: ["NodeAdminServer", "NodeCommands", "StatusTestSupport"]),
+    tests("Daemon", on: ["NodeDaemon", "NodeDemo", "FenceTestSupport", "StatusTestSupport"], exclude: ["Fixtures"]),
+    tests("Commands", on: ["NodeCommands", "StatusTestSupport"]),
+    tests("Import", on: ["NodeImport", "ConfigurationTestSupport"]),
+    tests("Demo", on: ["NodeDemo", "Triad"]),
+    tests("Triad", on: ["Triad", "StatusTestSupport"]),
+]
+
 let package = Package(
     name: "triad",
     products: [
@@ -89,14 +128,10 @@ let package = Package(
         .testTarget(
             name: "ProxyTests", dependencies: ["COpenSSL", "Proxy"], exclude: ["Fixtures"], swiftSettings: strict),
         .testTarget(
-            name: "NodeTests", dependencies: ["Triad"], exclude: ["Fixtures"],
-            swiftSettings: strict),
-        .testTarget(name: "LabTests", dependencies: ["NodeDemo", "Triad"], swiftSettings: strict),
-        .testTarget(
-            name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
+            name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeImport"],
             path: "Tests/Fuzz",
             exclude: ["Driver", "corpus", "dictionaries", "run"], swiftSettings: strict),
         .testTarget(name: "TidyTests", swiftSettings: strict),
-    ] + nodeModules,
+    ] + nodeModules + unitTests,
     swiftLanguageModes: [.v6]
 )

@@ -7,7 +7,7 @@
 import Foundation
 import Testing
 
-@testable import NodeReport
+@testable import NodeStatus
 
 @Suite("Fuzz corpora on the control thread") struct TurnTests {
     private static let limit: UInt64 = 15_000_000

@@ -28,7 +28,7 @@ struct SourceFile {
         tokens = path.hasSuffix(".swift") ? Scanner.tokens(of: text) : []
     }
 
-    /// The folder below Sources or Tests; with the next one's name where that is a part of Node.
+    /// The folder below Sources or Tests; with the next one's name where that is a module of its own.
     var module: String {
         let folders = path.split(separator: "/").dropFirst().prefix(2)
         return Rules.imports[folders.joined()] == nil ? String(folders.first ?? "") : folders.joined()

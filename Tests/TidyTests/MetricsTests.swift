@@ -9,7 +9,7 @@ struct MetricsTests {
     private static let written: Set<String> = {
         var names: Set<String> = []
         for file in SourceTree.files
-        where file.path.hasPrefix("Sources/Node/Report/Status/") && file.text.contains("MetricsWriter")
+        where file.path.hasPrefix("Sources/Node/Status/") && file.text.contains("MetricsWriter")
             || file.path == "Sources/Node/Status/Metrics/MetricTables.swift"
         {
             for part in quoted(file.text) where isName(part) { names.insert("triad_" + part) }

@@ -4,32 +4,41 @@ enum Rules {
     static let linesMax = 600
     static let functionLinesMax = 70
 
-    /// Modules under Sources, and what each may import.
-    static let imports: [String: [String]] = [
+    /// The modules under Sources, and their direct dependencies. The compiler alone would also accept the import of
+    /// any module that happens to be built already.
+    private static let dependencies: [String: [String]] = [
         "Gossip": [],
-        "Proxy": ["CLinux", "COpenSSL", "Glibc", "Synchronization"],
-        "NodeBase": system,
-        "NodeConfiguration": system + ["NodeBase"],
-        "NodeImport": system + ["NodeBase", "NodeConfiguration"],
-        "NodeCertificates": system + ["NodeBase", "NodeConfiguration"],
-        "NodeFence": system + ["NodeBase", "NodeConfiguration"],
-        "NodeKernel": system + ["NodeBase", "NodeConfiguration", "NodeFence"],
-        "NodeReport": system + ["NodeBase", "NodeConfiguration", "NodeCertificates"],
-        "NodeLab": system + ["NodeBase", "NodeConfiguration", "NodeReport"],
-        "Node": system + [
-            "NodeBase", "NodeConfiguration", "NodeImport", "NodeCertificates", "NodeFence", "NodeReport", "NodeLab",
-            "NodeKernel",
-        ],
-        "NodeCommandLine": system + [
-            "NodeBase", "NodeConfiguration", "NodeImport", "NodeCertificates", "NodeFence", "NodeReport", "NodeLab",
-            "Node",
-        ],
-        "Triad": ["NodeCommandLine"],
+        "ProxySystem": ["CLinux", "Glibc", "Synchronization"],
+        "Proxy": ["COpenSSL", "ProxySystem"],
+        "NodeSupport": ["Gossip", "ProxySystem"],
+        "NodeNetlink": ["NodeSupport"],
+        "NodeFence": ["NodeNetlink"],
+        "NodeStorage": ["NodeSupport"],
+        "NodeHTTPClient": ["NodeSupport", "Proxy"],
+        "NodeConfiguration": ["NodeSupport", "Proxy"],
+        "NodeCertificates": ["NodeConfiguration", "NodeHTTPClient"],
+        "NodeScout": ["NodeCertificates", "NodeStorage"],
+        "NodeForwarding": ["NodeConfiguration", "NodeFence"],
+        "NodeFirewall": ["NodeForwarding"],
+        "NodeAdminAPI": ["NodeCertificates"],
+        "NodeRollout": ["NodeAdminAPI", "NodeFence", "NodeScout"],
+        "NodeStatus": ["NodeCertificates"],
+        "NodePlatform": ["NodeStatus"],
+        "NodeAdminServer": ["NodeAdminAPI", "NodeStatus"],
+        "NodeDaemon": ["NodeAdminServer", "NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeCommands": ["NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeImport": ["NodeConfiguration"],
+        "NodeDemo": ["NodeStatus"],
+        "Triad": ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
         "Commits": ["Foundation", "PackagePlugin"],
-        "CLinux": [],
     ]
 
-    private static let system = ["CLinux", "Glibc", "Synchronization", "Gossip", "Proxy"]
+    /// What each module may import: its dependencies, and theirs. OpenSSL is for Proxy alone.
+    static let imports: [String: [String]] = dependencies.mapValues { Set($0 + $0.flatMap(inherited)).sorted() }
+
+    private static func inherited(from module: String) -> [String] {
+        dependencies[module, default: []].filter { $0 != "COpenSSL" }.flatMap { [$0] + inherited(from: $0) }
+    }
 
     /// Modules with a DESIGN.md.
     static let designed = ["Gossip", "Proxy", "Node"]
@@ -38,7 +47,7 @@ enum Rules {
     /// folder (settings, metrics, its door) may use all, and be used by all.
     static let layers: [String: [String]] = [
         "Proxy": [
-            "System", "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "ProxyProtocol",
+            "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "ProxyProtocol",
             "Compression", "Log", "Checks",
             "Worker",
         ]
@@ -64,7 +73,7 @@ enum Rules {
         "Sources/Proxy/Counters.swift",  // a block of atomic words, read by another thread
         "Sources/Proxy/Text/Words.swift",  // checked loads of up to sixteen bytes
         "Sources/Proxy/Text/RegularExpression.swift",  // PCRE2's objects
-        "Sources/Proxy/System/Text/Outside.swift",  // a look at one byte behind its bounds check
+        "Sources/Proxy/Text/Span+Outside.swift",  // a look at one byte behind its bounds check
         "Sources/Proxy/Compression/EncoderPool.swift",  // the libraries' streams
         "Sources/Proxy/HTTP2/ByteQueue.swift",  // blocks that are kept and given again
         "Sources/Proxy/HTTP2/HPACKTables.swift",  // flat tables that all threads read

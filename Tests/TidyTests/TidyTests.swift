@@ -46,6 +46,20 @@ struct TidyTests {
 
     @Test("modules import what they may") func imports() { expectClean(Checks.imports) }
 
+    @Test("the modules that must be independent are") func independence() throws {
+        #expect(try !#require(Rules.imports["NodeFence"]).contains("Proxy"))
+        #expect(try !#require(Rules.imports["NodeRollout"]).contains("NodeStatus"))
+        #expect(try !#require(Rules.imports["NodeStatus"]).contains("NodeRollout"))
+        #expect(Rules.imports.filter { $0.value.contains("NodeDaemon") }.map(\.key) == ["Triad"])
+    }
+
+    @Test("every module of Node has unit tests") func testTargets() {
+        let modules = Set(SourceTree.files.map(\.module))
+        for module in Rules.imports.keys where module.hasPrefix("Node") {
+            #expect(modules.contains("\(module.trimmingPrefix("Node"))Tests"), "\(module) has no folder under Tests")
+        }
+    }
+
     @Test("folders use only those below them", arguments: Rules.layers.keys.sorted()) func layers(module: String) {
         expectNone(Layers.findings(in: SourceTree.files, module: module, Rules.layers[module] ?? []))
     }

@@ -159,5 +159,5 @@ extension AdminRequest {
     package static let answerNs: UInt64 = 15_000_000_000
     /// The timeout of a handover, which drains first. The node reports the outcome in time (`requestMove`), so this
     /// only has to be longer.
-    package static let moveNs = UInt64(Configuration.Timeouts.drainMax.nanoseconds) + answerNs
+    package static let moveNs = UInt64(clamping: Configuration.Timeouts.drainMax.nanoseconds) +| answerNs
 }

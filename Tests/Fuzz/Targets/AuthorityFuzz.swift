@@ -3,8 +3,9 @@
 //
 // An input is a response of HTTP/1.1, or its body alone; and a date by itself.
 
-@testable import NodeBase
 @testable import NodeCertificates
+@testable import NodeHTTPClient
+@testable import NodeSupport
 @testable import Proxy
 
 enum AuthorityFuzz {

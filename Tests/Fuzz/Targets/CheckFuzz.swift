@@ -5,6 +5,7 @@
 
 import Glibc
 
+@testable import NodeCommands
 @testable import Proxy
 
 enum CheckFuzz {

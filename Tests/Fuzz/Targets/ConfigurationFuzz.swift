@@ -4,9 +4,9 @@
 import Gossip
 import Proxy
 
-@testable import Node
-@testable import NodeBase
 @testable import NodeConfiguration
+@testable import NodeDaemon
+@testable import NodeSupport
 
 /// A disk without files: a text that names one must not reach this machine's.
 struct NoFiles: FileLayer {

@@ -7,12 +7,12 @@
 import Proxy
 
 @testable import Gossip
-@testable import Node
-@testable import NodeReport
-@testable import NodeBase
+@testable import NodeAdminAPI
 @testable import NodeCertificates
 @testable import NodeConfiguration
-@testable import NodeReport
+@testable import NodeRollout
+@testable import NodeStatus
+@testable import NodeSupport
 
 enum DocumentFuzz {
     private static let vault = Vault(gossipKeys: [[UInt8](repeating: 7, count: 32)])

@@ -3,8 +3,8 @@
 
 import Synchronization
 
-@testable import NodeBase
 @testable import NodeConfiguration
+@testable import NodeSupport
 @testable import Proxy
 
 enum FileFuzz {

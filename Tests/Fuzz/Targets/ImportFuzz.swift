@@ -3,8 +3,8 @@
 
 import Proxy
 
-@testable import NodeBase
 @testable import NodeImport
+@testable import NodeSupport
 
 enum ImportFuzz {
     /// Behind a zero stands haproxy.cfg, behind a one keepalived.conf; else the input chooses lines and words of both.

@@ -3,7 +3,7 @@
 // The next byte says what the rest is: `c` a code that somebody typed, `m` a message, `a` an answer, `l` the agreed list of admissions, `n` the
 // text of a configuration whose nodes others join.
 
-@testable import Node
+@testable import NodeRollout
 
 enum JoinFuzz {
     static func run(_ input: [UInt8]) throws {

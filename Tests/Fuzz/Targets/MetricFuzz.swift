@@ -6,11 +6,12 @@
 import Gossip
 import Proxy
 
-@testable import Node
-@testable import NodeBase
+@testable import NodeAdminServer
 @testable import NodeConfiguration
-@testable import NodeKernel
-@testable import NodeReport
+@testable import NodeDaemon
+@testable import NodeForwarding
+@testable import NodeStatus
+@testable import NodeSupport
 
 enum MetricFuzz {
     private static let text = """

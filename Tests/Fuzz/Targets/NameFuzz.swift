@@ -1,7 +1,7 @@
 // NameFuzz: what name servers answer when they are asked for a service. What is read can be a server's, doesn't change with what follows
 // the answer, and reads the same when it is written anew.
 
-@testable import NodeBase
+@testable import NodeSupport
 
 enum NameFuzz {
     static func run(_ input: [UInt8]) throws {

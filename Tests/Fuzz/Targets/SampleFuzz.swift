@@ -2,8 +2,8 @@
 
 import Proxy
 
-@testable import Node
 @testable import NodeConfiguration
+@testable import NodeRollout
 
 enum SampleFuzz {
     private static let configurations = [

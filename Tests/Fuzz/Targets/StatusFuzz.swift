@@ -3,8 +3,11 @@
 
 import Proxy
 
+@testable import NodeAdminAPI
+@testable import NodeAdminServer
+@testable import NodeCommands
 @testable import NodeConfiguration
-@testable import NodeReport
+@testable import NodeStatus
 
 enum StatusFuzz {
     private static let access = [

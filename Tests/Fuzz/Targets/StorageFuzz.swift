@@ -3,7 +3,7 @@
 
 import Gossip
 
-@testable import Node
+@testable import NodeStorage
 
 enum StorageFuzz {
     static func run(_ input: [UInt8]) throws {

@@ -1,0 +1,71 @@
+// KeptCertificatesTests: a file that changed for the worse takes no certificate from clients; and what is said when handshakes fail.
+
+import Gossip
+import Proxy
+import Testing
+
+@testable import CommonTestSupport
+@testable import NodeConfiguration
+
+@Suite("Certificates that stay") struct KeptCertificatesTests {
+    private let scratch = Scratch()
+    private var now: Int { Int(System.wallMilliseconds() / 1_000) }
+
+    /// What `site.pem` is when it is made so.
+    private func file(_ names: String, days: Int = 90, key: String = "ec -pkeyopt ec_paramgen_curve:P-256") throws
+        -> TLSCertificate
+    {
+        let made = runShell(
+            """
+            cd \(scratch.path) && openssl req -x509 -nodes -newkey \(key) -days \(days) -subj /CN=a \
+            -addext subjectAltName=\(names) -keyout key -out own 2>openssl.log && cat own key >site.pem
+            """)
+        try #require(made == 0)
+        return try TLSCertificate(file: scratch.file("site.pem"))
+    }
+
+    private func choose(
+        _ fresh: [TLSCertificate], _ used: [TLSCertificate], asked: [String] = [], after days: Int = 0
+    ) -> (chosen: [TLSCertificate], reasons: [String]) {
+        var kept = KeptCertificates(used: used, fresh: fresh, asked: asked, now: now + days * 86_400)
+        return (kept.choose(fresh, used), kept.reasons)
+    }
+
+    @Test func renewals() throws {
+        let used = try file("DNS:a.example")
+        let renewed = try file("DNS:a.example,DNS:b.example")
+        #expect(choose([renewed], [used], asked: ["a.example"]) == ([renewed], []))
+        #expect(choose([used], [used], after: 1_000) == ([used], []))
+    }
+
+    @Test("one that has ended, or whose key OpenSSL refuses, replaces none that is good") func worse() throws {
+        let used = try file("DNS:a.example")
+        let brief = try file("DNS:a.example", days: 1)
+        #expect(choose([brief], [used]) == ([brief], []))
+        let late = choose([brief], [used], after: 10)
+        #expect(late.chosen == [used] && late.reasons.first?.contains("site.pem: the certificate expired on") == true)
+        // When both have ended the file counts.
+        #expect(choose([brief], [used], after: 100) == ([brief], []))
+        let weak = try file("DNS:a.example", key: "rsa:1024")
+        if weak.objection(now: now) == nil { return }
+        let found = choose([weak], [used])
+        #expect(found.chosen == [used] && found.reasons.first?.contains("key too small") == true)
+    }
+
+    @Test("names that clients ask for stay, unless an operator wants it otherwise") func names() throws {
+        let used = try file("DNS:a.example,DNS:*.b.example")
+        let other = try file("DNS:other.example")
+        #expect(choose([other], [used]) == ([other], []))
+        #expect(choose([other], [used], asked: ["x.example", "other.example"]) == ([other], []))
+        for host in ["a.example", "x.b.example"] {
+            let found = choose([other], [used], asked: [host, "other.example"])
+            #expect(
+                found.chosen == [used] && found.reasons.first?.contains("lacks \(host), which") == true,
+                "\(found.reasons)")
+        }
+        // A file that is gone from its folder.
+        let found = choose([], [used], asked: ["a.example"])
+        #expect(found.chosen == [used] && found.reasons.first?.contains("the file is missing") == true)
+        #expect(choose([], [used]) == ([], []))
+    }
+}

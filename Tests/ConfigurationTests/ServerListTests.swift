@@ -1,0 +1,110 @@
+// ServerListTests: the list changed in place, one server at a time, is the list made anew.
+
+import Testing
+
+@testable import ConfigurationTestSupport
+@testable import Gossip
+@testable import NodeConfiguration
+
+@Suite struct ServerListTests {
+    @Test func aChangeInPlaceIsAsGoodAsAFreshList() throws {
+        let configuration = try Example.full.with(backend: "panicThreshold: \"50%\"").load()
+        var table = BackendTable()
+        var index: UInt64 = 0
+        func apply(_ command: Command) {
+            index += 1
+            #expect(table.apply(Entry(index: index, term: 1, request: nil, command: command)) == .done)
+        }
+        let added = ServerID(backend: "api", server: "late")
+        apply(.add(added, address: "10.0.0.77:8080"))
+        var list = ServerList(configuration: configuration, table: table)
+        let ids = configuration.serverIDs + [added]
+        var commands: [(ServerID, Command)] = []
+        for (number, id) in ids.enumerated() {
+            commands += [
+                (id, .verdict(id, number % 2 == 0 ? .up : .down, reason: "as told", atMs: 1_000 + Int64(number))),
+                (id, .setWeight(id, weight: 10 * number)), (id, .setAdmin(id, .drain)),
+                (id, .verdict(id, .drain, reason: "", atMs: 5_000)), (id, .setAdmin(id, .ready)),
+                (id, .verdict(id, .up, reason: "connected", atMs: 6_000)),
+            ]
+        }
+        for (id, command) in commands {
+            apply(command)
+            let updated = list.update(id, table[id])?.position
+            let place = try #require(updated)
+            #expect(list == ServerList(configuration: configuration, table: table), "\(command)")
+            #expect(list.backends[place.backend][place.number].id == id)
+            let route = list.table(version: 1) { _ in false }.backends[place.backend].servers[place.number]
+            #expect(list.entry(at: place) { _ in false } == route)
+        }
+        for stranger in [ServerID(backend: "api", server: "nobody"), ServerID(backend: "nothing", server: "late")] {
+            #expect(list.position(of: stranger) == nil)
+            let updated = list.update(stranger, nil)
+            #expect(updated == nil)
+        }
+    }
+
+    /// Its sessions may be ended, so it takes the cluster's word, and not in a panic, when the word isn't believed.
+    @Test func aServerIsDownByTheAgreedVerdictAlone() throws {
+        func down(_ threshold: String, _ commands: [Command], isOutHere: Bool = false) throws -> [Bool] {
+            let configuration = try Example.full.with(backend: threshold).load()
+            var table = BackendTable()
+            for (number, command) in commands.enumerated() {
+                _ = table.apply(Entry(index: UInt64(number + 1), term: 1, request: nil, command: command))
+            }
+            let list = ServerList(configuration: configuration, table: table)
+            return list.table(version: 1) { _ in isOutHere }.backends[0].servers.map(\.isDown)
+        }
+        let (one, two) = (ServerID(backend: "api", server: "api_1"), ServerID(backend: "api", server: "api_2"))
+        let verdicts: [Command] = [
+            .verdict(one, .down, reason: "", atMs: 1), .verdict(two, .up, reason: "", atMs: 1),
+        ]
+        #expect(try down("", verdicts) == [true, false])
+        #expect(try down("", verdicts, isOutHere: true) == [true, false])
+        #expect(try down("", verdicts + [.setAdmin(one, .drain), .setAdmin(two, .maint)]) == [true, false])
+        #expect(try down("", [.verdict(one, .drain, reason: "", atMs: 1)]) == [false, false])
+        #expect(try down("panicThreshold: \"60%\"", verdicts) == [false, false])
+    }
+
+    @Test func theSetOfServersIsMergedInOrder() {
+        func ids(_ names: [String]) -> [ServerID] { names.map { ServerID(backend: "api", server: $0) } }
+        var table = BackendTable()
+        let file = ids(["b", "d", "f"])
+        for (number, id) in ids(["e", "a", "d"]).enumerated() {
+            _ = table.apply(
+                Entry(index: UInt64(number + 1), term: 1, request: nil, command: .add(id, address: "10.0.0.1:80")))
+        }
+        #expect(table.servers(configured: file) == ids(["a", "b", "d", "e", "f"]))
+        for (number, id) in ids(["f", "a", "d"]).enumerated() {
+            _ = table.apply(Entry(index: UInt64(number + 4), term: 1, request: nil, command: .remove(id)))
+        }
+        #expect(table.servers(configured: file) == ids(["b", "d", "e"]))
+    }
+
+    @Test func verdictsAreDueForOneServerForSomeOrForAll() {
+        let servers = (10..<99).map { ServerID(backend: "api", server: "s\($0)") }
+        var due = DueVerdicts()
+        func take(_ count: Int = .max) -> [ServerID] {
+            Array(AnyIterator { due.next(of: servers) }.prefix(count))
+        }
+        #expect(due.isEmpty)
+        for server in [servers[5], servers[2], servers[5], ServerID(backend: "api", server: "gone")] {
+            due.insert(server)
+        }
+        #expect(take() == [servers[2], servers[5]])
+        #expect(due.isEmpty)
+        due.insertAll()
+        due.insert(servers[0])
+        #expect(take() == servers && due.isEmpty)
+        // A marked server goes before the rest of a pass, and a second pass begins where the first one is.
+        due.insertAll()
+        #expect(take(10) == Array(servers[..<10]))
+        due.insert(servers[3])
+        #expect(take(2) == [servers[3], servers[10]])
+        due.insertAll()
+        #expect(take() == Array(servers[11...] + servers[..<11]))
+        due.insert(servers[1])
+        due.removeAll()
+        #expect(take() == [])
+    }
+}

@@ -1,0 +1,104 @@
+// SiteSizeTests: what the control thread does for a large site grows as the site does, and not faster: heartbeats wait for it.
+//
+// Four times the site may take eight times the processor time: linear work takes four times, and comparing all with all sixteen times.
+// The least of several runs counts, and one good attempt: a busy machine only ever adds time.
+
+import Gossip
+import Testing
+
+@testable import NodeConfiguration
+@testable import NodeDaemon
+@testable import NodeStatus
+@testable import NodeSupport
+@testable import Proxy
+
+@Suite struct SiteSizeTests {
+    private static let attempts = 5
+
+    /// - Parameters:
+    ///   - size: a quarter of the large site.
+    ///   - prepare: what isn't measured.
+    private func expectNoFaster<Site>(
+        from size: Int, _ prepare: (Int) throws -> Site, _ work: (Site) throws -> Void
+    ) throws {
+        let sites = (small: try prepare(size), large: try prepare(4 * size))
+        func cost(_ site: Site) throws -> UInt64 {
+            try (0..<Self.attempts).map { _ in
+                let begin = TurnMeter.processorTime()
+                try work(site)
+                return TurnMeter.processorTime() - begin
+            }.min() ?? 0
+        }
+        var ratios: [Double] = []
+        while ratios.count < Self.attempts, !ratios.contains(where: { $0 < 8 }) {
+            ratios.append(Double(try cost(sites.large)) / Double(max(1, try cost(sites.small))))
+        }
+        #expect(ratios.contains { $0 < 8 }, "four times the site takes \(ratios) times as long")
+    }
+
+    private func site(_ size: Int, named letter: String) -> Configuration {
+        var site = Configuration()
+        for number in 0..<size {
+            var backend = Configuration.Backend()
+            backend.settings.name = "\(letter)\(number)"
+            backend.servers = [Configuration.Server(id: "s")]
+            site.backends.append(backend)
+            var frontend = Configuration.Frontend()
+            (frontend.port, frontend.settings.backend) = (UInt16(1_000 + number), number)
+            site.frontends.append(frontend)
+        }
+        return site
+    }
+
+    @Test func aReloadLooksForFormerServers() throws {
+        try expectNoFaster(from: 250) {
+            (site($0, named: "a"), site($0, named: "b"))
+        } _: { before, after in
+            let table = ServerTable(
+                version: 1,
+                backends: before.backends.map {
+                    BackendServers(
+                        name: $0.name,
+                        servers: [ServerEntry(id: "\($0.name)/s", address: .unspecified, weight: 1, usable: true)])
+                })
+            var held = HeldServers()
+            held.begin(from: before, to: after, table: table)
+            #expect(held.byBackend.count == after.backends.count)
+        }
+    }
+
+    /// As many as there may be, and then others in their place.
+    @Test func allServersAreNew() throws {
+        func table(_ size: Int, _ version: UInt64) -> ServerTable {
+            let servers = (0..<size).map {
+                ServerEntry(id: "\(version)/\($0)", address: .unspecified, weight: 1, usable: true)
+            }
+            return ServerTable(version: version, backends: [BackendServers(name: "a", servers: servers)])
+        }
+        var full = ServerRegistry()
+        _ = full.entries(of: table(ServerRegistry.keptMin, 1), backends: [("a", 0)])
+        try expectNoFaster(from: ServerRegistry.keptMin / 4) {
+            table($0, 2)
+        } _: { table in
+            var registry = full
+            let slots = registry.entries(of: table, backends: [("a", 0)])
+            #expect(slots[0].servers.count == table.backends[0].servers.count)
+        }
+    }
+
+    @Test func oneOfManyCertificatesIsRenewed() throws {
+        let key = try SigningKey()
+        func certificates(_ size: Int) throws -> Configuration {
+            var site = Configuration()
+            site.certificates = try (0..<size).map {
+                try key.challenge(for: "site\($0).example.com", digest: SHA256.digest([]))
+            }
+            return site
+        }
+        try expectNoFaster(from: 250) {
+            (try certificates($0), try certificates($0))
+        } _: { before, after in
+            #expect(after.certificateNews(after: before).hasPrefix("new certificates are in use: site0"))
+        }
+    }
+}

@@ -1,0 +1,306 @@
+// ChangedFilesTests: which files travel with a configuration, what revisions and rollbacks do to a node's files, and which configurations
+// a node refuses because it couldn't restart with them. Tests/System/test_apply_files.py covers the same with real nodes.
+
+import Glibc
+import Gossip
+import Proxy
+import Testing
+
+@testable import CommonTestSupport
+@testable import ConfigurationTestSupport
+@testable import NodeConfiguration
+@testable import NodeRollout
+@testable import NodeSupport
+
+/// One node's directory and log. Files are given as path and content.
+private struct Bench {
+    let scratch = Scratch()
+    var log = RevisionLog()
+    var text = Examples.least.replacing("cluster:", with: #"data: "data", status: { tokenFile: "token" }, cluster:"#)
+    var file: NodeFile { NodeFile(scratch.file("triad.json5"), data: scratch.file("data")) }
+
+    init(_ files: [String: String] = [:]) throws {
+        _ = try Disk().makeDirectory(scratch.file("data"))
+        try Self.files(files.merging(["triad.json5": text, "token": "current-token"]) { $1 }).write(to: scratch.path)
+    }
+
+    static func files(_ files: [String: String]) -> CarriedFiles {
+        CarriedFiles(files.map { CarriedFile(path: $0, mode: 0o600, bytes: Array($1.utf8)) })
+    }
+
+    subscript(path: String) -> String? {
+        scratch.exists(path) ? String(decoding: scratch.bytes(path), as: UTF8.self) : nil
+    }
+
+    func keep(_ files: [String: String]) throws -> String { try file.history.keep(Self.files(files).bytes, as: .files) }
+
+    mutating func add(_ files: [String: String] = [:], origin: Int = 0, confirmSeconds: Int = 0) throws {
+        let hash = try keep(files)
+        log.add(
+            Revision(
+                number: (log.last?.number ?? 0) + 1, text: History.hash([]), files: hash, sentFiles: hash,
+                confirmSeconds: confirmSeconds, origin: origin))
+    }
+
+    func plan() -> FilePlan {
+        FilePlan(file: file, text: Array(text.utf8), inUse: Configuration(), log: log, record: file.record(of: "n1")) {
+            [file] hash, _ in file.history.bytes(hash, .files).flatMap { CarriedFiles($0) }?.files ?? []
+        }
+    }
+
+    /// Takes the revisions after `taken`, as the follower does. Returns the warnings.
+    @discardableResult func take(after taken: Int? = nil, crashes: Bool = false) throws -> [String] {
+        var (plan, record) = (plan(), file.record(of: "n1"))
+        for (number, step) in try plan.catchUp(after: taken ?? record.taken ?? 0) {
+            record.fileChanges[number] = try file.history.keep(step)
+        }
+        (record.taken, record.left) = (log.last?.number, nil)
+        record.unfinished = NodeRecord.Write(
+            text: try file.history.keep(Array(text.utf8), as: .text), files: try file.history.keep(plan.net))
+        try file.history.write(record)
+        if !crashes { try file.finishWriting(&record) }
+        return plan.warnings
+    }
+}
+
+@Suite struct ChangedFilesTests {
+    // MARK: Which files travel
+
+    @Test func everyKeyThatNamesAFileIsFoundWithoutTheFiles() {
+        let text = """
+            { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1" }], data: "data", log: { access: { to: "access.log" } },
+              vip: [{ address: "10.0.0.9/32", interface: "eth0", platform: "/etc/platform" }], gossip: { keyFile: "secret1" },
+              status: { tokenFile: "secret2", user: "u", passwordFile: "a" }, certificates: [{ file: "b", keyFile: "c" }],
+              acme: { caFile: "d", account: { id: "x", keyFile: "e" }, dns: { command: ["/etc/dns"] } },
+              notify: { command: ["/bin/sh", "/etc/notify", "word"] },
+              frontends: [{ name: "f", port: 443, backend: "api", errorPages: { "503": "f" }, rules: [{ path: "/x", users: "g" }],
+                tls: { clientCA: "h", certificates: [{ file: "i" }] } }],
+              backends: [{ name: "api", tls: { caFile: "j", certificate: "k", keyFile: "l" },
+                check: { type: "redis", passwordFile: "m" }, servers: [{ id: "s", address: "10.0.0.2:1" }] }] }
+            """
+        let named = NamedFile.all(in: Array(text.utf8), file: "triad.json5")
+        func paths(_ kind: NamedFile.Kind) -> [String] { named.filter { $0.kind == kind }.map(\.path).sorted() }
+        #expect([.exposed, .confidential, .pem].map { paths($0).joined() } == ["fm", "aeg", "bcdhijkl"])
+        #expect(paths(.log) + paths(.data) == ["access.log", "data"])
+        #expect(paths(.secret) == ["secret1", "secret2"])
+        #expect(paths(.command) == ["/bin/sh", "/etc/dns", "/etc/notify", "/etc/platform"])
+    }
+
+    @Test func secretsAreNotCollectedUnderAnyName() throws {
+        let bench = try Bench([
+            "sites/a.pem": "a", "sites/a.key": "k", "sites/notes": "n", "x": "x", "copy": "current-token\n",
+        ])
+        #expect(symlink("token", bench.scratch.file("link")) == 0)
+        let names = ["./sites/", "sites/../x", "link", "copy", "token", "missing", "../outside", "/etc/passwd"]
+        let list = names.map { "{ file: \"\($0)\" }" }.joined(separator: ", ")
+        let text = bench.text.replacing("cluster:", with: "certificates: [\(list)], cluster:")
+        #expect(
+            try CarriedFiles.collect(namedBy: text, file: bench.file.usual).map(\.path) == [
+                "sites/a.key", "sites/a.pem", "x",
+            ])
+    }
+
+    // MARK: Revisions and rollbacks
+
+    @Test func aRollbackUndoesOnlyWhatTheRevisionsChanged() throws {
+        var bench = try Bench(["twice": "1", "same": "1", "renewed": "1", "target": "1"])
+        #expect(symlink("target", bench.scratch.file("link")) == 0)
+        let untouched = FileState(bench.scratch.file("same"))
+        try bench.add()
+        try bench.add([
+            "twice": "2", "same": "1", "renewed": "2", "link": "2", "new/added": "2", "token": "other-token",
+        ])
+        try bench.add(["twice": "3"])
+        try bench.take()
+        #expect(["twice", "target", "new/added", "token"].map { bench[$0] } == ["3", "2", "2", "current-token"])
+        #expect(FileState(bench.scratch.file("same")) == untouched)
+
+        for path in ["same", "renewed"] { bench.scratch.write(path, "certbot") }
+        try bench.add(origin: 1)
+        #expect(try bench.take() == ["renewed is not restored, because it was modified after the revision"])
+        #expect(
+            ["twice", "target", "new/added", "same", "renewed"].map { bench[$0] } == [
+                "1", "1", nil, "certbot", "certbot",
+            ])
+        #expect(Disk.target(of: bench.scratch.file("link")).hasSuffix("/target"))
+
+        try bench.add(origin: 3)
+        try bench.take()
+        #expect(["twice", "new/added"].map { bench[$0] } == ["3", "2"])
+    }
+
+    @Test func aNodeThatMissedARevisionAndItsRollbackKeepsItsFiles() throws {
+        var bench = try Bench(["a": "own"])
+        try bench.add()
+        try bench.add(["a": "sent"])
+        try bench.add(["a": "the asker's"], origin: 1)
+        try bench.take()
+        #expect(bench["a"] == "own")
+    }
+
+    @Test func aKeyIsNotRestoredWithoutItsCertificate() throws {
+        var bench = try Bench(["key": "-----BEGIN 1", "certificate": "-----BEGIN 1", "page": "1"])
+        try bench.add()
+        try bench.add(["key": "-----BEGIN 2", "certificate": "-----BEGIN 2", "page": "2"])
+        try bench.take()
+        bench.scratch.write("certificate", "-----BEGIN 3")
+        bench.text = bench.text.replacing(
+            "cluster:", with: #"certificates: [{ file: "certificate", keyFile: "key" }], cluster:"#)
+        try bench.add(origin: 1)
+        try bench.take()
+        #expect(["key", "page"].map { bench[$0] } == ["-----BEGIN 2", "1"])
+    }
+
+    @Test func aNodeThatLeftARevisionTakesItsFilesAgainWhenItIsConfirmed() throws {
+        var bench = try Bench(["a": "1"])
+        try bench.add()
+        try bench.add(["a": "2"], confirmSeconds: 5)
+        try bench.add(["a": "3"], confirmSeconds: 5)
+        try bench.take()
+        var (plan, record) = (bench.plan(), bench.file.record(of: "n1"))
+        plan.undo(after: try #require(bench.log.confirmed(before: 3)).number)
+        try plan.net.write(to: bench.scratch.path)
+        record.left = 3
+        try bench.file.history.write(record)
+        #expect(bench["a"] == "1")
+        bench.log.confirm()
+        try bench.take()
+        #expect(bench["a"] == "3")
+    }
+
+    @Test func aStartCompletesTheWritesThatACrashInterrupted() throws {
+        var bench = try Bench(["a": "1", "b": "1"])
+        bench.text = bench.text.replacing("cluster:", with: "workers: 2, cluster:")
+        try bench.add(["a": "2", "b": "2"])
+        try bench.take(crashes: true)
+        bench.scratch.write("a", "2")
+        #expect(try NodeFile.start(bench.file.usual, node: "n1").configuration.get().workers == 2)
+        #expect(bench["b"] == "2" && bench.file.history.record?.unfinished == nil)
+        var plan = bench.plan()
+        #expect(plan.undo(after: 0).after == Bench.files(["a": "1", "b": "1"]))
+    }
+
+    @Test func aFileThatCannotBeWrittenIsFoundBeforeAnyIsReplaced() throws {
+        let bench = try Bench(["a": "1", "folder/x": "1"])
+        for path in ["folder", "a/below"] {
+            let changes = FileChanges(before: Bench.files([:]), after: Bench.files([path: "2"]))
+            #expect(throws: ChangeProblem.self) { try changes.rehearse(in: bench.scratch.path) }
+        }
+        let names = bench.scratch.names
+        #expect(throws: DiskError.self) {
+            try Disk().replace([(bench.scratch.file("a"), [], 0), ("/proc/none", [], 0)])
+        }
+        #expect(bench["a"] == "1" && bench.scratch.names == names)
+    }
+
+    @Test func aPreviewSeesNewAndExistingFilesOfADirectoryAndRemovesNone() throws {
+        let bench = try Bench(["sites/kept.pem": "x", "sites/removed.pem": "x", "other/file": "x"])
+        let text = bench.text.replacing("cluster:", with: #"certificates: [{ file: "./sites" }], cluster:"#)
+        let changes = FileChanges(
+            before: Bench.files(["sites/removed.pem": "x"]), after: Bench.files(["sites/new.pem": "x"]))
+        _ = try bench.keep([:])
+        let problem = #expect(throws: ChangeProblem.self) {
+            try changes.preview(Array(text.utf8), of: bench.file) { try $0.get() }
+        }
+        let read = ["kept", "new", "removed"].filter {
+            (problem?.description ?? "").contains(bench.scratch.file("sites/\($0).pem"))
+        }
+        #expect(read == ["kept", "new"])
+        #expect(bench["other/file"] == "x" && bench["sites/new.pem"] == nil)
+        #expect(Disk.names(in: bench.file.history.folder)?.count == 1)
+    }
+
+    // MARK: Revisions of commit 5472777
+
+    /// A revision as that version encodes it.
+    private func stored(_ number: Int, files: String) -> [UInt8] {
+        var writer = ByteWriter()
+        writer.varint(number)
+        for hash in [History.hash([]), files] { writer.string(hash) }
+        // Time, node, author, note, sections, confirmation time, confirmation and origin.
+        writer.raw([0, 2, 110, 49, 0, 0, 0, 0, 0, 0])
+        return writer.bytes
+    }
+
+    @Test func revisionsOfAnOlderVersionRollBackWithoutSecretsAndRenewals() throws {
+        var bench = try Bench(["page": "2", "renewed": "3", "same": "3", "target": "2"])
+        #expect(symlink("target", bench.scratch.file("link")) == 0)
+        let before = try bench.keep(["page": "1", "renewed": "1", "same": "1", "link": "1", "token": "revoked-token"])
+        let after = try bench.keep(["page": "2", "renewed": "2", "same": "1", "link": "2", "token": "current-token"])
+        var writer = ByteWriter()
+        writer.raw([1, 2])
+        for (number, files) in [(1, before), (2, after)] { writer.block(stored(number, files: files)) }
+        bench.log = try #require(RevisionLog(writer.bytes))
+        #expect(bench.log.revisions.map(\.ownFiles) == [before, after])
+        try bench.add(origin: 1)
+        try bench.take(after: 2)
+        #expect(
+            ["page", "renewed", "same", "link", "token"].map { bench[$0] } == ["1", "3", "3", "2", "current-token"])
+
+        var extended = try #require(bench.log[2])
+        (extended.fileNames, extended.sentFiles) = (["page"], "")
+        #expect(extended.bytes.starts(with: stored(2, files: after)) && Revision(extended.bytes) == extended)
+    }
+
+    // MARK: Restarting
+
+    private func problems(_ sections: String, address: String = "10.0.0.1", before: String = "") throws -> [String] {
+        func read(_ sections: String, _ address: String) throws -> Configuration {
+            let text = """
+                { cluster: "web", nodes: [{ id: "n1", address: "\(address)" }, { id: "n2", address: "10.0.0.2" },
+                  { id: "n3", address: "10.0.0.3" }], frontends: [{ name: "f", port: 80, backend: "b" }],
+                  backends: [{ name: "b", servers: [{ id: "s", address: "10.0.0.9:1" }] }], \(sections) }
+                """
+            return try Example(text: text, file: "/etc/triad.json5", environment: ["TRIAD_GOSSIP_KEY": Examples.key])
+                .load()
+        }
+        let check = StartupCheck(node: "n1", addresses: ["10.0.0.1:0", "10.1.0.1:0"].compactMap { SocketAddress($0) })
+        return check.problems(
+            of: try read(sections, address), with: FileChanges(), replacing: try read(before, "10.0.0.1")
+        ).map(\.text)
+    }
+
+    @Test func aNodeRefusesWhatItCouldNotRestartWith() throws {
+        #expect(try problems("", address: "10.1.0.1") == [])
+        #expect(try problems("", address: "10.0.0.31").joined().contains("n1 doesn't have the address 10.0.0.31"))
+        #expect(try problems(#"status: { address: "0.0.0.0" }"#) == [])
+        for (sections, reason) in [
+            (#"status: { address: "127.0.0.1" }"#, "other nodes connect"),
+            (#"status: { address: "::" }"#, "other nodes connect"),
+            (#"log: { access: { to: "/none/access.log" } }"#, "can't open"),
+            (#"log: { access: { to: "/proc/log" } }"#, "can't open"),
+            (#"data: "/etc/passwd""#, "Not a directory"), (#"notify: { command: ["/etc/passwd"] }"#, "not executable"),
+            (#"acme: { dns: { command: ["/none"] } }"#, "No such file"),
+        ] {
+            #expect(try problems(sections).joined().contains(reason), "\(sections)")
+            #expect(try problems(sections, before: sections) == [], "\(sections)")
+        }
+    }
+
+    @Test func checkNeverAdvisesAStatusAddressThatCutsANodeOff() throws {
+        let site = try SiteFiles()
+        func advice(_ address: String) throws -> String {
+            let text = Examples.full.replacing(
+                "cluster:", with: "certificates: [{ file: \"\(site.scratch.file("whole.pem"))\" }], cluster:"
+            )
+            .replacing("status: {", with: "status: { \(address)")
+            return try Example(text: text, environment: Examples.secrets).load().advice.map(\.text).joined(
+                separator: "\n")
+        }
+        #expect(try advice("").hasSuffix("set status.tls: true"))
+        #expect(try advice(#"address: "127.0.0.1","#).contains("remove status.address"))
+    }
+
+    @Test(
+        arguments: [
+            ("#!/usr/bin/env sh\n", nil), ("#!/bin/sh\r\n", "line endings"), ("echo\n", "first line"),
+            ("#!/bin/none\n", "missing"), ("#!/usr/bin/env no-such-shell\n", "PATH"),
+        ] as [(String, String?)])
+    func aScriptNeedsAnInterpreter(script: String, reason: String?) throws {
+        let scratch = Scratch()
+        scratch.write("script", script)
+        #expect(chmod(scratch.file("script"), 0o700) == 0)
+        let found = try problems("notify: { command: [\"\(scratch.file("script"))\"] }")
+        #expect(reason.map { found.joined().contains($0) } ?? found.isEmpty, "\(found)")
+    }
+}

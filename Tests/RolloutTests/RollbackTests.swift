@@ -1,0 +1,45 @@
+// RollbackTests: a rollback stops the pending change and says so, also if it has no revision to return to.
+
+import Gossip
+import Testing
+
+@testable import NodeRollout
+
+@Suite struct RollbackTests {
+    private let now = Instant(nanoseconds: 0)
+
+    /// Runs a rollback beside a pending change. Every write succeeds, and every request to a node fails.
+    private func rollBack(to revision: Int?, _ proposed: Result<Proposal, ChangeProblem>) -> (
+        ChangeOutcome?, ChangeView
+    ) {
+        var view = ChangeView(node: "n1", hasQuorum: true)
+        view.log = RevisionLog().with(PendingChange(id: 1, node: "n1", boot: 0, text: "new", from: "anna"))
+        var procedure = ApplyProcedure(id: 2, ChangeOrder(isRollback: true, revision: revision))
+        procedure.step(.tick, view, now: now)
+        while let effect = procedure.nextEffect() {
+            switch effect {
+            case .propose: procedure.step(.proposed(proposed), view, now: now)
+            case .write(let log, let version): (view.log, view.version) = (log, version + 1)
+            case .request(let node, let request):
+                let failure = NodeProblem(description: "its disk is full")
+                procedure.step(.response(node: node, to: request, .failure(failure)), view, now: now)
+            case .finish(let outcome): return (outcome, view)
+            default: break
+            }
+            procedure.step(.tick, view, now: now)
+        }
+        return (nil, view)
+    }
+
+    @Test(arguments: [(nil, 200), (7, 404)] as [(Int?, Int)])
+    func withoutATarget(revision: Int?, status: Int) {
+        let (outcome, view) = rollBack(to: revision, .failure(ChangeProblem(status: 404, description: "no revision")))
+        #expect(view.pending == nil && outcome?.result == .cancelled && outcome?.status == status)
+        #expect(outcome?.text == "cancelled the change by anna on n1; nothing changed: no revision")
+    }
+
+    @Test func withATarget() {
+        let (outcome, view) = rollBack(to: nil, .success(Proposal(text: "old", asker: "n1", name: "", known: [])))
+        #expect(view.pending == nil && outcome?.text.hasSuffix("\ncancelled the change by anna on n1") == true)
+    }
+}

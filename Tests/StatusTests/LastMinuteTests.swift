@@ -1,0 +1,37 @@
+// LastMinuteTests: the problem that failed TLS handshakes of the last minute raise.
+
+import Gossip
+import Proxy
+import Testing
+
+@testable import NodeStatus
+
+@Suite struct LastMinuteTests {
+    @Test("when most handshakes fail, clients can't connect, and the main reason is named") func handshakes() throws {
+        var watch = LastMinute()
+        var counted = Tally<FrontendMetric>()
+        func problems(_ second: Int) -> [String] {
+            watch.take(["https": counted], [:], now: Instant(nanoseconds: UInt64(second) * 1_000_000_000))
+            return watch.facts.flatMap { $0.problems }.map(\.text)
+        }
+        counted[.newTLS13] = 1_000
+        #expect(problems(1).isEmpty)
+        counted[.newTLS13] += 5
+        counted[.failedTLSLeft] += 500
+        #expect(problems(2).isEmpty)
+        counted[.failedTLSRefused] += 15
+        let found = problems(3)
+        #expect(found.count == 1 && found[0].contains("15 of the last 20 TLS handshakes failed"), "\(found)")
+        #expect(found.first?.contains("clients refuse the certificate") == true)
+        for second in 4...60 { #expect(problems(second).count == 1) }
+        #expect(problems(64).isEmpty)
+        // They are over as soon as enough clients connect again.
+        counted[.failedTLSName] += 400
+        watch.lostNames = ["shop.example"]
+        #expect(
+            problems(70).first?.contains(
+                "all of the last 400 TLS handshakes failed; no certificate covers shop.example") == true)
+        counted[.newTLS13] += 15
+        #expect(problems(75).isEmpty && problems(80).isEmpty)
+    }
+}

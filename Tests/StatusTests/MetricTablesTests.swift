@@ -1,0 +1,64 @@
+// MetricTablesTests: the descriptions of metrics fit together, and nothing is counted that nobody is shown.
+
+import Proxy
+import Testing
+
+@testable import NodeStatus
+
+@Suite struct MetricTablesTests {
+    /// Metrics that only the data plane or the canary reads.
+    private static let inner: Set<String> = [
+        "responses0", "generation", "listens", "looks", "reopenings", "BackendMetric.inFlight", "ruleResponses4",
+        "ruleResponses5", "waiting", "abandoned", "sessionLease",
+    ]
+
+    /// Counts one of each figure, and looks whether any description sees it.
+    private func expectShown<Name: RawRepresentable<Int> & CaseIterable & Sendable>(
+        _ names: Name.Type, _ isSeen: (Tally<Name>) -> Bool
+    ) {
+        for name in names.allCases where !Self.inner.contains("\(name)") && !Self.inner.contains("\(names).\(name)") {
+            var tally = Tally<Name>()
+            tally[name] = 77
+            let isShown = isSeen(tally)
+            #expect(isShown, "\(names).\(name) is counted and not shown: describe it in MetricTables.swift")
+        }
+    }
+
+    @Test func whatIsCountedIsShown() {
+        expectShown(WorkerMetric.self) { tally in
+            MetricTables.traffic.contains { $0.value(tally) == .count(77) }
+        }
+        expectShown(FrontendMetric.self) { tally in
+            let frontend = StatusReport.Frontend(name: "", address: "", backend: "", metrics: tally)
+            return MetricTables.frontend.contains { $0.value(frontend) == .count(77) }
+        }
+        expectShown(BackendMetric.self) { tally in
+            var backend = StatusReport.Backend(name: "", servers: [])
+            backend.queue.counted = tally
+            return MetricTables.backend.contains { $0.value(backend) == .count(77) }
+        }
+        expectShown(ServerMetric.self) { tally in
+            var server = ServerMetrics()
+            server.counted = tally
+            return MetricTables.server.contains { $0.value(server) == .count(77) }
+        }
+    }
+
+    @Test func placesOfRowsAreTakenOnce() {
+        let node = MetricTables.traffic.compactMap(\.place)
+        #expect(Set(node).count == node.count)
+        let server = MetricTables.server.compactMap(\.place)
+        #expect(Set(server).count == server.count)
+        // Between the first of the times and what follows them is room for all.
+        #expect(ServerPlace.errorsInRow.rawValue == ServerPlace.latency.rawValue + LatencyMetrics.bucketCount)
+        #expect(ServerPlace.count <= Bulletin.Limit.values && NodePlace.count <= Bulletin.Limit.values)
+    }
+
+    @Test func columnsAreThoseOfHaproxy() {
+        let columns =
+            MetricTables.traffic.flatMap(\.columns) + MetricTables.frontend.flatMap(\.columns)
+            + MetricTables.backend.flatMap(\.columns) + MetricTables.server.flatMap(\.columns)
+        #expect(columns.count > 15)
+        for column in columns { #expect(StatusCSV.columns.contains(column), "\(column)") }
+    }
+}

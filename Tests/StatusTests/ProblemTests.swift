@@ -1,0 +1,311 @@
+// ProblemTests: what people are told when something is wrong, made from facts, without a node: what comes first, why, and what helps.
+
+import Gossip
+import Proxy
+import Testing
+
+@testable import NodeStatus
+
+@Suite struct ProblemTests {
+    private let silent = ["n2", "n3"].map { PeerFact(id: $0, address: "10.0.0.2", hearing: .silent) }
+
+    private func vip(_ change: (inout VIPFact) -> Void = { _ in }) -> VIPFact {
+        var fact = VIPFact(
+            node: "n1", vips: ["10.0.0.100"], isVacant: false, leader: "n1", hasQuorum: true, hasMajority: true)
+        fact.nodeCount = 3
+        change(&fact)
+        return fact
+    }
+
+    private func server(_ id: String, _ requests: UInt64, failed: UInt64 = 0, ms: UInt64? = nil) -> BackendFact.Server {
+        var server = BackendFact.Server(id: id)
+        (server.minute.requests, server.minute.responses5) = (requests, failed)
+        if let ms { server.minute.latency.counts[LatencyMetrics.boundsUs.firstIndex { $0 >= ms * 1000 } ?? 16] = 30 }
+        server.lately = server.minute
+        return server
+    }
+
+    private func backend(_ servers: [BackendFact.Server], _ change: (inout BackendFact) -> Void = { _ in })
+        -> [Problem]
+    {
+        var fact = BackendFact(name: "web", servers: servers)
+        change(&fact)
+        return fact.problems
+    }
+
+    // MARK: The list
+
+    @Test func aLimitOnProcessorTimeIsNamedWhenItIsReached() {
+        #expect(ProcessorFact().problems == [] && ProcessorFact(stolen: 0.05).problems == [])
+        // As another node hears it.
+        var row = NodeRow()
+        row.processor = ProcessorFact(isShort: true, limit: 0.2, standstills: 7, stolen: 0.25)
+        var fact = row.processor
+        fact.node = "n2"
+        let problems = fact.problems
+        #expect(
+            problems.map(\.what) == [
+                "node n2 is short of CPU time, which delays requests but doesn't move the VIP",
+                "node n2 loses CPU time to its hypervisor",
+            ])
+        #expect(problems[0].why.hasPrefix("it is limited to 0.2 CPUs and was throttled 7 times"))
+        #expect(problems[1].why.hasPrefix("25% steal time"))
+    }
+
+    @Test func theWorstComesFirst() {
+        let facts: [any Fact] = [
+            FileFact(awaitsRestart: ["data"]), silent[0], vip { ($0.isVacant, $0.leader) = (true, "n2") },
+        ]
+        #expect(Problem.all(facts).map(\.level) == [.outage, .warning, .notice])
+        #expect(Problem.all([vip()]) == [])
+    }
+
+    @Test(arguments: [
+        ("node n2 is silent", "node n2 is silent", ""),
+        ("node n2 has no gate (no nft): a crash takes longer", "node n2 has no gate", "(no nft): a crash takes longer"),
+        ("the disk is full: 2 MB left; delete something", "the disk is full", "2 MB left; delete something"),
+        ("fd88::1 is lost; add it", "fd88::1 is lost", "add it"),
+    ])
+    func whatLastsStandsBeforeWhy(text: String, what: String, why: String) {
+        let problem = Problem(.warning, text)
+        #expect(problem.what == what && problem.why == why)
+    }
+
+    // MARK: Who serves the VIP
+
+    @Test func aSurvivorSaysWhatIsMissingAndWhatItWouldDo() throws {
+        let lost = vip {
+            ($0.isVacant, $0.leader, $0.hasQuorum, $0.hasMajority) = (true, nil, false, false)
+            ($0.missing, $0.canForce) = (silent, true)
+        }
+        let problem = try #require(lost.problems.first)
+        #expect(problem.level == .outage && problem.what == "clients aren't served as far as node n1 knows")
+        for part in [
+            ": n2 and n3 are unreachable, and a quorum needs 2 of 3 nodes, so no node owns the VIP 10.0.0.100; ",
+            "start Triad there", "triad force-leader --node n1",
+        ] { #expect(problem.text.contains(part), "\(part): \(problem.text)") }
+        // What wouldn't work isn't advised.
+        var voter = lost
+        voter.canForce = false
+        #expect(voter.problems.allSatisfy { !$0.text.contains("force-leader") })
+    }
+
+    @Test func certificatesAreSuspectedOnlyWhereTheyCanBeTheDifference() {
+        func what(_ differs: [String]) -> [String] {
+            var peer = PeerFact(id: "n3", address: "10.0.0.3", hearing: .good)
+            (peer.differs, peer.sectionsWithCertificates) = (differs, ["frontends"])
+            return peer.problems.map(\.what)
+        }
+        #expect(what(["frontends"]) == ["node n3 uses different certificates or a different configuration file"])
+        #expect(what(["frontends", "limits"]) == ["node n3 uses a different configuration file"])
+    }
+
+    @Test func aWrongGossipKeyIsNamedOnBothSides() throws {
+        let stranger = PeerFact(id: "n3", address: "10.0.0.3", hearing: .refused(.badMAC))
+        #expect(stranger.problems.first?.text.contains("copy one key file to every node") ?? false)
+        let shutOut = vip {
+            ($0.isVacant, $0.leader, $0.hasQuorum, $0.hasMajority) = (true, nil, false, false)
+            $0.missing = ["n1", "n2"].map { PeerFact(id: $0, address: "10.0.0.1", hearing: .refused(.badMAC)) }
+        }
+        let text = try #require(shutOut.problems.first).text
+        #expect(
+            text.contains("gossip from n1 and n2 is rejected because it is signed with a different gossip key, and a"))
+        #expect(text.hasSuffix("; copy one key file to every node"))
+        #expect(!text.contains("start Triad"))
+    }
+
+    @Test func aLeaderThatCannotGetTheVIPIsAnOutageEverywhere() throws {
+        let stuck = vip { ($0.isVacant, $0.hindrance) = (true, "n1: ip: no such device") }
+        #expect(
+            stuck.problems.map(\.text) == [
+                "clients aren't served: no node owns the VIP 10.0.0.100: the leader n1 can't acquire it (n1: ip: no such device)"
+            ])
+        // Without a VIP nobody misses it, and a forced owner serves.
+        #expect(vip { ($0.isVacant, $0.vips) = (true, []) }.problems == [])
+        let forced = vip { ($0.isForced, $0.hasQuorum, $0.hasMajority, $0.missing) = (true, false, false, silent) }
+        #expect(forced.problems.map(\.level) == [.warning, .warning])
+        #expect(forced.problems.first?.text.hasPrefix("FORCED: n1 owns the VIP") ?? false)
+    }
+
+    // MARK: What clients get
+
+    @Test func halfOfTwentyRequestsIsAnOutageWhateverChecksSay() throws {
+        #expect(backend([server("a", 19, failed: 19)]).allSatisfy { $0.level != .outage })
+        #expect(backend([server("a", 20, failed: 1)]) == [])
+        #expect(backend([server("a", 20, failed: 5)]).map(\.level) == [.warning])
+        let all = try #require(backend([server("a", 30, failed: 30), server("b", 30, failed: 28)]).first)
+        #expect(all.level == .outage && all.what == "clients of backend web get errors")
+        #expect(
+            all.why.hasPrefix("97% of the requests failed in the last 10–20s, with status 500 and above; the health"))
+        #expect(!all.why.contains("triad drain"))
+        // One of two fails all it gets: that is half of the requests, now a little more and now a little less.
+        for others: UInt64 in [28, 30, 32] {
+            let one = try #require(backend([server("a", 30, failed: 30), server("b", others)]).first)
+            #expect(one.level == .outage && one.why.contains("(a 100%)") && one.why.contains("`triad drain web/a`"))
+        }
+    }
+
+    /// The last seconds count as soon as they tell enough: errors are seen, and over, long before the minute is.
+    @Test func errorsAreSeenAndOverWithinSeconds() {
+        var begins = server("a", 3000, failed: 100)
+        (begins.lately.requests, begins.lately.responses5) = (200, 100)
+        #expect(backend([begins]).map(\.level) == [.outage])
+        var over = server("a", 60, failed: 40)
+        (over.lately.requests, over.lately.responses5) = (9, 0)
+        #expect(backend([over]) == [])
+        over.lately = ServerOutcomes()
+        #expect(backend([over]) == [], "a solved problem doesn't return when the traffic stops")
+        (over.lately.requests, over.lately.responses5) = (4, 4)
+        #expect(backend([over]).map(\.level) == [.outage], "the minute confirms a few requests")
+    }
+
+    /// Clients come to one node, and the others say what it knows.
+    @Test func whatKeepsClientsFromANodeIsSaidOnTheOthers() {
+        let heard = HeardFact(
+            node: "n2", reported: [Problem(.outage, "clients refuse the certificate for a.example: it expired")],
+            shutOut: "https")
+        var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], heard: [heard])
+        #expect(
+            situation.problems([], CertificateFact()).map(\.text).first
+                == "clients refuse the certificate for a.example: it expired; reported by node n2")
+        #expect(situation.problems([], CertificateFact()).map(\.level) == [.outage, .warning, .notice])
+        // What this node sees as well isn't said twice.
+        let expired = CertificateFact.Served(
+            names: ["a.example"], objection: "a.pem: it expired", concern: "a.pem: it expired")
+        #expect(situation.problems([], CertificateFact(served: [expired])).count { $0.level == .outage } == 1)
+        #expect(situation.shared(CertificateFact(served: [expired])).map(\.level) == [.outage, .notice])
+        #expect(situation.shared(CertificateFact()).count == 1, "the others see for themselves who is silent")
+        // An earlier version tells less.
+        situation.heard[0].reported = []
+        #expect(situation.problems([], CertificateFact()).first?.what == "most clients of frontend https can't connect")
+    }
+
+    @Test func anotherNodesProblemsNameThatNode() {
+        var node = NodeFact()
+        (node.storageProblem, node.nameProblems) = ("no space", ["db.example can't be resolved: timeout"])
+        let reported = Situation(facts: [node, FileFact(problem: "a typo")]).shared(CertificateFact())
+        var own = NodeFact()
+        own.nameProblems = node.nameProblems
+        let situation = Situation(
+            facts: [own, DiskFact(data: "/d", others: ["n2"])], heard: [HeardFact(node: "n2", reported: reported)])
+        let problems = situation.problems([], CertificateFact())
+        #expect(
+            problems.map(\.what) == [
+                "db.example can't be resolved", "node n2 can't write its state",
+                "on node n2, the new configuration file was rejected, and the old one stays in use",
+            ])
+        #expect(problems.contains { $0.text.contains("(no space)") })
+    }
+
+    @Test func aLongListOfProblemsIsSentInParts() {
+        let many = (0..<40).map { Problem(.warning, "name \($0) is lost: " + String(repeating: "x", count: 400)) }
+        var heard: [Problem] = []
+        for bulletin in Bulletin.parts(of: many) {
+            #expect(bulletin.encode().count <= Envelope.payloadBytesMax)
+            if case .problems(let problems, _, 8)? = Bulletin.decode(bulletin.encode()) { heard += problems }
+        }
+        #expect(Array(heard.dropLast()) == Array(many.prefix(14)) && heard.last?.level == .notice)
+        #expect(Bulletin.parts(of: []) == [.problems([], part: 0, count: 1)])
+    }
+
+    @Test func aNodeThatHearsNobodySuspectsItsOwnNetwork() throws {
+        var alone = vip {
+            ($0.isVacant, $0.leader, $0.hasQuorum, $0.hasMajority) = (true, nil, false, false)
+            ($0.missing, $0.canForce) = (silent, true)
+        }
+        let before = try #require(alone.problems.first?.text.split(separator: "force-leader").first)
+        #expect(before.contains("check its own network first"))
+        alone.isAnswering = true
+        #expect(alone.problems.map(\.what) == ["node n1 is cut off from the cluster"])
+        #expect(alone.problems.allSatisfy { !$0.text.contains("force-leader") })
+    }
+
+    @Test func aFrontendThatRefusesNearlyEverythingIsAProblem() {
+        var (watch, counted, second) = (LastMinute(), Tally<FrontendMetric>(), UInt64(0))
+        func pass(served: Int, refused: Int) -> [String] {
+            for _ in 0..<3 {
+                counted[.responses2] += served
+                counted[.responses4] += refused
+                counted[.ruleResponses4] += refused
+                second += 1
+                watch.take(["http": counted], [:], now: Instant(nanoseconds: second * 1_000_000_000))
+            }
+            return Problem.all(watch.facts).map(\.what)
+        }
+        #expect(pass(served: 0, refused: 50) == [], "it has never served anything")
+        #expect(pass(served: 20, refused: 50) == [])
+        #expect(pass(served: 0, refused: 50) == ["frontend http refuses nearly all requests"])
+        #expect(pass(served: 10, refused: 0) == [])
+        #expect(pass(served: 0, refused: 0) == [], "a solved problem doesn't return when the traffic stops")
+    }
+
+    @Test func whatAnotherServerAnsweredIsNoErrorForClients() {
+        var dead = server("a", 40)
+        (dead.minute.errors, dead.minute.retries) = (40, 40)
+        dead.lately = dead.minute
+        let problems = backend([dead, server("b", 40)])
+        #expect(problems.map(\.level) == [.warning])
+        #expect(problems.map(\.what) == ["backend web has servers that fail requests"])
+    }
+
+    @Test func aSlowServerIsFoundAmongItsSiblings() throws {
+        #expect(backend([server("a", 30, ms: 1), server("b", 30, ms: 40)]) == [], "not 50 ms more")
+        #expect(backend([server("a", 30, ms: 500), server("b", 30, ms: 1000)]) == [], "not five times as much")
+        #expect(backend([server("b", 30, ms: 2000)]) == [], "there is nothing to hold it against")
+        let slow = backend([server("a", 30, ms: 1), server("b", 30, ms: 2000), server("c", 30, ms: 1)])
+        #expect(slow.map(\.what) == ["server web/b is slow"] && slow.map(\.level) == [.warning])
+    }
+
+    @Test func oneServerOfTwoIsMissedAndAScaledOneIsNot() {
+        var down = server("a", 0)
+        (down.isDown, down.reason) = (true, "connection refused")
+        let problems = backend([down, server("b", 9)])
+        #expect(
+            problems.map(\.text) == [
+                "backend web is degraded: a is down (connection refused); 1 of 2 is left"
+            ])
+        var standby = down
+        standby.isIdle = true
+        #expect(backend([standby, server("b", 9)]) == [])
+        #expect(backend([down, server("b", 9)]) { $0.isUsed = false } == [])
+    }
+
+    @Test func anExpiredCertificateIsAnOutageUnlessAnotherOneServes() {
+        let expired = CertificateFact.Served(
+            names: ["a.example"], objection: "a.pem: the certificate expired", concern: "a.pem: the certificate expired"
+        )
+        #expect(CertificateFact(served: [expired]).problems.map(\.level) == [.outage])
+        #expect(CertificateFact(served: [expired, .init(names: ["a.example"])]).problems == [])
+        let due = CertificateFact.Served(names: ["b.example"], concern: "b.pem: expires soon; renew it")
+        #expect(CertificateFact(served: [due]).problems.map(\.level) == [.warning])
+    }
+
+    // MARK: The journal
+
+    @Test func theJournalHasBeginningAndEnd() {
+        var watch = ProblemWatch()
+        func at(_ seconds: Double) -> Instant { Instant(nanoseconds: UInt64((100 + seconds) * 1e9)) }
+        func look(_ texts: [String], _ seconds: Double) -> [ProblemWatch.News] {
+            watch.news(texts.map { Problem(.outage, $0) }, now: at(seconds))
+        }
+        // What passes by itself isn't told.
+        #expect(look(["a is lost: 1 of 3"], 0) == [] && look([], 1) == [])
+        #expect(look(["a is lost: 1 of 3"], 2) == [] && look(["a is lost: 2 of 3"], 3) == [])
+        #expect(look(["a is lost: 3 of 3"], 4) == [.init(level: .outage, text: "a is lost: 3 of 3")])
+        // Another reason is the same problem, and a short pause no end.
+        #expect(look(["a is lost: no"], 5) == [] && look([], 6) == [] && look(["a is lost: 2 of 3"], 8) == [])
+        #expect(look([], 9) == [] && look([], 12) == [])
+        #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost")])
+        #expect(look([], 14) == [])
+        #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(20)) == [])
+        #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(30)) == [])
+    }
+
+    @Test func aThousandProblemsComeInPieces() {
+        var watch = ProblemWatch()
+        let many = (0..<50).map { Problem(.warning, "name \($0) is lost") }
+        _ = watch.news(many, now: Instant(nanoseconds: 1_000_000_000))
+        let counts = (3...6).map { watch.news(many, now: Instant(nanoseconds: $0 * 1_000_000_000)).count }
+        #expect(counts == [20, 20, 10, 0])
+    }
+}

@@ -1,0 +1,54 @@
+// ShippedFilesTests: the configurations that users copy are right.
+
+import Foundation
+import Testing
+
+@testable import CommonTestSupport
+@testable import ConfigurationTestSupport
+@testable import NodeConfiguration
+@testable import NodeSupport
+@testable import Triad
+
+@Suite struct ShippedFilesTests {
+    @Test func theDeploymentsFile() throws {
+        let file = "cluster/triad.json5"
+        let configuration = try Example(
+            text: Project.text(file), file: Project.file(file), environment: Examples.secrets
+        ).load()
+        #expect(configuration.nodes.count == 3)
+        #expect(configuration.vips.count == 1)
+    }
+
+    @Test func theDocumentsExample() throws {
+        let file = "cluster/docs/configuration.md"
+        let text = try Project.text(file)
+        let blocks = text.components(separatedBy: "```json5\n").dropFirst().compactMap {
+            $0.components(separatedBy: "```").first
+        }
+        #expect(!blocks.isEmpty)
+        for block in blocks {
+            _ = try Example(text: block, file: Project.file(file), environment: Examples.secrets).load()
+        }
+    }
+
+    /// The lines of the documents that begin with `triad`, without what stands behind them: a comment, `> file`, `| man -l -`.
+    @Test func printedCommandsAreUnderstood() throws {
+        var found = 0
+        let manual = try FileManager.default.contentsOfDirectory(atPath: Project.file("cluster/docs"))
+        let pages =
+            ["README.md", "CONTRIBUTING.md"] + manual.filter { $0.hasSuffix(".md") }.map { "cluster/docs/\($0)" }
+        for page in pages {
+            let text = try Project.text(page)
+            for line in text.split(separator: "\n") where line.hasPrefix("    ") {
+                let command = line.drop { $0 == " " }
+                guard command.hasPrefix("triad ") else { continue }
+                let end = ["  ", " #", " >", " |"].compactMap { command.firstRange(of: $0)?.lowerBound }.min()
+                let words = command[..<(end ?? command.endIndex)].split(separator: " ").dropFirst().map(String.init)
+                let known = try #require(Commands.all.first { $0.name == words[0] }, "\(page): \(command)")
+                #expect(throws: Never.self, "\(page): \(command)") { try known.parse(Array(words.dropFirst())) }
+                found += 1
+            }
+        }
+        #expect(found >= 15, "\(found) commands found")
+    }
+}
