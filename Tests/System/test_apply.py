@@ -406,8 +406,8 @@ def test_a_node_is_killed_at_each_step(cluster, site, nodes, chance, scale):
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["stays down", "restarts"])
 def test_an_apply_right_after_a_crash_succeeds(cluster, restarts):
-    # The crashed node counts as reachable for 13 seconds.
-    cluster.lengthen_lease(4)
+    # The crashed node counts as reachable for 19 seconds.
+    cluster.lengthen_lease(6)
     cluster.start_api()
     cluster.start()
     owner, crashed = cluster.owner(), cluster.standbys()[0]
