@@ -201,6 +201,16 @@ private struct MirrorWorld {
         #expect(world.isInSync)
     }
 
+    @Test func standbysFollowAnOwnerThatStartsANewLogWithinItsTerm() {
+        var world = MirrorWorld(seed: 1, lossPercent: 0)
+        world.run(milliseconds: 1_000)
+        (world.nodes[0], world.open) = (.init(mirror: FlowMirror(me: MemberID(0), now: world.now)), [])
+        world.tellOwner(0)
+        world.connect(client: 1)
+        world.run(milliseconds: 2_000, isBusy: false)
+        #expect(world.isInSync && world.nodes[1].kernel.count == 1)
+    }
+
     @Test func aHandshakeIsReplicatedOnlyInAMove() throws {
         var world = MirrorWorld(seed: 1, lossPercent: 0)
         world.connect(client: 1)

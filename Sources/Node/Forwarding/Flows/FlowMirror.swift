@@ -240,6 +240,11 @@ struct FlowMirror: Sendable {
         endHandover(now: now)
         let end = message.state.position
         guard message.state.isSending, followsLog(of: sender, boot: boot, term: end.term, now: now) else { return }
+        if let stream, end.version < position.version {
+            // One lower version is a late datagram. If it stays lower, the owner's forwarder has started a new log.
+            if stream.heardAt.duration(to: now) > Timing.report * 2 { self.stream = nil }
+            return
+        }
         stream?.heardAt = now
         if let delta = message.delta {
             for change in stream?.sequence.receive(delta) ?? [] { copy(change, now: now) }
@@ -332,7 +337,7 @@ struct FlowMirror: Sendable {
             return
         }
         // The owner's configuration may have no kernel frontend yet.
-        if peers[member] == nil, waited > Timing.silence * 2 { return isFit = true }
+        if peers[member] == nil, waited > Timing.silence * 2 { return (isFit, behindSince) = (true, nil) }
         let age = syncedAt?.duration(to: now)
         let isResyncing = isFit && stream?.isComplete != true
         isFit = age.map { $0 < (isResyncing ? Timing.resync : Timing.silence) } ?? false
