@@ -1,0 +1,107 @@
+// SimulatedDataPlane: keeps what the proxy's workers and the kernel forwarder were given. They carry no traffic.
+
+@testable import Gossip
+@testable import NodeDaemon
+@testable import NodeForwarding
+@testable import Proxy
+
+final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
+    private let process: SimulatedProcess
+    let workers = 1
+    let connectionPlaces = 1 << 20
+    var connectionsServable = 1 << 20
+    var connections = 0
+    var metrics = Metrics()
+    var acknowledgedLease = 0
+    var reopenings = 0
+    var logProblem: String?
+    var bans = AddressSet.empty
+    /// While it is set, `apply` fails for this reason.
+    var applyError: String?
+    var hangs = false
+    var closedFrontends: [DeafFrontend] = []
+    var suspicions: [(id: String, isOutlier: Bool)] = []
+    var notices: [ProxyNotice] = []
+    private(set) var settings: ProxySettings
+    private(set) var table = ServerTable(version: 0, backends: [])
+    private(set) var lease = SessionLease()
+    /// The content of the connection rules' address lists when the workers last read them.
+    private(set) var lists: [AddressSet] = []
+    private(set) var challenges: [HTTPChallenge] = []
+    private(set) var isDraining = false
+    /// The names of the calls that leave no other state.
+    private(set) var calls: [String] = []
+
+    init(_ process: SimulatedProcess, _ settings: ProxySettings) {
+        (self.process, self.settings) = (process, settings)
+        refreshLists()
+    }
+
+    var totals: Tally<WorkerMetric> { metrics.totals }
+
+    func servers(of backend: String) -> [ServerEntry] { table.backends.first { $0.name == backend }?.servers ?? [] }
+
+    func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyProblem) {
+        if let applyError { throw ProxyProblem(applyError) }
+        self.settings = settings
+        refreshLists()
+        if let table { publish(table) }
+    }
+
+    func publish(_ table: ServerTable) { if table.version > self.table.version { self.table = table } }
+
+    func renew(_ lease: SessionLease) {
+        guard exchange(&self.lease, with: lease).number != lease.number else { return }
+        process.wake(.workers) { [self] in if !hangs { acknowledgedLease = self.lease.number } }
+    }
+
+    func abandon(_ addresses: [SocketAddress]) {
+        connections = 0
+        calls.append("abandon")
+    }
+
+    func refreshLists() { lists = settings.frontends.flatMap(\.connectionRules).flatMap(\.fromLists).map(\.set) }
+    func answer(_ challenges: [HTTPChallenge]) { self.challenges = challenges }
+    func setDraining(_ draining: Bool) { isDraining = draining }
+    func closeIdle() { calls.append("closeIdle") }
+    func isResponsive() -> Bool { !hangs }
+    func deafFrontends() -> [DeafFrontend] { closedFrontends }
+    func takeSuspicions() -> [(id: String, isOutlier: Bool)] { exchange(&suspicions, with: []) }
+    func takeNotices() -> [ProxyNotice] { exchange(&notices, with: []) }
+    func reopenLog() { calls.append("reopenLog") }
+    func stop() { calls.append("stop") }
+}
+
+final class SimulatedForwarder: ForwarderDriver {
+    private let process: SimulatedProcess
+    var report = KernelForwarder.Report()
+    var datagrams: [(payload: [UInt8], to: MemberID)] = []
+    /// The last plan, and the one that is in the kernel.
+    private(set) var plan: ForwardingPlan
+    private(set) var installed: ForwardingPlan?
+    private(set) var owner: MemberID?
+    private(set) var received: [[UInt8]] = []
+    /// nil until `stop`.
+    private(set) var keepsFlows: Bool?
+
+    init(_ process: SimulatedProcess, _ plan: ForwardingPlan) {
+        (self.process, self.plan) = (process, plan)
+        (report.own.isFit, report.own.isComplete) = (true, true)
+        use(plan)
+    }
+
+    func use(_ fresh: ForwardingPlan) {
+        plan = fresh
+        process.wake(.kernel, withinMs: 30) { [self] in
+            (installed, report.selection, report.isFinished) = (plan, plan.selection, plan.isEmpty)
+        }
+    }
+
+    func take() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)]) {
+        (installed == nil ? KernelForwarder.Report() : report, exchange(&datagrams, with: []))
+    }
+
+    func follow(owner: MemberID?, term: UInt64, members: [MemberID]) { self.owner = owner }
+    func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64) { received.append(payload) }
+    func stop(keepsFlows: Bool) { (self.keepsFlows, installed) = (keepsFlows, nil) }
+}

@@ -1,0 +1,74 @@
+// SimulatedPeers: requests to other nodes' status ports, and what a configuration change asks of this machine.
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeConfiguration
+@testable import NodeDaemon
+@testable import NodeFence
+@testable import NodeRollout
+@testable import Proxy
+
+final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
+    private let process: SimulatedProcess
+    private var results: [(call: PeerCall, result: PeerResult)] = []
+
+    init(_ process: SimulatedProcess) { self.process = process }
+
+    func send(_ call: PeerCall) {
+        let world = process.world
+        let deadline = world.now.advanced(by: .milliseconds(call.timeoutMs))
+        var connection: (peer: SimulatedNode, call: SimulatedCall)?
+        // TCP retransmits, so a partition only delays a call.
+        func advance() -> PeerResult? {
+            if world.now >= deadline { return call.unreachable("timed out") }
+            guard world.connects(process.id, call.peer.id) else { return nil }
+            if let response = connection?.call.response {
+                return call.result(status: response.status, body: response.body)
+            }
+            guard let peer = connection?.peer ?? world.node(call.peer.id), peer.isRunning else {
+                return call.unreachable("connection refused")
+            }
+            connection =
+                connection ?? (
+                    peer, peer.statusPort.post(.configuration(ChangeRequest(verb: .question, body: call.body)))
+                )
+            return nil
+        }
+        func poll() {
+            process.schedule(at: world.time(withinMs: 20)) { [self] in
+                guard let result = advance() else { return poll() }
+                connection?.call.hasDisconnected = true
+                results.append((call, result))
+                process.handle(.ready(.tasks))
+            }
+        }
+        poll()
+    }
+
+    func takeResult() -> (call: PeerCall, result: PeerResult)? { results.isEmpty ? nil : results.removeFirst() }
+
+    func content(_ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration)
+        throws(NodeProblem) -> [UInt8]
+    {
+        guard let node = process.world.node(peer.id), node.isRunning, !node.process.isFrozen,
+            process.world.connects(process.id, peer.id)
+        else { throw NodeProblem(description: "its status port doesn't respond", isUnreachable: true) }
+        return History(data: node.start.configuration.data).bytes(hash, kind) ?? []
+    }
+}
+
+extension SimulatedDataPlane: DataPlaneInspector {
+    func trafficSample() -> [SampleEntry] { [] }
+    func busiestClientShare() -> Double { 0 }
+    func objection(to settings: ProxySettings) -> ProxyProblem? { applyError.map(ProxyProblem.init) }
+}
+
+extension SimulatedInstallation: MachineInspector {
+    var addresses: [SocketAddress]? { nil }
+
+    func isLocal(_ origin: RequestOrigin, scout: Int32?) -> Bool { origin.hasMachineAddress }
+    func error(in fresh: Configuration, _ node: NodeSnapshot) -> String? { nil }
+    func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String] { [] }
+    func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? { nil }
+    func checkBinary(file: String?, data: String) throws(NodeProblem) {}
+}

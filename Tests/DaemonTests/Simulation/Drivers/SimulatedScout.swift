@@ -1,0 +1,96 @@
+// SimulatedScout: answers health checks and DNS lookups from the world's state, once a second. One result decides.
+
+@testable import Gossip
+@testable import NodeCertificates
+@testable import NodeDaemon
+@testable import NodeScout
+@testable import NodeSupport
+@testable import Proxy
+
+final class SimulatedScout: ScoutDriver {
+    private let node: SimulatedProcess
+    let process: Int32? = nil
+    var views: Prober.Views = [:]
+    var failedRuns: Set<String> = []
+    var leftOut = Quarantine()
+    /// With false, only the test sets results.
+    var isAutomatic = true
+    /// The ids of the checks that fail on this node alone.
+    var failing: Set<String> = []
+    var changes: [ProbeChange] = []
+    var answers: [HostName: NameAnswer]?
+    var documentChanges: [DocumentChange] = []
+    var news: [CertificateOrders.News] = []
+    var ends: [String] = []
+    private(set) var targets: [ProbeTarget] = []
+    private(set) var machine = MachineChecks()
+    private(set) var wanted: Set<HostName> = []
+    private(set) var duty: CertificateOrders.Duty?
+    private(set) var documentResults: [Result<WrittenDocument, DocumentProblem>] = []
+    private var resolved: [HostName: NameAnswer] = [:]
+
+    init(_ node: SimulatedProcess) {
+        self.node = node
+        repeatChecks()
+    }
+
+    func setTargets(_ servers: [ProbeTarget], machine: MachineChecks) {
+        (targets, self.machine) = (servers, machine)
+        views = views.filter { id, view in
+            machine.ids.contains(id) || servers.contains { $0.id == id && $0.address == view.address }
+        }
+        recheckMachine()
+    }
+
+    func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
+        self.wanted = wanted
+        resolved = resolved.filter { wanted.contains($0.key) }
+        recheckMachine()
+    }
+
+    func probeNow(_ id: String) { recheckMachine() }
+    func recheckMachine() { node.wake(.scout, withinMs: 20, after: check) }
+    func takeChanges() -> [ProbeChange] { exchange(&changes, with: []) }
+    func takeAnswers() -> [HostName: NameAnswer]? { answers.take() }
+    func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) { self.duty = duty }
+    func nextChange() -> DocumentChange? { documentChanges.isEmpty ? nil : documentChanges.removeFirst() }
+    func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
+        documentResults.append(result)
+    }
+    func takeNews() -> [CertificateOrders.News] { exchange(&news, with: []) }
+    func takeEnds() -> [String] { exchange(&ends, with: []) }
+    func retry(_ name: String) -> [String] { leftOut.works.filter { $0.hasSuffix(name) } }
+
+    private func repeatChecks() {
+        node.schedule(at: node.world.now.advanced(by: .seconds(1))) { [self] in
+            recheckMachine()
+            repeatChecks()
+        }
+    }
+
+    private func check() {
+        guard isAutomatic else { return }
+        for target in targets { if let change = check(target.id, at: target.address) { changes.append(change) } }
+        for id in machine.ids { _ = check(id, at: machine.probes.first { $0.id == id }?.address ?? .nowhere) }
+        let before = resolved
+        for name in wanted {
+            let found = (node.world.names[name.name] ?? []).compactMap {
+                SocketAddress(address: $0, port: name.port ?? 0)
+            }
+            resolved[name] = NameAnswer(
+                latest: found, recent: found, problem: found.isEmpty ? "no such name" : nil, isGone: found.isEmpty)
+        }
+        if resolved != before { answers = resolved }
+    }
+
+    private func check(_ id: String, at address: SocketAddress) -> ProbeChange? {
+        let servers = node.world.failingServers
+        let fails = failing.contains(id) || servers.contains(address.host) || servers.contains(address.description)
+        var view = views[id] ?? ProbeView(id: id, address: address)
+        (view.verdict, view.reason) = fails ? (.down, "connection refused") : (.up, "connected")
+        view.checkedNs = node.world.now.nanoseconds
+        if fails { view.failures += 1 } else { view.passes += 1 }
+        let isNew = views.updateValue(view, forKey: id)?.verdict != view.verdict
+        return isNew ? ProbeChange(id: id, verdict: view.verdict, reason: view.reason) : nil
+    }
+}
