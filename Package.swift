@@ -6,6 +6,8 @@ let strict: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
+    // Backtraces need only line numbers. It is a flag of the frontend, because SwiftPM passes its own -g last.
+    .unsafeFlags(["-Xfrontend", "-gline-tables-only"], .when(configuration: .release)),
     // Deliberate faults, by which the simulator shows that it would find them. Never in a release build.
     .define("TRIAD_BREAKAGES", .when(configuration: .debug)),
 ]
