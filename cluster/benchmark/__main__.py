@@ -33,6 +33,7 @@ ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "pa
 def arguments():
     parser = argparse.ArgumentParser(
         prog="cluster/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--own-records", action="store_true", help=argparse.SUPPRESS)  # released; has no effect
     parser.add_argument("--rounds", type=int, default=5, help="alternations per load (default 5)")
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement (default 2)")
     parser.add_argument(
