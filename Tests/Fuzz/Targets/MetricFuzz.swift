@@ -52,7 +52,7 @@ enum MetricFuzz {
         return listener
     }
 
-    /// Node a, as `Runtime+Overview` and the reporter have it.
+    /// Node a, as `Telemetry` and the reporter have it.
     struct Listener {
         let configuration: Configuration
         let core: Member

@@ -1,4 +1,4 @@
-// ProbeReport: a node's results of probing ports, as it sends them to the other nodes (Daemon/PROBES.md).
+// ProbeReport: a node's results of probing ports, as it sends them to the other nodes (Daemon/Fitness/PROBES.md).
 
 import Gossip
 package import Proxy

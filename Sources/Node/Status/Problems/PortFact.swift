@@ -1,4 +1,4 @@
-// PortFact: a frontend's port at a VIP that the standby nodes can't reach any more (Daemon/PROBES.md).
+// PortFact: a frontend's port at a VIP that the standby nodes can't reach any more (Daemon/Fitness/PROBES.md).
 
 package struct PortFact: Fact, Equatable {
     package enum State: Sendable {
