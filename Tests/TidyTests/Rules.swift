@@ -114,6 +114,18 @@ enum Rules {
         "Sources/Proxy/Worker/WorkerThread.swift",  // pthread_create's argument
     ]
 
+    static let storedPropertiesMax = 20
+
+    /// Files that may start a thread. All other work is a `BackgroundTask`.
+    static let threadFiles: Set<String> = [
+        "BackgroundTask",
+        // Long-lived threads with a queue or a loop of their own.
+        "AccessLog", "SyslogSender", "Passwords", "Storage", "Reporter", "KernelForwarder", "FlowKeeper", "NameWatch",
+        "CertificateOrders", "HiccupMeter",
+        // A process that exits joins these, so that it leaves no rules or hung connections.
+        "OutboundRouting", "LocalClients",
+    ]
+
     /// Files of Gossip that may use a Dictionary or Set, each with the reason why its order can't matter.
     static let hashedFiles: [String: String] = [:]
 
