@@ -73,7 +73,7 @@ import Testing
         let used = try Example(text: text).placed(in: scratch).load()
         var differing = Examination()
         differing.changedFiles = ["office.txt"]
-        let (old, unknown) = Changes.baseline(used, on: "n1", ["n1": Examination(), "n2": differing]) { node, _ in
+        let (old, unknown) = NodeSnapshot.baseline(used, on: "n1", ["n1": Examination(), "n2": differing]) { node, _ in
             sent.flatMap { node == "n2" ? [CarriedFile(path: "office.txt", mode: 0o600, bytes: Array($0.utf8))] : nil }
                 ?? []
         }

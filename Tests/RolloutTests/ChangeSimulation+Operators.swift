@@ -137,7 +137,7 @@ extension ChangeSimulation {
         note(
             "#\(request.id): \(order.name), flaw \(flaws[order.name].map { "\($0)" } ?? "none"), confirm \(order.confirmSeconds) s"
         )
-        step(node, .start(request.id, OperatorRequest.apply(order).procedure(id: request.id, node.view, drain: .zero)))
+        step(node, .start(request.id, OperatorRequest.apply(order).procedure(id: request.id, drain: .zero)))
     }
 
     func applyLastChange() -> ModelRequest {

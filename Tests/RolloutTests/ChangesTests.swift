@@ -238,12 +238,9 @@ import Testing
     @Test func aTextThatIsOnlyTriedIsNotForOthers() throws {
         let scratch = Scratch()
         scratch.write("triad.json5", Self.text())
-        var snapshot = NodeSnapshot(configuration: Configuration())
-        (snapshot.configuration.file, snapshot.configuration.data) = (scratch.file("triad.json5"), scratch.file("data"))
-        snapshot.configuration.source.text = Self.text()
-        #expect(try snapshot.ownText() == Self.text())
-        snapshot.configuration.source.text = Self.text("workers: 2,")
-        #expect(throws: ChangeProblem.self) { try snapshot.ownText() }
+        let file = NodeFile(scratch.file("triad.json5"), data: scratch.file("data"))
+        try file.requireUnedited(Self.text(), on: "n1")
+        #expect(throws: ChangeProblem.self) { try file.requireUnedited(Self.text("workers: 2,"), on: "n1") }
     }
 
     @Test func whoEditsTheUsualFileHasTheLastWord() throws {
@@ -314,7 +311,8 @@ import Testing
         let origin = stage.server.origin(of: stage.asked[0].ticket)
         let (source, server) = (try #require(origin?.client), try #require(origin?.server))
         #expect(ConnectionList.inode(ofSocketAt: source, to: server) != nil)
-        #expect(origin.flatMap { AdminClient($0, scout: nil).restriction }?.contains("through a frontend") == true)
+        let sender = origin.map { AdminClient($0, isOtherProgram: AdminClient.isOtherProgram($0, scout: nil)) }
+        #expect(sender?.restriction?.contains("through a frontend") == true)
     }
 
     @Test func aLongFileIsTakenOnlyFromThoseWhoMayChangeIt() throws {

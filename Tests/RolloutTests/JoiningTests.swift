@@ -27,7 +27,8 @@ import Testing
         #expect(JoinCode(code.text) == code && JoinCode(" \(code.text)\n") == code)
         #expect(code.text.first == "t" && code.text.allSatisfy { $0.isLetter || $0.isNumber || "-_".contains($0) })
         #expect(JoinCode.secret(of: code.id, key: Self.key) == code.secret)
-        #expect(!JoinCode.isOver(code.id) && JoinCode.isOver(code.id - (3_601 << 32)))
+        let now = System.wallMilliseconds()
+        #expect(!JoinCode.isOver(code.id, wallMs: now) && JoinCode.isOver(code.id, wallMs: now + 3_601_000))
     }
 
     @Test func aMistypedCodeIsNone() throws {
@@ -91,14 +92,15 @@ import Testing
     }
 
     @Test func whoWaitsIsSeenOnlyWithTheLastTicket() {
-        let newcomers = Newcomers()
-        let newcomer = Newcomer(id: "n2", address: "10.0.0.12")
-        let ticket = newcomers.note(Presence(newcomer, ticket: 0))
-        #expect(newcomers.present.isEmpty)
-        #expect(newcomers.note(Presence(newcomer, ticket: ticket)) != ticket)
-        #expect(newcomers.present == [newcomer])
-        #expect(newcomers.beginGrowth() && !newcomers.beginGrowth())
-        #expect(newcomers.endGrowth("no") && !newcomers.endGrowth("no") && !newcomers.beginGrowth())
+        var newcomers = Newcomers()
+        let (newcomer, now) = (Newcomer(id: "n2", address: "10.0.0.12"), Instant(nanoseconds: 0))
+        #expect(newcomers.record(Presence(newcomer, ticket: 0), nextTicket: 7, now: now) == 7)
+        #expect(newcomers.present(now: now).isEmpty)
+        #expect(newcomers.record(Presence(newcomer, ticket: 7), nextTicket: 8, now: now) == 8)
+        #expect(newcomers.present(now: now) == [newcomer])
+        let later = now.advanced(by: .seconds(10))
+        #expect(newcomers.record(Presence(newcomer, ticket: 7), nextTicket: 9, now: later) == 8, "a replay")
+        #expect(newcomers.present(now: later).isEmpty)
     }
 
     // MARK: Files

@@ -7,7 +7,7 @@ import Testing
 
 @Suite final class QuorumGraceTests {
     private var procedure = OperatorRequest.apply(ChangeOrder(name: "new", from: "ann"))
-        .procedure(id: 1, ChangeView(), drain: .zero)
+        .procedure(id: 1, drain: .zero)
 
     /// Returns the names of the effects, or the text of the outcome.
     private func step(_ event: ProcedureEvent = .tick, atMs: Int, hasQuorum: Bool) -> [String] {

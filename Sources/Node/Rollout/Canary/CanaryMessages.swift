@@ -105,10 +105,6 @@ package struct CanaryOffer: Sendable, Equatable {
     /// Why the canary should be skipped; empty: it shouldn't.
     var obstacle = ""
     var stats = TrafficStats()
-
-    package init(nodes: [String] = [], obstacle: String = "", stats: TrafficStats = TrafficStats()) {
-        (self.nodes, self.obstacle, self.stats) = (nodes, obstacle, stats)
-    }
 }
 
 extension CanaryOffer {
