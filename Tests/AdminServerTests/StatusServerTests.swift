@@ -416,7 +416,7 @@ import Testing
     @Test func aPortInUseIsToldClearly() throws {
         let stage = try StatusStage()
         let port = try #require(stage.server.listeners.ports.first)
-        var second = StatusServer(listenerKind: 6, connectionKind: 7, access: StatusAccess())
+        let second = StatusServer(listenerKind: 6, connectionKind: 7, access: StatusAccess())
         let taken = try #require(SocketAddress("127.0.0.1:\(port)"))
         let elsewhere = try #require(SocketAddress("192.0.2.1:8084"))
         let problems = second.listeners.listen(at: [taken, elsewhere], reactor: stage.reactor).map(\.description)

@@ -1,4 +1,4 @@
-// AddressListTests: lists are read as people download them, and a file that changes is reread only when it is usable.
+// AddressListTests: lists are read as people download them.
 
 import Foundation
 import Testing
@@ -122,23 +122,5 @@ import Testing
         folder.write("list", "192.0.2.7\n192.0.2.9\n")
         #expect(try load().digest == first.digest)
         #expect(try load().source.addressFiles[0].list.set.count == 2)
-    }
-
-    @Test func onlyStableAndUsableFilesAreTaken() throws {
-        folder.write("list", "192.0.2.7\n")
-        var watched = WatchedList(try load().source.addressFiles[0])
-        func polls(after text: String, _ count: Int = 2) -> [Bool] {
-            folder.write("list", text)
-            return (0..<count).map { _ in watched.poll() }
-        }
-        #expect(polls(after: "10.0.0.0/2", 1) == [false], "the file is still being written")
-        #expect(polls(after: "10.0.0.0/24\n10.1.0.0/24\n", 3) == [false, true, false])
-        for damaged in ["10.0.0.0/24\n10.1.", "", "\u{feff}\r\n"] {
-            #expect(polls(after: damaged) == [false, false])
-            #expect(throws: (any Error).self, "a check must not accept the list either") { try load() }
-            #expect(watched.problem != nil && watched.file.list.set.count == 2)
-        }
-        #expect(polls(after: "# nobody\n") == [false, true])
-        #expect(watched.problem == nil && watched.file.list.set.count == 0)
     }
 }

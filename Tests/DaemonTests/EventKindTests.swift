@@ -14,10 +14,10 @@ import Testing
 
 @Suite struct EventKindTests {
     @Test func countsAreInStatusAndMetrics() {
-        var log = EventLog(node: "n1", .onlyErrors)
+        var log = EventLog(node: "n1", .onlyErrors, SystemClock()) { _ in true }
         log.add(.serverDown, "api/api_1 is down", level: .debug)
         log.add(.serverDown, "api/api_2 is down", level: .debug)
-        log.note(Note.sample)
+        _ = log.note(Note.sample)
         var report = StatusReport.sample()
         report.eventCounts = log.counts
         let metrics = String(decoding: StatusMetrics.text(report), as: UTF8.self)

@@ -10,7 +10,7 @@ import Testing
 @testable import NodeSupport
 
 extension GossipSocket {
-    fileprivate var descriptor: Int32 { ports.open[0].descriptor }
+    fileprivate var descriptor: Int32 { (ports as? GossipPorts)?.open[0].descriptor ?? -1 }
 }
 
 @Suite struct GossipSocketTests {
@@ -31,8 +31,9 @@ extension GossipSocket {
     }
 
     private func open() throws -> (socket: GossipSocket, at: SocketAddress) {
-        var socket = GossipSocket(try named(Self.members), envelope: envelope(0, boot: 100))
-        try #require(socket.listen(reactor: Reactor()).isEmpty)
+        let socket = try GossipSocket(
+            named(Self.members), envelope: envelope(0, boot: 100), GossipPorts(Inputs()), SystemClock())
+        try #require(socket.listen().isEmpty)
         return (socket, try address(Self.members[0], System.localPort(socket.descriptor)))
     }
 
@@ -44,7 +45,7 @@ extension GossipSocket {
     }
 
     /// Everything that is there; it is at once, over the loopback interface.
-    private func take(_ socket: inout GossipSocket) -> [Message] {
+    private func take(_ socket: GossipSocket) -> [Message] {
         var all: [Message] = []
         var budget = 10_000
         while let received = socket.receive(budget: &budget, until: .max) { all.append(received.message) }
@@ -52,20 +53,20 @@ extension GossipSocket {
     }
 
     @Test func onlyMembersAddressesAreHeard() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var peer = envelope(1, boot: 200, knownBoots: [100])
         let message = Message.released(term: 7)
         let datagrams = (0..<5).map { _ in peer.seal(message.encode(), to: MemberID(0)) }
         try send(datagrams, from: "127.0.0.9", to: target)
-        #expect(take(&socket) == [])
-        #expect(socket.datagramsReceived == 0)
-        #expect(socket.dropsOfKernel() == 5)
+        #expect(take(socket) == [])
+        #expect(socket.counters.datagramsReceived == 0)
+        #expect(socket.ports.dropsOfKernel() == 5)
         // Who it is from is for the authentication to say.
         try send([datagrams[0]], from: "127.0.0.3", to: target)
         try send(Array(datagrams[1...]), from: "127.0.0.2", to: target)
-        #expect(take(&socket) == Array(repeating: message, count: 5))
-        #expect(socket.dropsOfKernel() == 5)
+        #expect(take(socket) == Array(repeating: message, count: 5))
+        #expect(socket.ports.dropsOfKernel() == 5)
     }
 
     @Test(arguments: [
@@ -84,17 +85,17 @@ extension GossipSocket {
     }
 
     @Test func aMemberIsHeardWhereLogOrFileHaveIt() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var peer = envelope(1, boot: 200, knownBoots: [100])
         func areHeard(_ agreed: [String], file: [String]) throws -> [Int] {
             socket.seat(try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 1))
-            try #require(socket.listen(reactor: Reactor()).isEmpty)
+            try #require(socket.listen().isEmpty)
             return try ["127.0.0.2", "127.0.0.5"].map { source in
                 try send([peer.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: source, to: target)
-                let before = socket.datagramsReceived
-                _ = take(&socket)
-                return Int(socket.datagramsReceived - before)
+                let before = socket.counters.datagramsReceived
+                _ = take(socket)
+                return Int(socket.counters.datagramsReceived - before)
             }
         }
         let moved = ["127.0.0.1", "127.0.0.5", "127.0.0.3"]
@@ -105,7 +106,7 @@ extension GossipSocket {
 
     /// What a first start gets wrong is remembered by name; what any network does isn't.
     @Test func aMistakeInTheSetupIsRemembered() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         func stranger(tag: UInt64, me: Int, key: UInt8) -> [UInt8] {
             var envelope = Envelope(
@@ -120,34 +121,34 @@ extension GossipSocket {
         ]
         for (reason, datagram) in mistakes {
             try send([datagram, [1, 2, 3]], from: "127.0.0.2", to: target)
-            #expect(take(&socket) == [])
+            #expect(take(socket) == [])
             #expect(socket.refusal?.reason == reason)
         }
     }
 
     /// Recorded before this member started, replayed as fast as one likes.
     @Test func replaysAreAnsweredNowAndThen() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var peer = envelope(1, boot: 200, knownBoots: [99])
         let recorded = (0..<100).map { _ in peer.seal(Message.released(term: 7).encode(), to: MemberID(0)) }
         let start = System.bootNanoseconds()
         try send(recorded, from: "127.0.0.2", to: target)
-        #expect(take(&socket) == [])
+        #expect(take(socket) == [])
         let pauses = (System.bootNanoseconds() - start) / GossipSocket.helloPauseNanoseconds
-        let answers = socket.datagramsSent + socket.sendErrors
+        let answers = socket.counters.datagramsSent + socket.counters.sendErrors
         #expect(answers >= 1 && answers <= 2 + pauses)
         // Of an earlier life of the peer: not at all. Of a later one: at once.
         var earlier = envelope(1, boot: 150, knownBoots: [99])
         try send([earlier.seal([1], to: MemberID(0))], from: "127.0.0.2", to: target)
-        #expect(take(&socket) == [] && socket.datagramsSent + socket.sendErrors == answers)
+        #expect(take(socket) == [] && socket.counters.datagramsSent + socket.counters.sendErrors == answers)
         var later = envelope(1, boot: 201, knownBoots: [99])
         try send([later.seal([1], to: MemberID(0))], from: "127.0.0.2", to: target)
-        #expect(take(&socket) == [] && socket.datagramsSent + socket.sendErrors == answers + 1)
+        #expect(take(socket) == [] && socket.counters.datagramsSent + socket.counters.sendErrors == answers + 1)
     }
 
     @Test func aTurnEnds() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         try send(Array(repeating: [1, 2, 3], count: 20), from: "127.0.0.2", to: target)
         var budget = 7
@@ -156,21 +157,21 @@ extension GossipSocket {
         budget = 1000
         #expect(socket.receive(budget: &budget, until: System.bootNanoseconds())?.message == nil)
         #expect(socket.drops(.tooShort) == 7)
-        #expect(take(&socket) == [] && socket.drops(.tooShort) == 20)
+        #expect(take(socket) == [] && socket.drops(.tooShort) == 20)
     }
 
     /// It doesn't know this process yet, or what it says is still on its way: no second machine.
     @Test func whoGreetsAgainIsNoTwin() throws {
-        var (socket, target) = try open()
+        let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var known = envelope(1, boot: 200, knownBoots: [100])
         try send([known.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: "127.0.0.2", to: target)
-        #expect(take(&socket).count == 1)
+        #expect(take(socket).count == 1)
         var greeting = envelope(1, boot: 200)
         let start = System.bootNanoseconds()
         while System.bootNanoseconds() < start + Episode.lasting + 200_000_000 {
             try send([greeting.seal([1], to: MemberID(0))], from: "127.0.0.2", to: target)
-            #expect(take(&socket) == [])
+            #expect(take(socket) == [])
             usleep(100_000)
         }
         #expect(socket.second(of: MemberID(1), now: System.bootNanoseconds()) == nil)

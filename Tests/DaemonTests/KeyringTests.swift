@@ -2,6 +2,7 @@
 
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeCertificates
 
 @Suite struct KeyringTests {

@@ -8,6 +8,7 @@ import Testing
 
 @testable import CommonTestSupport
 @testable import FenceTestSupport
+@testable import NodeConfiguration
 @testable import NodeDaemon
 @testable import NodeFence
 @testable import NodeNetlink
@@ -53,32 +54,35 @@ struct LinkCheckTests {
     @Test func aLinkIsHeardAsItGoes() throws {
         let bench = try FenceBench()
         defer { bench.close() }
-        var watch = LinkWatch(["eth0", "far0", "eth0"])
-        let heard = watch.descriptor
-        let descriptor = try #require(heard)
-        var now = Instant(nanoseconds: 1_000_000_000)
-        func isAnnounced() -> Bool {
-            var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-            return poll(&entry, 1, Int32(waitMsMax)) == 1
+        let node = try ComponentBench(SimulatedCluster.text(nodes: 1).replacing("10.0.0.", with: "10.88.0."))
+        let machine = try LinuxMachine(node.node.start, Inputs())
+        let links = Links(machine, node.outputs.links)
+        node.outputs.vips.wrappedValue.addresses = try ["eth0", "far0", "eth0"].map {
+            FenceAddress(address: try host("10.88.0.100"), prefix: 24, interface: $0)
+        }
+        links.step(.configurationChanged(.vips), node.view)
+        func isAnnounced(withinMs limit: Int) -> Bool {
+            var sources: [InputSource] = []
+            machine.wait(until: Instant.now.advanced(by: .milliseconds(limit))) { sources.append($0) }
+            return sources.contains(.links)
         }
         for (command, fault) in [
             ("down", LinkFault.off), ("up", nil), ("name other", .missing), ("name eth0", nil),
         ] as [(String, LinkFault?)] {
-            watch.drain()
-            _ = watch.look(now: now)
+            _ = isAnnounced(withinMs: 0)
             let name = command == "name eth0" ? "other" : "eth0"
             if command.hasPrefix("name") { bench.inside("ip link set \(name) down") }
             bench.inside("ip link set \(name) \(command)")
             if command == "name eth0" { bench.inside("ip link set eth0 up") }
-            try #require(isAnnounced())
+            try #require(isAnnounced(withinMs: Int(waitMsMax)))
             // The carrier is back a moment after the interface.
             let end = System.bootNanoseconds() + UInt64(waitMsMax) * 1_000_000
             var faults: UInt64 = .max
             while System.bootNanoseconds() < end {
-                watch.drain()
-                _ = watch.look(now: now)
-                now = now.advanced(by: .seconds(60))
-                faults = watch.faults(leads: false, now: now)
+                links.step(.ready(.links), node.view)
+                node.view.now = node.view.now.advanced(by: .seconds(60))
+                links.step(.tick, node.view)
+                faults = node.view.linkFaults(of: node.view.me)
                 if LinkFault.at(0, of: faults) == fault { break }
                 usleep(10_000)
             }

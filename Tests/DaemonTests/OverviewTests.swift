@@ -165,7 +165,7 @@ import Testing
     }
 
     @Test func newsAreKeptOnceAndInOrder() {
-        var log = EventLog(node: "n2", .onlyErrors)
+        var log = EventLog(node: "n2", .onlyErrors, SystemClock()) { _ in true }
         for number in 1...250 { log.add(.reload, "event \(number)", level: .debug) }
         #expect(log.latest(3).map(\.sequence) == [248, 249, 250])
         #expect(log.latest(3).map(\.text) == ["event 248", "event 249", "event 250"])

@@ -94,13 +94,18 @@ import Testing
     private func follow(
         _ link: PlatformLink, _ stage: AddressCourse.Stage, until isTrue: (AddressCourse) -> Bool
     ) throws {
-        try #require(eventually { isTrue(link.follow(stage, now: Instant.now).course) })
+        let isMet = eventually {
+            _ = link.update(stage, now: Instant.now)
+            return isTrue(link.state)
+        }
+        try #require(isMet)
     }
 
     /// The platform is a file, and refuses the first call.
     @Test func theAddressFollowsTheVIP() throws {
         scratch.write("cloud", "n9\n")
         let link = PlatformLink(
+            vip: "10.0.0.9",
             program(
                 """
                 cd \(scratch.path); echo $1 >>calls; read -r place <cloud
@@ -108,7 +113,7 @@ import Testing
                     where) [ $place = n1 ] && echo here || echo elsewhere $place ;;
                     take) [ -e refused ] || { touch refused; echo 429 >&2; exit 1; }; echo n1 >cloud ;;
                 esac
-                """))
+                """), ThreadRunner())
         try follow(link, .owns) { $0.place == .here }
         scratch.write("cloud", "n2\n")
         try follow(link, .owns) { $0.place == .elsewhere("n2") || scratch.bytes("cloud") == Array("n1\n".utf8) }
@@ -119,9 +124,10 @@ import Testing
 
     @Test func aCallEndsWithAllThatItStartedWhenTheVIPGoes() throws {
         let link = PlatformLink(
+            vip: "10.0.0.9",
             program(
                 "[ $1 = take ] || exit 1; sleep 600 & echo $! >\(scratch.file("new")); mv \(scratch.file("new")) \(scratch.file("child")); wait"
-            ))
+            ), ThreadRunner())
         try follow(link, .owns) { _ in scratch.exists("child") }
         let child = try #require(Int32(String(decoding: scratch.bytes("child"), as: UTF8.self).trimmed))
         try follow(link, .standsBy) { _ in

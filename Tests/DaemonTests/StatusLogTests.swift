@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test func anEventKeepsSoMuchOfItsText() throws {
-        var log = EventLog(node: "n1", .onlyErrors)
+        var log = EventLog(node: "n1", .onlyErrors, SystemClock()) { _ in true }
         log.add(.reload, String(repeating: "ü", count: EventLog.textBytesMax), level: .debug)
         log.add(.reload, "short", level: .debug)
         let kept = try #require(log.events.first?.text)

@@ -41,7 +41,8 @@ import Testing
         let configuration = try configuration()
         let draft = draft(configuration)
         let reporter = try Reporter()
-        try reporter.start(nodeCount: 1, dataPlane: DataPlane(ProxySettings(workers: 1, frontends: [], backends: [])))
+        let dataPlane = try DataPlane(ProxySettings(workers: 1, frontends: [], backends: []))
+        try reporter.start { dataPlane.metrics }
         defer { reporter.stop() }
         #expect(!reporter.isBusy)
         let views: [StatusView] = [.json, .metrics, .csv, .page]

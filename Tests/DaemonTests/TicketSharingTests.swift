@@ -87,22 +87,3 @@ import Testing
         #expect(one.seal(text, for: Array(repeating: 0, count: 32)) == nil)
     }
 }
-
-@Suite("Certificates that change") struct CertificateWatchTests {
-    private func isReadable(_ watch: CertificateWatch) -> Bool {
-        var entry = pollfd(fd: watch.descriptor, events: Int16(POLLIN), revents: 0)
-        return poll(&entry, 1, 0) == 1
-    }
-
-    /// Also when that was right after it had been read.
-    @Test func aFileIsWrittenAnew() throws {
-        let scratch = Scratch()
-        scratch.write("a.pem", "one")
-        let watch = try CertificateWatch([FileState(scratch.path), FileState(scratch.file("b.pem"))])
-        scratch.write("a.pem", "another")
-        #expect(eventually { isReadable(watch) })
-        watch.clear()
-        scratch.write("b.pem", "new")
-        #expect(eventually { isReadable(watch) })
-    }
-}

@@ -140,7 +140,7 @@ final class GateBench {
                 me: MemberID(index), clusterTag: 99, boot: 1000, keys: [FenceBench.key], gate: gate,
                 gateTable: GateTable.name(cluster: "bench", node: "\(index)"), lineGrace: Self.grace)
             settings.lease = .milliseconds(leaseMs)
-            var link = FenceLink(settings: settings, token: Token(kind: 1, slot: index), program: program)
+            let link = FenceLink(settings: settings, token: Token(kind: 1, slot: index), program: program)
             link.start(on: reactor, now: startedAt)
             node.link = consume link
             nodes.append(node)

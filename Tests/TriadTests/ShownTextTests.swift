@@ -65,7 +65,7 @@ import Testing
     ) {
         var settings = Configuration.LogSection()
         settings.level = .error
-        var log = EventLog(node: "n1", settings)
+        var log = EventLog(node: "n1", settings, SystemClock()) { _ in true }
         log.add(.admin, Self.evil)
         for event in log.events { expectPlain(EventLog.line(event, level: .info, format), "the log") }
     }

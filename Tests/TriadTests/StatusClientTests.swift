@@ -69,7 +69,7 @@ private final class Port: Sendable {
 
     private func serve(_ access: StatusAccess) throws {
         let reactor = try Reactor()
-        var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
+        let server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
         if let problem = server.listeners.listen(at: [Self.any], reactor: reactor).first { throw problem }
         port.withLock { $0 = server.listeners.ports[0] }
         while !stopped.load(ordering: .relaxed) {

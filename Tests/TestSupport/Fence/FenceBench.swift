@@ -105,7 +105,7 @@ final class FenceBench {
             clusterTag: 99, boot: 1000, keys: [Self.key], gate: .never, gateTable: "triad_bench",
             lineGrace: .milliseconds(40))
         envelope = Envelope(clusterTag: 99, me: MemberID(1), memberCount: 3, boot: 2000, keys: [Self.key])
-        var link = FenceLink(settings: settings, token: Token(kind: 1, slot: 0), program: Project.program)
+        let link = FenceLink(settings: settings, token: Token(kind: 1, slot: 0), program: Project.program)
         startedAt = Instant(nanoseconds: System.bootNanoseconds())
         try reactor.registerForReading(watch.descriptor, Token(kind: 2, slot: 0))
         try reactor.registerForReading(udp, Token(kind: 3, slot: 0))

@@ -33,7 +33,7 @@ struct StatusStage: ~Copyable {
 
     init(_ access: StatusAccess = StatusAccess(token: "sesame", names: StatusNames())) throws {
         let reactor = try Reactor()
-        var server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
+        let server = StatusServer(listenerKind: 6, connectionKind: 7, access: access)
         let any = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
         if let problem = server.listeners.listen(at: [any], reactor: reactor).first { throw problem }
         self.reactor = reactor

@@ -10,7 +10,7 @@ import Proxy
 final class GossipPorts: DatagramPorts {
     private static let bufferBytes: Int32 = 1 << 20
 
-    private struct Port {
+    struct Port {
         let address: SocketAddress
         let descriptor: Int32
         /// The kernel's drop counter when last read. It wraps in a long flood.
@@ -18,7 +18,7 @@ final class GossipPorts: DatagramPorts {
     }
 
     private let inputs: Inputs
-    private var open: [Port] = []
+    private(set) var open: [Port] = []
     private var drops: UInt64 = 0
 
     init(_ inputs: Inputs) { self.inputs = inputs }

@@ -1,4 +1,4 @@
-// EventCommandTests: the operator's command, with real scripts: what it is told, and that one that fails, hangs or isn't there
+// NotificationsTests: the operator's command, with real scripts: what it is told, and that one that fails, hangs or isn't there
 // holds nobody up.
 
 import Foundation
@@ -13,97 +13,100 @@ import Testing
 @testable import NodeStatus
 @testable import NodeSupport
 
-@Suite("EventCommand")
-struct EventCommandTests {
+@Suite struct NotificationsTests {
     private let scratch = Scratch()
+    private let bench: ComponentBench
+
+    init() throws {
+        bench = try ComponentBench(SimulatedCluster.text(SimulatedCluster.site + "notify: {command: ['/bin/true']}"))
+        bench.component = Notifications(ThreadRunner())
+    }
+
+    private var metrics: EventCommandMetrics { bench.status.commands }
 
     private func script(_ name: String, _ text: String) -> String {
         scratch.program(name, "#!/bin/sh\n" + text)
     }
 
-    private func job(_ command: [String], timeoutMs: Int = 600_000, environment: [String] = [], input: String = "")
-        -> EventJob
-    {
-        EventJob(
-            command: command, timeoutMs: timeoutMs, environment: ["PATH=/usr/bin:/bin"] + environment,
-            input: Array(input.utf8))
+    /// Records an event while this command is configured.
+    private func submit(_ command: [String], timeoutMs: Int = 600_000, text: String = "n1 has the VIP") {
+        bench.view.configuration.notify[0].command = command
+        bench.view.configuration.notify[0].timeout = .milliseconds(timeoutMs)
+        if let event = bench.view.log.add(.vipAcquired, text) { bench.step(.recorded(event), .tick) }
     }
 
-    private func wait(_ what: String, _ condition: () -> Bool) throws {
-        if eventually(condition) { return }
-        Issue.record("\(what) never came")
-        throw CancellationError()
+    private func wait(forRuns count: UInt64) throws {
+        let isMet = eventually {
+            bench.step(.tick)
+            return metrics.done + metrics.failed + metrics.killed == count
+        }
+        try #require(isMet)
     }
+
+    private func nextWarning() -> String? { bench.step(.secondElapsed).logged.first }
 
     @Test func isToldTheEvent() throws {
         let out = scratch.file("out")
-        let path = script(
-            "on-event", "echo \"$1|$TRIAD_EVENT|$TRIAD_TEXT\" >\(out).new; cat >>\(out).new; mv \(out).new \(out)\n")
-        let command = EventCommand()
-        command.submit(job([path, "two words"], environment: ["TRIAD_EVENT=a", "TRIAD_TEXT=b; $(c)"], input: "{}\n"))
-        try wait("the end") { command.metrics.done == 1 }
-        #expect(String(decoding: scratch.bytes("out"), as: UTF8.self) == "two words|a|b; $(c)\n{}\n")
-        #expect(command.takeProblem() == nil)
+        let path = script("on-event", "echo \"$1|$TRIAD_EVENT|$TRIAD_TEXT\" >\(out); cat >>\(out)\n")
+        submit([path, "two words"], text: "b; $(c)")
+        try wait(forRuns: 1)
+        let text = String(decoding: scratch.bytes("out"), as: UTF8.self)
+        #expect(text.hasPrefix("two words|vip-acquired|b; $(c)\n{\"event\":\"vip-acquired\"") && text.hasSuffix("}\n"))
+        #expect(metrics.done == 1 && nextWarning() == nil)
     }
 
     @Test func oneAfterTheOtherInOrder() throws {
-        let path = script("on-event", "echo \"$N\" >>\(scratch.file("order"))\n")
-        let command = EventCommand()
-        for number in 1...20 { command.submit(job([path], environment: ["N=\(number)"])) }
-        try wait("all of them") { command.isIdle }
-        #expect(command.metrics.done == 20)
-        let order = String(decoding: scratch.bytes("order"), as: UTF8.self).split(separator: "\n").compactMap {
-            Int($0)
-        }
-        #expect(order == Array(1...20))
+        let path = script("on-event", "echo \"$TRIAD_TEXT\" >>\(scratch.file("order"))\n")
+        for number in 1...20 { submit([path], text: "\(number)") }
+        try wait(forRuns: 20)
+        #expect(metrics.done == 20)
+        let lines = String(decoding: scratch.bytes("order"), as: UTF8.self).split(separator: "\n")
+        #expect(lines.compactMap { Int($0) } == Array(1...20))
     }
 
     @Test func failuresAreCountedAndSaid() throws {
-        let command = EventCommand()
-        command.submit(job([script("fails", "exit 3\n")]))
-        try wait("the end") { command.isIdle }
-        #expect(command.takeProblem()?.hasSuffix("fails exited with 3") == true)
-        command.submit(job([scratch.file("absent")]))
-        try wait("the end") { command.isIdle }
-        #expect(command.takeProblem()?.contains("is it there, and executable?") == true)
-        command.submit(job([script("incomplete", "no-such-program\n")]))
-        try wait("the end") { command.isIdle }
-        #expect(command.takeProblem()?.contains("no-such-program") == true)
-        command.submit(job([script("dies", "kill -9 $$\n")]))
-        try wait("the end") { command.isIdle }
-        #expect(command.takeProblem()?.contains("ended by signal 9") == true)
-        #expect(command.metrics.failed == 4)
-        #expect(command.takeProblem() == nil)
+        submit([script("fails", "exit 3\n")])
+        try wait(forRuns: 1)
+        #expect(nextWarning()?.hasSuffix("fails exited with 3") == true)
+        submit([scratch.file("absent")])
+        try wait(forRuns: 2)
+        #expect(nextWarning()?.contains("is it there, and executable?") == true)
+        submit([script("incomplete", "no-such-program\n")])
+        try wait(forRuns: 3)
+        #expect(nextWarning()?.contains("no-such-program") == true)
+        submit([script("dies", "kill -9 $$\n")])
+        try wait(forRuns: 4)
+        #expect(nextWarning()?.contains("ended by signal 9") == true)
+        #expect(metrics.failed == 4)
+        #expect(nextWarning() == nil)
     }
 
     @Test func oneThatHangsIsKilledWithAllItStarted() throws {
         let path = script(
             "hangs", "trap '' TERM INT HUP\nsleep 1000 &\necho $! >\(scratch.file("child"))\nwait\nsleep 1000\n")
-        let command = EventCommand()
         var (child, killed) = (Int32(0), UInt64(0))
         // A busy machine may need more than a second to begin.
         for timeoutMs in [1000, 4000, 16_000] where child <= 1 {
-            command.submit(job([path], timeoutMs: timeoutMs))
-            command.submit(job([script("after", "exit 0\n")]))
-            try wait("the end of both") { command.isIdle }
+            submit([path], timeoutMs: timeoutMs)
+            submit([script("after", "exit 0\n")])
+            try wait(forRuns: 2 * (killed + 1))
             killed += 1
-            #expect(command.metrics.killed == killed)
-            #expect(command.metrics.done == killed, "the next event's command ran")
+            #expect(metrics.killed == killed)
+            #expect(metrics.done == killed, "the next event's command ran")
             child = Int32(String(decoding: scratch.bytes("child"), as: UTF8.self).trimmed) ?? 0
         }
         try #require(child > 1)
-        try wait("the end of its child") { !isAlive(child) }
+        #expect(eventually { !isAlive(child) })
     }
 
     /// Its words go neither into our log, which they could fill, nor into a pipe that nobody empties.
     @Test func oneThatFloodsIsHeldUpByNothingAndHoldsNobodyUp() throws {
-        let command = EventCommand()
-        command.submit(job([script("floods", "head -c 5000000 /dev/zero | tr '\\0' x >&2\nyes | head -c 5000000\n")]))
-        command.submit(job([script("endless", "yes >&2\n")], timeoutMs: 300))
-        command.submit(job([script("tells", "echo first >&2; echo 'no such \tmachine' >&2; exit 4\n")]))
-        try wait("the end of all") { command.isIdle }
-        #expect(command.metrics == EventCommandMetrics(done: 1, failed: 1, killed: 1, dropped: 0))
-        #expect(command.takeProblem()?.hasSuffix("tells exited with 4: no such ?machine") == true)
+        submit([script("floods", "head -c 5000000 /dev/zero | tr '\\0' x >&2\nyes | head -c 5000000\n")])
+        submit([script("endless", "yes >&2\n")], timeoutMs: 300)
+        submit([script("tells", "echo first >&2; echo 'no such \tmachine' >&2; exit 4\n")])
+        try wait(forRuns: 3)
+        #expect(metrics == EventCommandMetrics(done: 1, failed: 1, killed: 1, dropped: 0))
+        #expect(nextWarning()?.hasSuffix("tells exited with 4: no such ?machine") == true)
     }
 
     /// Not gone, and no zombie that nobody has taken yet.
@@ -115,14 +118,13 @@ struct EventCommandTests {
     @Test func aFullQueueDropsAndCounts() throws {
         let gate = scratch.file("gate")
         let path = script("waits", "while ! [ -e \(gate) ]; do sleep 0.05; done\n")
-        let command = EventCommand()
-        command.submit(job([path], timeoutMs: 60_000))
-        // One runs, or is about to; `queueMax` wait.
-        for _ in 0..<(EventCommand.queueMax + 10) { command.submit(job(["/bin/true"])) }
-        #expect((10...11).contains(command.metrics.dropped), "\(command.metrics)")
+        submit([path], timeoutMs: 60_000)
+        // One runs, and `queueMax` wait.
+        for _ in 0..<(Notifications.queueMax + 10) { submit(["/bin/true"]) }
+        #expect(metrics.dropped == 10)
         scratch.write("gate", "")
-        try wait("all of them") { command.isIdle }
-        #expect(command.metrics.done + command.metrics.dropped == UInt64(EventCommand.queueMax + 11))
+        try wait(forRuns: UInt64(Notifications.queueMax + 1))
+        #expect(metrics.done + metrics.dropped == UInt64(Notifications.queueMax + 11))
     }
 
     private func event(_ kind: EventKind, _ text: String) -> StatusEvent {
@@ -131,21 +133,21 @@ struct EventCommandTests {
 
     @Test func whatFailedIsRepeatedUntilItIsOver() throws {
         let path = script("refused", "echo x >>\(scratch.file("runs"))\n[ $(wc -l <\(scratch.file("runs"))) -ge 3 ]\n")
-        let command = EventCommand()
-        let event = event(.vipAcquired, "n1 has the VIP")
-        command.submit(job([path]), for: event, retryMs: 10)
-        try wait("the third run") {
-            command.repeatFailed { _, _ in job([path]) }
-            return command.metrics.done == 1
+        bench.view.configuration.notify[0].retry = .milliseconds(10)
+        submit([path])
+        for count: UInt64 in 1...2 {
+            try wait(forRuns: count)
+            bench.run(for: .seconds(1))
         }
-        #expect(command.metrics.failed == 2)
+        try wait(forRuns: 3)
+        #expect(metrics.done == 1 && metrics.failed == 2)
         // A former owner must not act as the owner.
-        command.submit(job(["/bin/false"]), for: event, retryMs: 10)
-        try wait("its end") { command.isIdle && command.metrics.failed == 3 }
-        usleep(20_000)
-        command.repeatFailed { _, _ in nil }
-        command.repeatFailed { _, _ in job(["/bin/false"]) }
-        #expect(command.isIdle && command.metrics.failed == 3)
+        submit(["/bin/false"])
+        try wait(forRuns: 4)
+        bench.view.log.add(.vipReleased, "n1 let go")
+        bench.run(for: .seconds(2))
+        bench.component.shutDown(.stop, bench.view)
+        #expect(metrics.failed == 3)
     }
 
     @Test func whatEndsAnEvent() {
