@@ -34,7 +34,7 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         OperatorRequests(drivers),
         Joins(drivers),
         Rollouts(drivers),
-        Examinations(drivers),
+        Examinations(drivers.inspectors, scout, tasks),
         Queries(drivers),
         PeerCalls(drivers),
         AgreedCertificates(drivers, outputs.certificates),

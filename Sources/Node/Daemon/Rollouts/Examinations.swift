@@ -20,10 +20,10 @@ final class Examinations: Component {
     private var waits: [Wait] = []
     private var scoutUser: Query.Sender?
 
-    init(_ drivers: Drivers) {
-        (inspectors, scout) = (drivers.inspectors, drivers.scout)
-        steps = BackgroundTask("examine", limit: 128, on: drivers.tasks)
-        opening = BackgroundTask("open", limit: 16, on: drivers.tasks)
+    init(_ inspectors: Inspectors, _ scout: any ScoutDriver, _ tasks: any WorkRunner) {
+        (self.inspectors, self.scout) = (inspectors, scout)
+        steps = BackgroundTask("examine", limit: 128, on: tasks)
+        opening = BackgroundTask("open", limit: 16, on: tasks)
     }
 
     override var deadline: Instant? { waits.lazy.map { $0.until }.min() }

@@ -1,0 +1,58 @@
+// DocumentsTests: `Documents`, `AgreedCertificates` and `CertificateRequests` in a simulated cluster.
+
+import Testing
+
+@testable import NodeCertificates
+@testable import NodeDaemon
+
+@Suite struct DocumentsTests {
+    private let cluster: SimulatedCluster
+
+    init() throws {
+        cluster = try SimulatedCluster()
+        try cluster.settle()
+    }
+
+    /// Writes as the scout of n1.
+    @discardableResult
+    private func write(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64 = 0) throws -> WrittenDocument {
+        let scout = cluster["n1"].scout
+        let count = scout.documentResults.count
+        scout.documentChanges.append(DocumentChange(name: name, bytes: bytes, replaced: revision))
+        try cluster.run { scout.documentResults.count > count }
+        return try scout.documentResults[count].get()
+    }
+
+    @Test func aWriteReachesAllNodesAndNamesTheRevisionThatItReplaces() throws {
+        let bytes = [UInt8](repeating: 7, count: 5_000)
+        let written = try write("test", bytes)
+        #expect(written.isEverywhere)
+        try cluster.run { cluster.nodes.allSatisfy { $0.view.core.table.documents["test"]?.bytes == bytes } }
+        let problem = #expect(throws: DocumentProblem.self) { try write("test", [1]) }
+        #expect(problem?.isOvertaken == true)
+        #expect(try write("test", nil, replacing: written.revision).revision == 0)
+    }
+
+    @Test func theLeaderOrdersAndAllNodesHaveTheChallenge() throws {
+        try cluster.run { cluster.nodes.allSatisfy { $0.scout.duty?.leads == $0.view.leads } }
+        var order = AgreedOrder(names: ["a.example"], directory: "https://ca.example")
+        order.proofs = [ACMEProof(way: .http, name: "a.example", token: "t", authorization: "t.k")]
+        try write("order.a", Vault(gossipKeys: cluster["n1"].view.documentKeys).seal(order.bytes, as: "order.a"))
+        try cluster.run { cluster.nodes.allSatisfy { $0.view.certificates.proofs == order.proofs } }
+    }
+
+    @Test func anOperatorSeesTheResultOfItsOwnRequest() throws {
+        try write("certificate.a", [1, 2, 3])
+        try cluster.run { cluster["n2"].view.certificates.unreadable == ["certificate.a"] }
+        #expect(try cluster.request(.certificate(.remove(name: "certificate.a")), on: "n2").status == 200)
+        #expect(try cluster.request(.certificate(.remove(name: "certificate.a")), on: "n2").status == 404)
+        #expect(try cluster.request(.certificate(.add(pem: "no PEM"))).status == 409)
+    }
+
+    @Test func aRequestFailsWithoutAQuorum() throws {
+        try write("certificate.a", [1, 2, 3])
+        for id in ["n2", "n3"] { cluster[id].kill() }
+        try cluster.run(for: .seconds(2))
+        #expect(try cluster.request(.certificate(.remove(name: "certificate.a"))).status == 503)
+    }
+}
