@@ -51,7 +51,7 @@ import Testing
         #expect(AgreedOrder(order.bytes) == order)
         order.key = [1, 2]
         order.url = "https://ca.example/order/1"
-        order.proofs = [ACMEProof(way: .dns, name: "a.example", token: "t", authorization: "t.k")]
+        order.proofs = [ACMEProof(type: .dns, name: "a.example", token: "t", authorization: "t.k")]
         (order.refusals, order.silences, order.isWanted) = (3, 2, true)
         (order.problem, order.notBeforeMs) = ("no", 1_700_000_000_000)
         #expect(AgreedOrder(order.bytes) == order)

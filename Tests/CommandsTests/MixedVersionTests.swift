@@ -17,7 +17,7 @@ import Testing
         let port = TrafficStats.Port(number: 80)
         return CanaryAnalysis(
             baseline: TrafficStats(ports: [port: owner]), canary: TrafficStats(ports: [port: canary]),
-            judgesRefusals: false, outdated: outdated
+            comparesRefusals: false, outdated: outdated
         ).result(on: "n2", after: .seconds(60))?.text ?? ""
     }
 

@@ -31,7 +31,7 @@ import Testing
                 OrderedSite(names: ["shop.example", "www.shop.example"], email: "ops@shop.example")
             ])
         #expect(configuration.acme.url.hasPrefix("https://acme-v02.api.letsencrypt.org/"))
-        #expect(configuration.proofWays == [.tls, .http] && configuration.frontends[0].tlsOptions != nil)
+        #expect(configuration.challengeTypes == [.tls, .http] && configuration.frontends[0].tlsOptions != nil)
     }
 
     @Test func everything() throws {
@@ -45,7 +45,8 @@ import Testing
             """
         )
         #expect(
-            configuration.acme.url == "https://ca.internal:9000/acme/directory" && configuration.proofWays == [.dns])
+            configuration.acme.url == "https://ca.internal:9000/acme/directory"
+                && configuration.challengeTypes == [.dns])
         #expect(configuration.acme.account?.key == [1, 2, 3, 4] && configuration.acme.dns?.wait == .seconds(5))
         #expect(configuration.frontends[0].tlsOptions?.orderedNames == ["*.shop.example"])
         let staging = try site.load(

@@ -13,11 +13,11 @@ import Testing
     private static let http = TrafficStats.Port(number: 80)
 
     private func result(
-        _ baseline: Counts, _ canary: Counts, seconds: Double = 1, judgesRefusals: Bool = true
+        _ baseline: Counts, _ canary: Counts, seconds: Double = 1, comparesRefusals: Bool = true
     ) -> CanaryResult? {
         CanaryAnalysis(
             baseline: TrafficStats(ports: [Self.http: baseline]), canary: TrafficStats(ports: [Self.http: canary]),
-            judgesRefusals: judgesRefusals
+            comparesRefusals: comparesRefusals
         ).result(on: "n2", after: .seconds(seconds))
     }
 
@@ -93,9 +93,9 @@ import Testing
             Counts(requests: 500, redirected: 50), Counts(requests: 500, handshakes: 50, failedHandshakes: 9),
         ] {
             #expect(result(baseline, canary)?.name == "failed")
-            #expect(result(baseline, canary, judgesRefusals: false)?.name == "passed")
+            #expect(result(baseline, canary, comparesRefusals: false)?.name == "passed")
         }
-        #expect(result(baseline, Counts(requests: 500, refused: 50), judgesRefusals: false)?.name == "failed")
+        #expect(result(baseline, Counts(requests: 500, refused: 50), comparesRefusals: false)?.name == "failed")
         #expect(result(baseline, Counts(requests: 900, configured: 400))?.name == "passed")
     }
 
@@ -123,14 +123,14 @@ import Testing
     }
 
     @Test func trafficThatCannotBeSplitIsAnObstacle() {
-        func obstacle(_ requests: Int, _ connections: Int, _ share: Double) -> String {
-            CanaryAnalysis.obstacle(
+        func skipReason(_ requests: Int, _ connections: Int, _ share: Double) -> String {
+            CanaryAnalysis.skipReason(
                 requestsPerMinute: requests, connectionsPerMinute: connections, busiestClientShare: share) ?? ""
         }
-        #expect(obstacle(1_000, 100, 0.1) == "")
-        #expect(obstacle(999, 100, 0.1).contains("too little"))
-        #expect(obstacle(1_000, 99, 0.1).contains("keep their connections"))
-        #expect(obstacle(1_000, 100, 0.9).contains("one address"))
+        #expect(skipReason(1_000, 100, 0.1) == "")
+        #expect(skipReason(999, 100, 0.1).contains("too little"))
+        #expect(skipReason(1_000, 99, 0.1).contains("keep their connections"))
+        #expect(skipReason(1_000, 100, 0.9).contains("one address"))
     }
 
     // MARK: TrafficStats
@@ -140,7 +140,7 @@ import Testing
         for second in 0...40 {
             // Traffic begins at 10 s. The first node hands over at 35 s and restarts.
             let (first, other) = (second < 37 ? min(max(0, second - 10), 25) : 0, max(0, second - 35))
-            rates.note(
+            rates.record(
                 [0: .init(requests: first * 50), 1: .init(requests: other * 50)],
                 now: Instant(nanoseconds: UInt64(second) * 1_000_000_000))
         }

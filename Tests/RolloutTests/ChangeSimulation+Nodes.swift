@@ -157,7 +157,8 @@ extension ChangeSimulation {
     private func propose(
         _ order: ChangeOrder, _ log: RevisionLog, on node: ModelNode, for id: UInt64
     ) -> Result<Proposal, ChangeProblem> {
-        var proposal = Proposal(text: order.name, asker: node.name, name: "", known: [log.last?.text ?? node.loaded])
+        var proposal = Proposal(
+            text: order.name, coordinator: node.name, name: "", known: [log.last?.text ?? node.loaded])
         guard order.isRollback else { return .success(proposal) }
         guard let target = log.former else {
             return .failure(ChangeProblem(description: "there is no earlier revision"))
@@ -201,8 +202,8 @@ extension ChangeSimulation {
         case .progress: return .progress(Progress(taken: node.taken, running: node.running, problem: ""))
         case .canaryOffer:
             let others = nodes.filter { $0 !== node && areLinked(node, $0) }.map(\.name)
-            let obstacle = leader !== node ? "it owns no VIP" : traffic == .quiet ? "there is too little traffic" : ""
-            return .offer(CanaryOffer(nodes: others, obstacle: obstacle, stats: node.stats))
+            let skipReason = leader !== node ? "it owns no VIP" : traffic == .quiet ? "there is too little traffic" : ""
+            return .offer(CanaryOffer(nodes: others, skipReason: skipReason, stats: node.stats))
         case .canary(let request):
             step(node, .canary(request))
             return .canary(CanaryReport(state: node.machine.participant.state(for: request), stats: node.stats))

@@ -142,7 +142,7 @@ import Testing
             view.reason = "refused"
             return (target.id, view)
         }
-        preview.take(Dictionary(uniqueKeysWithValues: views))
+        preview.record(Dictionary(uniqueKeysWithValues: views))
         return preview
     }
 

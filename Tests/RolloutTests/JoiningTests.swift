@@ -28,7 +28,7 @@ import Testing
         #expect(code.text.first == "t" && code.text.allSatisfy { $0.isLetter || $0.isNumber || "-_".contains($0) })
         #expect(JoinCode.secret(of: code.id, key: Self.key) == code.secret)
         let now = System.wallMilliseconds()
-        #expect(!JoinCode.isOver(code.id, wallMs: now) && JoinCode.isOver(code.id, wallMs: now + 3_601_000))
+        #expect(!JoinCode.hasExpired(code.id, wallMs: now) && JoinCode.hasExpired(code.id, wallMs: now + 3_601_000))
     }
 
     @Test func aMistypedCodeIsNone() throws {
@@ -78,8 +78,8 @@ import Testing
         admission.file.others = CarriedFiles([CarriedFile(path: "gossip.key", mode: 0o600, bytes: [3])])
         #expect(Admission(Array(admission.bytes.dropLast()))?.supportsWitnesses == false)
         #expect(Admission(admission.bytes) == admission)
-        for answer in [PresenceAnswer.belongs(admission.file), .waits(ticket: 7, problem: "why")] {
-            #expect(PresenceAnswer(answer.bytes) == answer)
+        for answer in [PresenceResponse.belongs(admission.file), .waits(ticket: 7, problem: "why")] {
+            #expect(PresenceResponse(answer.bytes) == answer)
         }
     }
 

@@ -10,7 +10,7 @@ import Testing
 @Suite struct PeerMessageTests {
     private static let hash = History.hash([1])
     private static let session = CanarySession(id: .max, text: hash, version: 7)
-    private static let proposal = Proposal(text: hash, asker: "n1", name: "new.json5", known: [hash])
+    private static let proposal = Proposal(text: hash, coordinator: "n1", name: "new.json5", known: [hash])
     private static let pending = PendingChange(
         id: .max, node: "n1", boot: 2, text: hash, base: 3, from: "anna", note: "new shop", atMs: 4, canary: "n2",
         stopReason: "cancelled")
@@ -56,7 +56,7 @@ import Testing
             (.fileDigest, .text(Self.hash)),
             (.progress, .progress(Progress(taken: 3, running: Self.hash, problem: "none"))),
             (.standing, .standing(.init(problem: "none", version: "1.2", index: 9))),
-            (.canaryOffer, .offer(CanaryOffer(nodes: ["n2"], obstacle: "quiet", stats: stats))),
+            (.canaryOffer, .offer(CanaryOffer(nodes: ["n2"], skipReason: "quiet", stats: stats))),
         ]
         let reports = states.map {
             (PeerRequest.canary(.serve(Self.session)), PeerResponse.canary(.init(state: $0, stats: stats)))

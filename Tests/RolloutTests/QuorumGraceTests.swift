@@ -26,7 +26,7 @@ import Testing
     @Test func eventsWaitForTheQuorum() {
         #expect(step(atMs: 0, hasQuorum: false).isEmpty && procedure.deadline != nil)
         #expect(step(atMs: 2_900, hasQuorum: true) == ["propose"])
-        let proposal = Proposal(text: "a", asker: "n1", name: "new", known: [])
+        let proposal = Proposal(text: "a", coordinator: "n1", name: "new", known: [])
         #expect(step(.proposed(.success(proposal)), atMs: 3_000, hasQuorum: false).isEmpty)
         #expect(step(atMs: 5_900, hasQuorum: true) == ["write"])
     }

@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func withATarget() {
-        let (outcome, view) = rollBack(to: nil, .success(Proposal(text: "old", asker: "n1", name: "", known: [])))
+        let (outcome, view) = rollBack(to: nil, .success(Proposal(text: "old", coordinator: "n1", name: "", known: [])))
         #expect(view.pending == nil && outcome?.text.hasSuffix("\ncancelled the change by anna on n1") == true)
     }
 }

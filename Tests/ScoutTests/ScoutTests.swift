@@ -104,7 +104,7 @@ import Testing
     private static func duty() throws -> CertificateOrders.Duty {
         var duty = CertificateOrders.Duty(
             leads: true, sites: [OrderedSite(names: ["a.example"], email: "a@a.example"), OrderedSite(names: [])],
-            ways: [.dns, .tls], leftOut: ["b.example"])
+            challengeTypes: [.dns, .tls], leftOut: ["b.example"])
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         duty.acme.directory = "https://a.example/"
         (duty.acme.isStaging, duty.acme.profile) = (true, "shortlived")

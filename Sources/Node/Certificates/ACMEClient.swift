@@ -32,7 +32,7 @@ struct ACMEClient {
     init(directory url: String, authorities: CABundle?, key: SigningKey) throws(ACMEProblem) {
         (directoryURL, self.authorities, self.key) = (url, authorities, key)
         let answer = try request(url, nil)
-        guard answer.status == 200 else { throw ACMEAnswer.problem(answer, at: url) }
+        guard answer.status == 200 else { throw ACMEResponse.problem(answer, at: url) }
         directory = JSONValue(JSON5.parse(answer.body).value)
         guard directory["newOrder"].text != nil else {
             throw ACMEProblem(description: "\(url) isn't an ACME directory")
@@ -48,7 +48,7 @@ struct ACMEClient {
     /// - Parameter emails: the account's contact addresses.
     mutating func signIn(emails: [String], external: Configuration.ExternalAccount?) throws(ACMEProblem) {
         let url = directory["newAccount"].text ?? ""
-        var answer: ACMEAnswer
+        var answer: ACMEResponse
         do {
             var writer = JSONWriter()
             writer.object { $0.field("onlyReturnExisting", true) }
@@ -79,7 +79,7 @@ struct ACMEClient {
     /// reject a binding for an existing account.
     private mutating func register(
         _ url: String, _ emails: [String], _ external: Configuration.ExternalAccount?
-    ) throws(ACMEProblem) -> ACMEAnswer {
+    ) throws(ACMEProblem) -> ACMEResponse {
         if external == nil, directory["meta"]["externalAccountRequired"].flag {
             throw ACMEProblem(
                 description:
@@ -127,26 +127,26 @@ struct ACMEClient {
     // MARK: requests
 
     /// Fetches a resource with POST-as-GET.
-    mutating func get(_ url: String) throws(ACMEProblem) -> ACMEAnswer { try post(url, nil) }
+    mutating func get(_ url: String) throws(ACMEProblem) -> ACMEResponse { try post(url, nil) }
 
     /// - Parameter payload: JSON; nil for POST-as-GET.
-    mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> ACMEAnswer {
+    mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> ACMEResponse {
         var last = ACMEProblem(description: "\(url) rejected every nonce")
         for _ in 0..<Limit.nonceAttempts {
             let answer = try request(url, try signed(url, payload))
-            if (200..<300).contains(answer.status) { return ACMEAnswer(answer) }
-            last = ACMEAnswer.problem(answer, at: url)
+            if (200..<300).contains(answer.status) { return ACMEResponse(answer) }
+            last = ACMEResponse.problem(answer, at: url)
             if last.kind != "badNonce" { throw last }
         }
         throw last
     }
 
     /// Fetches a resource with an unauthenticated GET.
-    func read(_ url: String) throws(ACMEProblem) -> ACMEAnswer {
+    func read(_ url: String) throws(ACMEProblem) -> ACMEResponse {
         var copy = self
         let answer = try copy.request(url, nil)
-        guard answer.status == 200 else { throw ACMEAnswer.problem(answer, at: url) }
-        return ACMEAnswer(answer)
+        guard answer.status == 200 else { throw ACMEResponse.problem(answer, at: url) }
+        return ACMEResponse(answer)
     }
 
     private mutating func signed(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> [UInt8] {

@@ -26,7 +26,7 @@ struct ACMEOrder {
         static let retries = 5
         /// Limits for searching an account's orders: pages listed, and orders fetched.
         static let pages = 50
-        static let looks = 40
+        static let searchedOrders = 40
         /// Maximum authorizations per order. More wouldn't fit in the order's document.
         static let proofs = 100
         static let dnsTimeoutMs = 60_000
@@ -38,7 +38,7 @@ struct ACMEOrder {
     /// The account's contact addresses.
     let emails: [String]
     /// The usable challenge types, in order of preference.
-    let ways: [ACMEProof.Way]
+    let challengeTypes: [ACMEProof.ChallengeType]
     /// Returns whether this node is still the leader.
     let mayGoOn: () -> Bool
 
@@ -48,10 +48,11 @@ struct ACMEOrder {
     private var revision: UInt64
 
     init(
-        _ plan: SitePlan, _ acme: Configuration.ACMESection, emails: [String], ways: [ACMEProof.Way],
+        _ plan: SitePlan, _ acme: Configuration.ACMESection, emails: [String],
+        challengeTypes: [ACMEProof.ChallengeType],
         _ store: CertificateStore, mayGoOn: @escaping () -> Bool
     ) {
-        (self.plan, self.acme, self.emails, self.ways) = (plan, acme, emails, ways)
+        (self.plan, self.acme, self.emails, self.challengeTypes) = (plan, acme, emails, challengeTypes)
         (self.store, self.mayGoOn) = (store, mayGoOn)
         order = plan.order?.order ?? AgreedOrder(names: plan.site.names, directory: plan.directory)
         revision = plan.orderRevision
@@ -87,15 +88,15 @@ struct ACMEOrder {
         }
         if answer.json["status"].text == "ready" { try finalize(answer.json["finalize"].text ?? "", by: &client) }
         answer = try wait(url, by: &client) { !["ready", "processing"].contains($0["status"].text) }
-        guard answer.json["status"].text == "valid", let place = answer.json["certificate"].text else {
-            throw ACMEProblem(description: ACMEAnswer.text(answer.json["error"]) ?? "the CA rejected the order")
+        guard answer.json["status"].text == "valid", let location = answer.json["certificate"].text else {
+            throw ACMEProblem(description: ACMEResponse.text(answer.json["error"]) ?? "the CA rejected the order")
         }
-        return try install(try client.get(place).body)
+        return try install(try client.get(location).body)
     }
 
     /// Records the failure and the time of the next attempt.
     /// - Returns: the backoff until that attempt.
-    mutating func note(_ problem: ACMEProblem) throws(ACMEProblem) -> Duration {
+    mutating func recordFailure(_ problem: ACMEProblem) throws(ACMEProblem) -> Duration {
         if problem.isPassing {
             order.silences += 1
         } else {
@@ -155,10 +156,10 @@ struct ACMEOrder {
             if let profile = acme.profile { writer.field("profile", profile) }
         }
         let url = client.resource("newOrder") ?? ""
-        guard let place = try client.post(url, writer.bytes).url else {
+        guard let location = try client.post(url, writer.bytes).url else {
             throw ACMEProblem(description: "\(url) returned no order URL")
         }
-        return place
+        return location
     }
 
     /// Searches the account's orders for one that the previous leader placed. A CA without an order list (Let's
@@ -174,7 +175,7 @@ struct ACMEOrder {
             guard let next = answer.next, next != page else { break }
             page = next
         }
-        for url in urls.suffix(Limit.looks).reversed() {
+        for url in urls.suffix(Limit.searchedOrders).reversed() {
             let found = try client.get(url).json
             let names = found["identifiers"].elements.compactMap { $0["value"].text }
             if names.sorted() == order.names.sorted(), ["pending", "ready"].contains(found["status"].text) {
@@ -199,7 +200,7 @@ struct ACMEOrder {
             if answer["status"].text == "valid" { continue }
             let (proof, challenge) = try choose(answer, client)
             proofs.append(proof)
-            if challenge["status"].text == "pending", let place = challenge["url"].text { open.append(place) }
+            if challenge["status"].text == "pending", let location = challenge["url"].text { open.append(location) }
         }
         if proofs != order.proofs {
             order.proofs = proofs
@@ -207,7 +208,7 @@ struct ACMEOrder {
         }
         try writeRecords("present")
         defer { try? writeRecords("cleanup") }
-        let hasRecords = order.proofs.contains { $0.way == .dns }
+        let hasRecords = order.proofs.contains { $0.type == .dns }
         usleep(hasRecords ? UInt32(clamping: (acme.dns?.wait ?? .zero).nanoseconds / 1_000) : Limit.proofMicroseconds)
         for challenge in open {
             try goOn()
@@ -228,7 +229,7 @@ struct ACMEOrder {
     /// - Parameter asked: the URLs of the challenges that were posted.
     private func verdict(
         on url: String, _ asked: [String], by client: inout ACMEClient
-    ) throws(ACMEProblem) -> ACMEAnswer {
+    ) throws(ACMEProblem) -> ACMEResponse {
         var retries = 0
         while true {
             let answer = try wait(url, by: &client) { $0["status"].text != "pending" || Self.error(of: $0) != nil }
@@ -248,7 +249,7 @@ struct ACMEOrder {
     /// (RFC 8555, 8.2). Some CAs leave the authorization pending after such an error.
     private static func error(of authorization: JSONValue) -> String? {
         authorization["challenges"].elements.lazy.filter { $0["status"].text != "processing" }
-            .compactMap { ACMEAnswer.text($0["error"]) }.first
+            .compactMap { ACMEResponse.text($0["error"]) }.first
     }
 
     /// Chooses a challenge. The type rotates after each rejection, because some networks allow only port 80 or only
@@ -259,20 +260,22 @@ struct ACMEOrder {
         let name = authorization["identifier"]["value"].text ?? ""
         let offered = authorization["challenges"].elements
         // An IP address can't be validated through DNS.
-        let ways = ways == [.dns] && SocketAddress(address: name, port: 0) != nil ? [.tls, .http] : ways
-        let first = ways.isEmpty ? 0 : order.refusals % ways.count
-        for way in [ways.dropFirst(first), ways.prefix(first)].joined() {
-            guard let challenge = offered.first(where: { $0["type"].text == way.rawValue }),
+        let challengeTypes =
+            challengeTypes == [.dns] && SocketAddress(address: name, port: 0) != nil ? [.tls, .http] : challengeTypes
+        let first = challengeTypes.isEmpty ? 0 : order.refusals % challengeTypes.count
+        for type in [challengeTypes.dropFirst(first), challengeTypes.prefix(first)].joined() {
+            guard let challenge = offered.first(where: { $0["type"].text == type.rawValue }),
                 let token = challenge["token"].text, Self.isToken(token)
             else { continue }
             return (
-                ACMEProof(way: way, name: name, token: token, authorization: client.authorization(of: token)), challenge
+                ACMEProof(type: type, name: name, token: token, authorization: client.authorization(of: token)),
+                challenge
             )
         }
         let types = offered.compactMap { $0["type"].text }.joined(separator: ", ")
         throw ACMEProblem(
             description: "no usable ACME challenge for \(name): the CA offers \(types.printable); "
-                + (ways.isEmpty
+                + (challengeTypes.isEmpty
                     ? "add a frontend with TLS or one on port 80" : "add acme: { dns: { command: [\"…\"] } }"))
     }
 
@@ -287,7 +290,7 @@ struct ACMEOrder {
     /// Runs the `acme.dns` command to add or remove the TXT records.
     private func writeRecords(_ verb: String) throws(ACMEProblem) {
         guard let dns = acme.dns else { return }
-        for proof in order.proofs where proof.way == .dns {
+        for proof in order.proofs where proof.type == .dns {
             let job = EventJob(
                 command: dns.command + [verb, "_acme-challenge.\(proof.name).", Base64.urlText(proof.digest)],
                 timeoutMs: Limit.dnsTimeoutMs, environment: ["PATH=\(Subprocess.searchPath)"], input: [])
@@ -338,7 +341,7 @@ struct ACMEOrder {
     /// Polls the URL until `isOver` returns true.
     private func wait(
         _ url: String, by client: inout ACMEClient, until isOver: (JSONValue) -> Bool
-    ) throws(ACMEProblem) -> ACMEAnswer {
+    ) throws(ACMEProblem) -> ACMEResponse {
         let deadline = System.bootNanoseconds() +| Limit.timeoutNanoseconds
         var pause = Limit.pollMicroseconds.lowerBound
         while true {

@@ -53,13 +53,13 @@ struct AgreedCertificate: Sendable, Equatable {
 
 /// An ACME challenge and its response (RFC 8555, 8).
 package struct ACMEProof: Sendable, Equatable {
-    package enum Way: String, Sendable, CaseIterable {
+    package enum ChallengeType: String, Sendable, CaseIterable {
         case http = "http-01"
         case tls = "tls-alpn-01"
         case dns = "dns-01"
     }
 
-    package var way: Way
+    package var type: ChallengeType
     /// The host name, without `*.`.
     var name: String
     package var token: String
@@ -102,7 +102,7 @@ package struct AgreedOrder: Sendable, Equatable {
         writer.string(directory)
         writer.block(key)
         writer.string(url ?? "")
-        writer.texts(proofs.flatMap { [$0.way.rawValue, $0.name, $0.token, $0.authorization] })
+        writer.texts(proofs.flatMap { [$0.type.rawValue, $0.name, $0.token, $0.authorization] })
         writer.varint(refusals)
         writer.varint(silences)
         writer.string(problem)
@@ -121,9 +121,9 @@ package struct AgreedOrder: Sendable, Equatable {
         if url?.isEmpty == true { url = nil }
         let texts = reader.texts()
         for start in stride(from: 0, to: texts.count - 3, by: 4) {
-            guard let way = ACMEProof.Way(rawValue: texts[start]) else { continue }
+            guard let type = ACMEProof.ChallengeType(rawValue: texts[start]) else { continue }
             proofs.append(
-                ACMEProof(way: way, name: texts[start + 1], token: texts[start + 2], authorization: texts[start + 3]))
+                ACMEProof(type: type, name: texts[start + 1], token: texts[start + 2], authorization: texts[start + 3]))
         }
         refusals = reader.count(limit: 1 << 20)
         silences = reader.count(limit: 1 << 20)

@@ -20,16 +20,19 @@ package final class CertificateOrders: Sendable {
         package var leads: Bool
         package var sites: [OrderedSite]
         package var acme: Configuration.ACMESection
-        package var ways: [ACMEProof.Way]
+        package var challengeTypes: [ACMEProof.ChallengeType]
         /// The first name of each certificate whose order is quarantined.
         package var leftOut: [String]
 
         package init(
             leads: Bool = false, sites: [OrderedSite] = [],
-            acme: Configuration.ACMESection = Configuration.ACMESection(), ways: [ACMEProof.Way] = [],
+            acme: Configuration.ACMESection = Configuration.ACMESection(),
+            challengeTypes: [ACMEProof.ChallengeType] = [],
             leftOut: [String] = []
         ) {
-            (self.leads, self.sites, self.acme, self.ways, self.leftOut) = (leads, sites, acme, ways, leftOut)
+            (self.leads, self.sites, self.acme, self.challengeTypes, self.leftOut) = (
+                leads, sites, acme, challengeTypes, leftOut
+            )
         }
     }
 
@@ -51,7 +54,7 @@ package final class CertificateOrders: Sendable {
     }
 
     /// Sets the duty. The thread starts the first time that this node is the leader and has work.
-    package func take(_ fresh: Duty, hasDocuments: Bool) throws(SystemError) {
+    package func update(_ fresh: Duty, hasDocuments: Bool) throws(SystemError) {
         let (isNew, needsThread) = duty.withLock { duty in
             let isNew = duty.current != fresh
             duty.current = fresh
@@ -112,10 +115,12 @@ package final class CertificateOrders: Sendable {
         Work.order.begin(name)
         defer { Work.end() }
         let emails = Set(duty.sites.compactMap(\.email)).sorted()
-        var order = ACMEOrder(plan, duty.acme, emails: emails, ways: duty.ways, store) { [self] in leads }
+        var order = ACMEOrder(plan, duty.acme, emails: emails, challengeTypes: duty.challengeTypes, store) { [self] in
+            leads
+        }
         do {
             let certificate = try order.run()
-            tell(
+            report(
                 "\(name): \(certificate.issuer) issued a certificate, valid until \(certificate.lastDay)", isGood: true)
         } catch {
             guard error.kind != ACMEProblem.overtaken.kind, leads else {
@@ -123,19 +128,19 @@ package final class CertificateOrders: Sendable {
                 usleep(Limit.pauseForOthers)
                 return
             }
-            note(error, name, &order)
+            recordFailure(error, name, &order)
         }
     }
 
-    private func note(_ problem: ACMEProblem, _ name: String, _ order: inout ACMEOrder) {
+    private func recordFailure(_ problem: ACMEProblem, _ name: String, _ order: inout ACMEOrder) {
         do {
-            let pause = StatusText.span(try order.note(problem).milliseconds / 1_000)
-            tell("\(name): no certificate yet: \(problem); next attempt in \(pause)", isGood: false)
+            let pause = StatusText.span(try order.recordFailure(problem).milliseconds / 1_000)
+            report("\(name): no certificate yet: \(problem); next attempt in \(pause)", isGood: false)
         } catch {
             // The failure couldn't be recorded, so the order is still due. Pause before it is retried.
             usleep(Limit.pauseWithoutCluster)
         }
     }
 
-    private func tell(_ text: String, isGood: Bool) { news.withLock { $0.append(News(text: text, isGood: isGood)) } }
+    private func report(_ text: String, isGood: Bool) { news.withLock { $0.append(News(text: text, isGood: isGood)) } }
 }

@@ -38,14 +38,14 @@ package struct SitePlan: Sendable, Equatable {
     }
 
     /// An order is in progress.
-    package var isUnderWay: Bool { order.map { !$0.order.key.isEmpty } ?? false }
+    package var isInProgress: Bool { order.map { !$0.order.key.isEmpty } ?? false }
 
     /// Picks a renewal time in the CA's suggested window (RFC 9773, 4.2). The fingerprint determines it, so renewals
     /// are spread out and every leader picks the same time. A new certificate is never renewed: a CA that always
     /// suggests "now" would cause an endless loop.
     static func renewalMs(from start: Int64, to end: Int64, of certificate: TLSCertificate) -> Int64 {
-        let place = Double(UInt32(certificate.fingerprint.prefix(8), radix: 16) ?? 0) / Double(UInt32.max)
-        let advised = start + Int64(Double(max(0, end - start)) * place)
+        let fraction = Double(UInt32(certificate.fingerprint.prefix(8), radix: 16) ?? 0) / Double(UInt32.max)
+        let advised = start + Int64(Double(max(0, end - start)) * fraction)
         return max(advised, Int64(certificate.validFrom + youthSeconds) * 1_000)
     }
 

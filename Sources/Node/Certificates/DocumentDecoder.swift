@@ -43,7 +43,7 @@ package struct DocumentDecoder {
 
     private static func certificates(for proofs: [ACMEProof]) -> [String: TLSCertificate] {
         var certificates: [String: TLSCertificate] = [:]
-        for proof in proofs where proof.way == .tls {
+        for proof in proofs where proof.type == .tls {
             certificates[proof.name] = try? SigningKey().challenge(for: proof.name, digest: proof.digest)
         }
         return certificates

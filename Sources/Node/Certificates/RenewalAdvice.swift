@@ -20,7 +20,7 @@ struct RenewalAdvice {
         let nowMs = System.wallMilliseconds()
         let asked = plan.sites.filter { site in
             guard let certificate = site.certificate?.certificate, certificate.renewalID != nil else { return false }
-            return !site.isUnderWay && site.failures == 0 && dueMs[certificate.fingerprint] ?? 0 <= nowMs
+            return !site.isInProgress && site.failures == 0 && dueMs[certificate.fingerprint] ?? 0 <= nowMs
         }
         guard let first = asked.first, nowMs >= resumesMs else { return }
         Work.order.begin(first.site.names.first ?? "")
@@ -45,7 +45,7 @@ struct RenewalAdvice {
         guard let certificate = site.certificate?.certificate, let id = certificate.renewalID else { return }
         dueMs[certificate.fingerprint] = nowMs +| Self.intervalMs
         guard let url = client.resource("renewalInfo") else { return }
-        let answer: ACMEAnswer
+        let answer: ACMEResponse
         do {
             answer = try client.read("\(url)/\(id)")
         } catch {

@@ -22,9 +22,9 @@ package struct Vault: Sendable, Equatable {
 
     /// - Returns: the plaintext, and whether the first key encrypted it; nil if no key decrypts it.
     package func open(_ document: Document) -> (bytes: [UInt8], isCurrent: Bool)? {
-        for (place, key) in keys.enumerated() {
+        for (index, key) in keys.enumerated() {
             if let bytes = SealedBytes.open(document.bytes, key: key, context: Array(document.name.utf8)) {
-                return (bytes, place == 0)
+                return (bytes, index == 0)
             }
         }
         return nil

@@ -87,7 +87,7 @@ package struct NodeSnapshot: Sendable {
         plan.warnings = []
         let changes =
             if let target = proposal.rollbackTarget { plan.undo(after: target) } else {
-                try plan.put(proposal.files, from: proposal.asker)
+                try plan.put(proposal.files, from: proposal.coordinator)
             }
         return (plan, changes)
     }

@@ -56,7 +56,7 @@ extension ScoutCoder {
             coder.duration(&dns.wait)
         }
         text(&duty.acme.profile)
-        list(&duty.ways, .http) { $0.choice(&$1) }
+        list(&duty.challengeTypes, .http) { $0.choice(&$1) }
         texts(&duty.leftOut)
     }
 

@@ -25,7 +25,7 @@ struct ScoutOrders {
         orders = try CertificateOrders(store)
     }
 
-    mutating func take(_ fresh: [Document], gone: [String], gossipKeys: [[UInt8]]) {
+    mutating func update(_ fresh: [Document], gone: [String], gossipKeys: [[UInt8]]) {
         // The documents hold private keys.
         System.forbidCoreDumps()
         for name in gone { documents[name] = nil }
@@ -34,7 +34,7 @@ struct ScoutOrders {
     }
 
     /// `settle` passes it on.
-    mutating func take(_ duty: CertificateOrders.Duty) { self.duty = duty }
+    mutating func update(_ duty: CertificateOrders.Duty) { self.duty = duty }
 
     func finish(_ number: UInt64, _ result: DocumentResult) { store.finish(number, result) }
 
@@ -47,7 +47,7 @@ struct ScoutOrders {
         let revisions = store.state.revisions
         if let duty, !duty.leads || documents.values.allSatisfy({ revisions[$0.name] == $0.revision }) {
             self.duty = nil
-            try orders.take(duty, hasDocuments: !documents.isEmpty)
+            try orders.update(duty, hasDocuments: !documents.isEmpty)
         }
         return store.nextChange()
     }

@@ -126,10 +126,10 @@ package struct ScoutProcess: ~Copyable {
         case .lookUp(let wanted, let resolvers, let known):
             try names.watch(Set(wanted), asking: resolvers, known: known)
         case .documents(let documents, let gone, let keys):
-            orders.take(documents, gone: gone, gossipKeys: keys)
+            orders.update(documents, gone: gone, gossipKeys: keys)
             try passOnChanges()
         case .order(let duty):
-            orders.take(duty)
+            orders.update(duty)
             try passOnChanges()
         case .written(let number, let result): orders.finish(number, result)
         }

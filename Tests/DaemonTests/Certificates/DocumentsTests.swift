@@ -36,7 +36,7 @@ import Testing
     @Test func theLeaderOrdersAndAllNodesHaveTheChallenge() throws {
         try cluster.run { cluster.nodes.allSatisfy { $0.scout.duty?.leads == $0.view.leads } }
         var order = AgreedOrder(names: ["a.example"], directory: "https://ca.example")
-        order.proofs = [ACMEProof(way: .http, name: "a.example", token: "t", authorization: "t.k")]
+        order.proofs = [ACMEProof(type: .http, name: "a.example", token: "t", authorization: "t.k")]
         try write("order.a", Vault(gossipKeys: cluster["n1"].view.documentKeys).seal(order.bytes, as: "order.a"))
         try cluster.run { cluster.nodes.allSatisfy { $0.view.certificates.proofs == order.proofs } }
     }

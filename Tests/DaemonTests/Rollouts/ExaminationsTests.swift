@@ -38,7 +38,7 @@ import Testing
         bench.component = Examinations(bench.node.drivers.inspectors, bench.node.scout, HungFileSystem())
         let text = SimulatedCluster.text().replacing("admin.token", with: "hung.token")
         let hash = try NodeFile(bench.view.configuration).history.keep(Array(text.utf8), as: .text)
-        let proposal = Proposal(text: hash, asker: "n1", name: "new", known: [])
+        let proposal = Proposal(text: hash, coordinator: "n1", name: "new", known: [])
         bench.step(.query(Query(request: .examine(proposal), node: "n1", sender: .procedure(1))))
         #expect(bench.run(for: .seconds(4)).answers.isEmpty)
         let answer = try bench.run(for: .seconds(2)).answers.first?.get()

@@ -30,7 +30,7 @@ import Testing
             let sealed = try #require(vault.seal(presence.bytes, as: "presence"))
             let body = try cluster.request(request(.presence(sealed: sealed))).body
             let bytes = try #require(vault.open(body, as: "answer to \(presence.number)"))
-            if case .waits(let next, _) = PresenceAnswer(bytes) { ticket = next }
+            if case .waits(let next, _) = PresenceResponse(bytes) { ticket = next }
         }
     }
 

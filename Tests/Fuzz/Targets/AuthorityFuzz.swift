@@ -29,7 +29,7 @@ enum AuthorityFuzz {
     }
 
     private static func answer(_ http: HTTPAnswer) throws {
-        let (answer, problem) = (ACMEAnswer(http), ACMEAnswer.problem(http, at: "https://ca.example"))
+        let (answer, problem) = (ACMEResponse(http), ACMEResponse.problem(http, at: "https://ca.example"))
         for patience in [answer.retryAfter, problem.retryAfter].compactMap(\.self) {
             try require(.zero...Duration.seconds(30 * 86_400) ~= patience, "to be asked again after \(patience)")
         }

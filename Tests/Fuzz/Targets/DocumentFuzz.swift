@@ -56,7 +56,7 @@ enum DocumentFuzz {
         if let request = PeerRequest(bytes) {
             try require(PeerRequest(request.bytes) == request, "a request differs after a round trip")
         }
-        let proposal = Proposal(text: "", asker: "", name: "", known: [])
+        let proposal = Proposal(text: "", coordinator: "", name: "", known: [])
         let requests: [PeerRequest] = [
             .examine(proposal), .progress, .binary, .restart, .standing, .canaryOffer,
             .canary(.serve(CanarySession(id: 1))),

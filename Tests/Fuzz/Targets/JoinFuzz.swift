@@ -24,8 +24,8 @@ enum JoinFuzz {
             if let admission = Admission(bytes) {
                 try require(Admission(admission.bytes) == admission, "written and read again it is another admission")
             }
-            if let answer = PresenceAnswer(bytes) {
-                try require(PresenceAnswer(answer.bytes) == answer, "written and read again it is another answer")
+            if let answer = PresenceResponse(bytes) {
+                try require(PresenceResponse(answer.bytes) == answer, "written and read again it is another answer")
             }
         case UInt8(ascii: "l"):
             guard var admissions = Admissions(bytes) else { return }

@@ -48,14 +48,14 @@ final class AgreedCertificates: Component {
         guard let fresh = decoder.poll() else { return }
         announce(.discard(exchange(&state, with: fresh)))
         dataPlane.answer(
-            fresh.proofs.filter { $0.way == .http }.map { HTTPChallenge(token: $0.token, text: $0.authorization) })
+            fresh.proofs.filter { $0.type == .http }.map { HTTPChallenge(token: $0.token, text: $0.authorization) })
         announce(.agreedCertificatesChanged)
     }
 
     private func sendDuty(_ view: NodeView) {
         let duty = CertificateOrders.Duty(
             leads: view.maintainsDocuments, sites: view.configuration.orderedSites, acme: view.configuration.acme,
-            ways: view.configuration.proofWays)
+            challengeTypes: view.configuration.challengeTypes)
         scout.order(duty, view.core.table.documents.published, gossipKeys: view.documentKeys)
     }
 }
@@ -63,15 +63,15 @@ final class AgreedCertificates: Component {
 extension Configuration {
     /// The ACME challenge types to try, best first. The CA connects to port 443 or 80, which may be forwarded to other
     /// ports.
-    var proofWays: [ACMEProof.Way] {
+    var challengeTypes: [ACMEProof.ChallengeType] {
         if acme.dns != nil { return [.dns] }
         let secure = frontends.filter { $0.tlsOptions != nil }.map(\.port)
         let clear = frontends.filter { $0.tlsOptions == nil && $0.settings.mode == .http }.map(\.port)
-        var ways: [ACMEProof.Way] = []
-        if secure.contains(443) { ways.append(.tls) }
-        if clear.contains(80) { ways.append(.http) }
-        if !secure.isEmpty, !ways.contains(.tls) { ways.append(.tls) }
-        if !clear.isEmpty, !ways.contains(.http) { ways.append(.http) }
-        return ways
+        var challengeTypes: [ACMEProof.ChallengeType] = []
+        if secure.contains(443) { challengeTypes.append(.tls) }
+        if clear.contains(80) { challengeTypes.append(.http) }
+        if !secure.isEmpty, !challengeTypes.contains(.tls) { challengeTypes.append(.tls) }
+        if !clear.isEmpty, !challengeTypes.contains(.http) { challengeTypes.append(.http) }
+        return challengeTypes
     }
 }

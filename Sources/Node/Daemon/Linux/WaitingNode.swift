@@ -61,7 +61,7 @@ enum WaitingNode {
     /// Polls the nodes in order, so that all waiting machines end up at the same one.
     private static func ask(
         _ configuration: Configuration, _ presence: Presence, _ service: inout ServiceNotifier
-    ) -> (answer: PresenceAnswer?, problem: String) {
+    ) -> (answer: PresenceResponse?, problem: String) {
         var problem = ""
         for node in configuration.nodes {
             service.elapse(now: Instant.now, isHealthy: true)

@@ -92,6 +92,6 @@ final class Queries: Component {
                 .init(requests: Int(clamping: $0[.requests]), connections: Int(clamping: $0[.accepted]))
             }
         }
-        rates.note(totals, now: view.now)
+        rates.record(totals, now: view.now)
     }
 }

@@ -220,7 +220,7 @@ final class Servers: Component {
         var preview = ServerPreview(
             from: view.configuration.located(by: view.names), to: candidate.configuration.located(by: view.names),
             view.core.table, label: "canary")
-        preview.take(scout.views)
+        preview.record(scout.views)
         return preview
     }
 

@@ -18,10 +18,10 @@ package struct CarriedFile: Sendable, Equatable {
 
 extension CarriedFile {
     /// Reads it from `place`; nil if there is no regular file.
-    init?(_ path: String, at place: String) throws(DiskError) {
-        guard let mode = Disk.mode(of: place), mode & S_IFMT == S_IFREG else { return nil }
+    init?(_ path: String, at location: String) throws(DiskError) {
+        guard let mode = Disk.mode(of: location), mode & S_IFMT == S_IFREG else { return nil }
         self.init(
-            path: path, mode: Int(clamping: mode & 0o777), bytes: try Disk().read(place, limit: History.bytesMax))
+            path: path, mode: Int(clamping: mode & 0o777), bytes: try Disk().read(location, limit: History.bytesMax))
     }
 }
 
@@ -101,19 +101,19 @@ package struct CarriedFiles: Sendable, Equatable {
     package static func collect(namedBy text: String, file: String) throws -> [CarriedFile] {
         let named = NamedFile.all(in: Array(text.utf8), file: file)
         let (folder, secrets) = (Disk.parent(of: file), SecretFiles(named))
-        let places = named.filter { !$0.kind.isWritten }.flatMap { entry -> [String] in
+        let locations = named.filter { !$0.kind.isWritten }.flatMap { entry -> [String] in
             guard entry.kind == .pem, let names = Disk.names(in: entry.path) else { return [entry.path] }
             return CertificateFolder.entries(entry.path, names) { Disk.names(in: $0) ?? [] }.flatMap(\.paths)
         }
-        let files = try places.compactMap { place -> CarriedFile? in
-            guard let path = Disk.relative(place, to: folder), isPath(path), !secrets.includes(place) else {
+        let files = try locations.compactMap { location -> CarriedFile? in
+            guard let path = Disk.relative(location, to: folder), isPath(path), !secrets.includes(location) else {
                 return nil
             }
-            do throws(DiskError) { return try CarriedFile(path, at: place) } catch {
+            do throws(DiskError) { return try CarriedFile(path, at: location) } catch {
                 guard error.code == EFBIG else { throw error }
                 throw ChangeProblem(
                     description:
-                        "\(place) is larger than \(Quantity.text(bytes: History.bytesMax)), so it can't be sent; "
+                        "\(location) is larger than \(Quantity.text(bytes: History.bytesMax)), so it can't be sent; "
                         + "copy it to a place outside the configuration's directory on each node, and name that path")
             }
         }

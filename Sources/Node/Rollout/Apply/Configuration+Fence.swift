@@ -38,9 +38,9 @@ extension Configuration {
 
     /// Why this node can't set up the VIPs that `fresh` adds; nil: it can.
     package func vipProblem(in fresh: Configuration, on me: MemberID) -> String? {
-        guard let place = fresh.index(of: nodes[me.index].id), !staysWitness(in: fresh) else { return nil }
+        guard let index = fresh.index(of: nodes[me.index].id), !staysWitness(in: fresh) else { return nil }
         let known = fenceAddresses(on: me)
-        let new = fresh.fenceAddresses(on: MemberID(place)).filter { !known.contains($0) }
+        let new = fresh.fenceAddresses(on: MemberID(index)).filter { !known.contains($0) }
         // The first VIP also needs capabilities and the fence's tools.
         let problems = known.isEmpty ? FencePreflight.check(vips: new, gate: gateUse) : FencePreflight.problems(of: new)
         return problems.first(where: \.isFatal)?.text

@@ -10,10 +10,10 @@ package struct Proposal: Sendable, Equatable {
     var text: String
     var files: String?
     /// The node that has both.
-    var asker: String
+    var coordinator: String
     /// The name of the configuration in messages.
     var name: String
-    /// Hashes of configurations that the asker has. A node whose file differs from them sends it back.
+    /// Hashes of configurations that the coordinator has. A node whose file differs from them sends it back.
     var known: [String]
     /// The nodes don't check new servers and VIPs first.
     var isAtOnce = false

@@ -63,7 +63,7 @@ package struct Examiner: Sendable {
         (findings.taken, findings.running) = (file.history.record?.taken ?? 0, node.running)
         let own = try? file.read().text
         findings.fileDigest = History.hash(own ?? [])
-        let text = try node.content(proposal.text, .text, from: proposal.asker)
+        let text = try node.content(proposal.text, .text, from: proposal.coordinator)
         // A rollback needs it.
         if proposal.known.contains(node.running) { try file.history.keep(used.source.text, as: .text) }
         if let own, own != text, !proposal.known.contains(findings.fileDigest) { findings.ownText = own }
@@ -157,21 +157,21 @@ package struct Examiner: Sendable {
                 guard let (answers, table) = known else { return try examiner.conclude(candidate, losses: []) }
                 var preview = ServerPreview(from: used.located(by: answers), to: fresh.located(by: answers), table)
                 for name in names.sorted(by: { $0.name < $1.name }) where answers[name]?.latest.isEmpty ?? true {
-                    preview.take(unresolved: name, answers[name]?.problem ?? "no response", in: fresh)
+                    preview.record(unresolved: name, answers[name]?.problem ?? "no response", in: fresh)
                 }
                 return examiner.check(candidate, preview)
             })
     }
 
     private func check(_ candidate: Candidate, _ preview: ServerPreview) -> ExaminationStep {
-        let trial = LeadershipTrial(
+        let leadership = LeadershipPreview(
             from: node.configuration, to: candidate.effective, with: candidate.files, on: node.id)
         return .check(
-            preview.candidates + preview.portChecks, trial.checks,
+            preview.candidates + preview.portChecks, leadership.checks,
             then: next { examiner, views in
                 var checked = preview
-                checked.take(views)
-                let losses = examiner.record(checked, trial.result(views, today: views))
+                checked.record(views)
+                let losses = examiner.record(checked, leadership.result(views, today: views))
                 return try examiner.conclude(candidate, losses: losses)
             })
     }

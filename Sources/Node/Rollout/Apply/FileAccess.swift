@@ -110,8 +110,8 @@ package struct FileAccess: Sendable, Equatable {
         func ancestors(_ path: String) -> [String] {
             path == "/" || path == "." ? [] : ancestors(Disk.parent(of: path)) + [path]
         }
-        let way = [path, target].flatMap { ancestors(Disk.parent(of: "/\(Disk.relative($0, to: "/") ?? "")")) }
-        let closed = way.first { Disk.mode(of: $0) != nil && access($0, X_OK) != 0 }
+        let directories = [path, target].flatMap { ancestors(Disk.parent(of: "/\(Disk.relative($0, to: "/") ?? "")")) }
+        let closed = directories.first { Disk.mode(of: $0) != nil && access($0, X_OK) != 0 }
         guard let owner = Disk.owner(of: closed ?? target), let mode = Disk.mode(of: closed ?? target),
             owner.user != geteuid(),
             closed != nil || use != .run || mode & 0o111 != 0

@@ -25,7 +25,7 @@ extension NodeSnapshot {
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         let text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
         var proposal = Proposal(
-            text: try file.history.keep(text, as: .text), asker: id,
+            text: try file.history.keep(text, as: .text), coordinator: id,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],
             isAtOnce: order.isAtOnce || order.isPlan, isPrivileged: order.client.restriction == nil)
         proposal.rollbackTarget = target?.number
@@ -44,7 +44,7 @@ extension NodeSnapshot {
     package func draft(
         _ order: ChangeOrder, _ proposal: Proposal, _ findings: [String: Examination], _ log: RevisionLog
     ) throws -> RevisionDraft? {
-        let text = try content(proposal.text, .text, from: proposal.asker)
+        let text = try content(proposal.text, .text, from: proposal.coordinator)
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
@@ -90,7 +90,7 @@ extension NodeSnapshot {
             throw ChangeProblem(description: "there is no earlier revision to return to")
         }
         let text = try content(target.text, .text, from: target.node)
-        var proposal = Proposal(text: target.text, asker: id, name: "", known: [])
+        var proposal = Proposal(text: target.text, coordinator: id, name: "", known: [])
         proposal.rollbackTarget = target.number
         let (plan, files) = try filePlan(for: proposal, text)
         let undone = log.revisions.filter { $0.number > target.number }

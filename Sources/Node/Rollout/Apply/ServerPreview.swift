@@ -69,10 +69,10 @@ package struct ServerPreview: Sendable {
 
     private func name(of id: String) -> String { "\(label) server \(id.replacing("/", with: " "))" }
 
-    package mutating func take(_ views: Prober.Views) { self.views = views }
+    package mutating func record(_ views: Prober.Views) { self.views = views }
 
     /// A host name that the new configuration adds doesn't resolve, so its servers won't appear later.
-    package mutating func take(unresolved name: HostName, _ reason: String, in new: Configuration) {
+    package mutating func record(unresolved name: HostName, _ reason: String, in new: Configuration) {
         for backend in new.backends
         where backend.discovery == name || backend.servers.contains(where: { $0.hostName == name }) {
             open.remove(backend.name)

@@ -15,11 +15,11 @@ package enum TextComparison {
         defer { for name in ["old", "new"] { try? disk.remove("\(path).\(name)") } }
         for (name, text) in [("old", old), ("new", new)] { try disk.replace("\(path).\(name)", with: Array(text.utf8)) }
         let words = ["-u", "--label", oldName, "--label", newName, "\(path).old", "\(path).new"]
-        guard let said = Subprocess.output(of: "diff", words, patienceMs: 10_000), said.end == .exited(1) else {
+        guard let output = Subprocess.output(of: "diff", words, patienceMs: 10_000), output.end == .exited(1) else {
             Console.error("triad diff: can't run `diff`: install diffutils")
             return 1
         }
-        Console.raw(Terminal.size == nil ? said.text : Printable.lines(said.text))
+        Console.raw(Terminal.size == nil ? output.text : Printable.lines(output.text))
         return 0
     }
 }

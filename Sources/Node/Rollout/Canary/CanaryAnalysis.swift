@@ -32,14 +32,14 @@ struct CanaryAnalysis {
     var canary: TrafficStats
     /// Whether redirects and failed TLS handshakes count. The counters don't tell which of these the configuration asks
     /// for.
-    var judgesRefusals = true
+    var comparesRefusals = true
     /// Whether the denials of login services count. They don't if more requests need a login on purpose.
-    var judgesLogins = true
+    var comparesLogins = true
     /// Those of the two nodes whose version doesn't count logins.
     var outdated: [String] = []
 
     /// Why a canary couldn't tell anything about this traffic; nil: it could.
-    static func obstacle(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
+    static func skipReason(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
         if requestsPerMinute < Limit.requestsMin * TrafficSplit.clients {
             return "there is too little HTTP traffic (\(requestsPerMinute) requests a minute)"
         }
@@ -76,7 +76,7 @@ struct CanaryAnalysis {
         let isOver = elapsed >= (requests +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
         // One busy client can supply the canary node's requests before the owner has served enough for a comparison.
         guard isOver || (requests >= Limit.requestsMax && usual >= Limit.requestsMin) else { return nil }
-        if judgesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
+        if comparesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
             return .skipped(
                 because:
                     "logins can't be compared: the earlier version of Triad on \(outdated.listed) doesn't count them. "
@@ -117,15 +117,15 @@ struct CanaryAnalysis {
             ("requests got status 500 or above", \.failed, \.requests),
             ("requests got status 400 to 499", \.refused, \.requests),
         ]
-        if judgesLogins { metrics.append(("requests were denied by a login service", \.deniedLogins, \.logins)) }
-        if judgesRefusals {
+        if comparesLogins { metrics.append(("requests were denied by a login service", \.deniedLogins, \.logins)) }
+        if comparesRefusals {
             metrics.append(("requests got status 300 to 399", \.redirected, \.requests))
             metrics.append(("TLS handshakes failed", \.failedHandshakes, \.handshakes))
         }
         for (text, cases, all) in metrics {
             if let found = Self.increase(of: cases, among: all, text, from: usual, to: seen) { return found }
         }
-        if judgesLogins, !outdated.isEmpty {
+        if comparesLogins, !outdated.isEmpty {
             // An owner that doesn't count denials has at most as many as it has responses of these kinds.
             var most = usual
             most.deniedLogins = usual.configured +| usual.redirected +| usual.refused

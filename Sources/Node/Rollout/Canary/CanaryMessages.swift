@@ -103,20 +103,20 @@ package struct CanaryOffer: Sendable, Equatable {
     /// The nodes that it can divert clients to.
     package var nodes: [String] = []
     /// Why the canary should be skipped; empty: it shouldn't.
-    var obstacle = ""
+    var skipReason = ""
     var stats = TrafficStats()
 }
 
 extension CanaryOffer {
     func write(to writer: inout ByteWriter) {
         writer.strings(nodes)
-        writer.string(obstacle)
+        writer.string(skipReason)
         stats.write(to: &writer)
     }
 
     init(from reader: inout ByteReader) {
         self.init(
-            nodes: reader.strings(countMax: Limits.membersMax), obstacle: reader.string(limit: 4_096),
+            nodes: reader.strings(countMax: Limits.membersMax), skipReason: reader.string(limit: 4_096),
             stats: TrafficStats(from: &reader))
     }
 }

@@ -43,7 +43,7 @@ struct CanaryRun: ChangeProcedure {
     /// One of the two nodes.
     private struct Side: Sendable {
         let node: String
-        var heardAt: Instant
+        var respondedAt: Instant
         var isAsked = false
         /// The node's counters when clients were first diverted, and now.
         var first: TrafficStats?
@@ -51,13 +51,13 @@ struct CanaryRun: ChangeProcedure {
 
         var stats: TrafficStats { latest.since(first ?? latest) }
 
-        mutating func note(_ stats: TrafficStats, now: Instant) { (latest, heardAt) = (stats, now) }
+        mutating func record(_ stats: TrafficStats, now: Instant) { (latest, respondedAt) = (stats, now) }
     }
 
     private let session: CanarySession
     private let chosenNode: String?
-    private let judgesRefusals: Bool
-    private let judgesLogins: Bool
+    private let comparesRefusals: Bool
+    private let comparesLogins: Bool
     private let outdated: [String]
     private var startedAt: Instant?
     private var owner: Side?
@@ -76,8 +76,8 @@ struct CanaryRun: ChangeProcedure {
     init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil, outdated: [String] = []) {
         (self.session, chosenNode, self.outdated) = (session, node, outdated)
         let accepted = plan?.changes.filter(\.isDisruptive).map(\.kind) ?? []
-        judgesRefusals = accepted.isEmpty
-        judgesLogins = !accepted.contains(.loginRequired)
+        comparesRefusals = accepted.isEmpty
+        comparesLogins = !accepted.contains(.loginRequired)
     }
 
     static func reasonToSkip(_ revision: Revision, _ plan: Plan?) -> String? {
@@ -117,12 +117,12 @@ struct CanaryRun: ChangeProcedure {
             guard let node = view.owner else {
                 return elapsed < Timeout.response ? nil : .skipped(because: "no node owns a VIP")
             }
-            self.owner = Side(node: node, heardAt: now)
+            self.owner = Side(node: node, respondedAt: now)
             effects.append(.request(node: node, .canaryOffer))
             return nil
         }
         guard let canary else { return nil }
-        for side in [canary, owner] where side.heardAt.duration(to: now) > Timeout.response {
+        for side in [canary, owner] where side.respondedAt.duration(to: now) > Timeout.response {
             return .failed("\(side.node) stopped responding; see its log")
         }
         if divertedAt == nil, elapsed > Timeout.start {
@@ -131,7 +131,7 @@ struct CanaryRun: ChangeProcedure {
         if !canary.isAsked { effects.append(.request(node: canary.node, .canary(.serve(session)))) }
         self.canary?.isAsked = true
         guard !ports.isEmpty else {
-            self.owner?.heardAt = now
+            self.owner?.respondedAt = now
             return nil
         }
         if !owner.isAsked {
@@ -141,7 +141,7 @@ struct CanaryRun: ChangeProcedure {
         guard let divertedAt else { return nil }
         let analysis = CanaryAnalysis(
             baseline: owner.stats, canary: canary.latest.begun(after: canary.first ?? canary.latest),
-            judgesRefusals: judgesRefusals, judgesLogins: judgesLogins,
+            comparesRefusals: comparesRefusals, comparesLogins: comparesLogins,
             outdated: outdated.filter { $0 == owner.node || $0 == canary.node })
         if view.breaks(.noDataPasses), elapsed > Timeout.response { return .passed(node: canary.node, requests: 0) }
         return analysis.result(on: canary.node, after: divertedAt.duration(to: now))
@@ -169,7 +169,7 @@ struct CanaryRun: ChangeProcedure {
     }
 
     private mutating func choose(_ offer: CanaryOffer, _ view: ChangeView, now: Instant) -> CanaryResult? {
-        if !offer.obstacle.isEmpty { return .skipped(because: offer.obstacle) }
+        if !offer.skipReason.isEmpty { return .skipped(because: offer.skipReason) }
         var able = offer.nodes.filter { chosenNode ?? $0 == $0 }
         if !able.allSatisfy(outdated.contains) { able.removeAll(where: outdated.contains) }
         // If the configuration crashes the canary node, the coordinator should survive to say so.
@@ -177,13 +177,13 @@ struct CanaryRun: ChangeProcedure {
             return .skipped(because: "the VIP's owner can't divert clients to \(chosenNode ?? "another node")")
         }
         owner?.latest = offer.stats
-        (canary, deadline) = (Side(node: node, heardAt: now), now)
+        (canary, deadline) = (Side(node: node, respondedAt: now), now)
         return nil
     }
 
     private mutating func read(_ report: CanaryReport, of node: String, now: Instant) -> CanaryResult? {
-        if node == canary?.node { canary?.note(report.stats, now: now) }
-        if node == owner?.node { owner?.note(report.stats, now: now) }
+        if node == canary?.node { canary?.record(report.stats, now: now) }
+        if node == owner?.node { owner?.record(report.stats, now: now) }
         guard let canary, let owner else { return nil }
         switch report.state {
         // A restart resets the canary node's counters, and the configuration may have crashed it.

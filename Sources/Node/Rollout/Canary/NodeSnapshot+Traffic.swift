@@ -12,12 +12,12 @@ extension NodeSnapshot {
     /// - Parameter reason: why this node can't divert clients; empty if it can.
     package func canaryOffer(to nodes: [String], unless reason: String, _ rates: TrafficRates.Counts) -> CanaryOffer {
         let reason = reason.isEmpty ? reasonToSkipCanary(rates) : reason
-        return CanaryOffer(nodes: nodes, obstacle: reason ?? "", stats: trafficStats(configuration))
+        return CanaryOffer(nodes: nodes, skipReason: reason ?? "", stats: trafficStats(configuration))
     }
 
     private func reasonToSkipCanary(_ rates: TrafficRates.Counts) -> String? {
         guard configuration.frontends.contains(where: { $0.mode == .http }) else { return "there is no HTTP frontend" }
-        return CanaryAnalysis.obstacle(
+        return CanaryAnalysis.skipReason(
             requestsPerMinute: rates.requests, connectionsPerMinute: rates.connections,
             busiestClientShare: inspectors.dataPlane.busiestClientShare())
     }

@@ -22,7 +22,7 @@ package struct TrafficRates: Sendable {
     package init() {}
 
     /// - Parameter totals: by member index, each since that node's start.
-    package mutating func note(_ totals: [Int: Counts], now: Instant) {
+    package mutating func record(_ totals: [Int: Counts], now: Instant) {
         var sum = marks.last?.sum ?? Counts()
         for (member, counts) in totals {
             let before = latest.updateValue(counts, forKey: member) ?? counts

@@ -88,7 +88,7 @@ package struct JoinCall {
     /// `presence.ticket` comes from the same node's previous response; 0: there was none.
     package static func answer(
         to presence: Presence, of node: Configuration.NodeEntry, in configuration: Configuration
-    ) throws -> PresenceAnswer {
+    ) throws -> PresenceResponse {
         guard let address = SocketAddress(address: node.address, port: node.statusPort),
             let sealed = Vault.joining(configuration).seal(presence.bytes, as: "presence")
         else { throw ChangeProblem(description: "OpenSSL and a gossip key are needed") }
@@ -98,7 +98,7 @@ package struct JoinCall {
             throw ChangeProblem(description: "it responded with status \(answer.status)")
         }
         let bytes = Vault.joining(configuration).open(answer.body, as: "answer to \(presence.number)")
-        guard let answer = bytes.flatMap({ PresenceAnswer($0) }) else {
+        guard let answer = bytes.flatMap({ PresenceResponse($0) }) else {
             throw ChangeProblem(description: "its response is encrypted with another gossip key")
         }
         return answer

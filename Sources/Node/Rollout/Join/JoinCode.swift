@@ -37,9 +37,9 @@ package struct JoinCode: Sendable, Equatable {
     /// - Returns: nil for an incomplete or mistyped code.
     package init?(_ text: String) {
         guard text.utf8.count <= Self.textBytesMax, let bytes = Base64.decodeURL(text.trimmed) else { return nil }
-        let said = Array(bytes.dropLast(Self.checkBytes))
-        guard !said.isEmpty, Self.checksum(said).elementsEqual(bytes.suffix(Self.checkBytes)) else { return nil }
-        var reader = ByteReader(said)
+        let payload = Array(bytes.dropLast(Self.checkBytes))
+        guard !payload.isEmpty, Self.checksum(payload).elementsEqual(bytes.suffix(Self.checkBytes)) else { return nil }
+        var reader = ByteReader(payload)
         let kind = reader.byte()
         let address = SocketAddress(reader.string(limit: 64))
         (id, secret) = (reader.fixed64(), reader.raw(Self.secretBytes))
@@ -68,7 +68,7 @@ package struct JoinCode: Sendable, Equatable {
     }
 
     /// Whether the code has expired by this machine's clock.
-    static func isOver(_ id: UInt64, wallMs: Int64) -> Bool { id >> 32 < UInt64(clamping: wallMs / 1_000) }
+    static func hasExpired(_ id: UInt64, wallMs: Int64) -> Bool { id >> 32 < UInt64(clamping: wallMs / 1_000) }
 
     /// `14:05 UTC`
     static func end(of id: UInt64) -> String {

@@ -209,7 +209,7 @@ package struct Presence: Sendable, Equatable {
 }
 
 /// The response to a `Presence`.
-package enum PresenceAnswer: Sendable, Equatable {
+package enum PresenceResponse: Sendable, Equatable {
     /// The cluster's file lists the machine.
     case belongs(SharedFile)
     /// - Parameter problem: why adding the waiting machines failed; empty: too few are waiting.

@@ -83,7 +83,7 @@ package struct JoinServer: Sendable {
                 equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
             }
             guard let secret else { throw ChangeProblem(status: 403, description: "unknown join code") }
-            if JoinCode.isOver(code, wallMs: snapshot.wallMs) {
+            if JoinCode.hasExpired(code, wallMs: snapshot.wallMs) {
                 throw ChangeProblem(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
             }
             return .hello(code: code, key: key, secret: secret)
@@ -239,7 +239,7 @@ package struct JoinServer: Sendable {
         } catch { return .waits(presence, error: "\(error)") }
     }
 
-    package func response(_ answer: PresenceAnswer, to presence: Presence) -> StatusResponse {
+    package func response(_ answer: PresenceResponse, to presence: Presence) -> StatusResponse {
         let vault = Vault.joining(snapshot.configuration)
         return StatusResponse(sealed: vault.seal(answer.bytes, as: "answer to \(presence.number)"))
     }

@@ -136,8 +136,8 @@ package struct NodeFolder: Sendable {
     /// Enables and starts the service, and waits until the node is ready if `isAwaited`.
     /// - Returns: what the node still lacks; nil: nothing.
     package func startService(isAwaited: Bool) throws(ChangeProblem) -> String? {
-        let said = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
-        guard said?.end == .exited(0) else { throw failure("the service doesn't start") }
+        let output = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
+        guard output?.end == .exited(0) else { throw failure("the service doesn't start") }
         guard isAwaited, let url = try? StatusURL(LocalNode.url) else { return nil }
         let end = System.deadline(afterMs: 20_000)
         var problem = "no response"

@@ -28,13 +28,13 @@ enum NodeList {
             guard let end = text[rest...].firstIndex(of: "]") else { return nil }
             rest = text.index(after: end)
             guard let last = text[..<end].lastIndex(where: { !$0.isWhitespace }) else { continue }
-            let place = text.index(after: last)
-            let line = text[..<place].split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).last ?? ""
-            let isOnLines = text[place..<end].contains(where: \.isNewline)
+            let position = text.index(after: last)
+            let line = text[..<position].split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).last ?? ""
+            let isOnLines = text[position..<end].contains(where: \.isNewline)
             let space = isOnLines ? "\n\(line.prefix(while: \.isWhitespace))" : " "
             let entries = newcomers.map(\.entry).joined(separator: ",\(space)") + (isOnLines ? "," : "")
             for begin in [space, ",\(space)", "\(space), "] {
-                let fresh = "\(text[..<place])\(begin)\(entries)\(text[place...])"
+                let fresh = "\(text[..<position])\(begin)\(entries)\(text[position...])"
                 if nodes(in: fresh) == wanted { return fresh }
             }
         }

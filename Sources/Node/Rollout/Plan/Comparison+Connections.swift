@@ -10,8 +10,8 @@ extension Comparison {
     func connectionChanges(sampled: Set<UInt16>, replacesFiles: Bool) -> [Plan.Change] {
         continuedFrontends.filter { $0.was.mode != .http }.flatMap { was, will -> [Plan.Change] in
             let isUnsampled = !was.isForwardedByKernel && !sampled.contains(was.port)
-            if isUnsampled, let obstacle = obstacle(from: was, to: will) {
-                return [Plan.Change("TCP frontend \(was.name) would \(obstacle)", can: Impact.locksOut)]
+            if isUnsampled, let restriction = restriction(from: was, to: will) {
+                return [Plan.Change("TCP frontend \(was.name) would \(restriction)", can: Impact.locksOut)]
             }
             if will.mode == .http { return [] }
             let before = old.choices(of: was, renaming: renamedBackends)
@@ -59,7 +59,7 @@ extension Comparison {
     }
 
     /// What would keep all clients of a TCP frontend away, although its port stays open. Follows "would".
-    private func obstacle(from was: Configuration.Frontend, to will: Configuration.Frontend) -> String? {
+    private func restriction(from was: Configuration.Frontend, to will: Configuration.Frontend) -> String? {
         if will.mode == .http { return "expect HTTP" }
         if was.tlsOptions == nil, will.tlsOptions != nil { return "expect TLS" }
         let vips = keptVIPs

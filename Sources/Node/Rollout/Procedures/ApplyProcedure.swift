@@ -53,7 +53,7 @@ struct ApplyProcedure: ChangeProcedure {
     private var effects: [ProcedureEffect] = []
     /// The last revision when the request arrived. The change is based on it.
     private var base: Revision?
-    private var proposal = Proposal(text: "", asker: "", name: "", known: [])
+    private var proposal = Proposal(text: "", coordinator: "", name: "", known: [])
     private var findings: [String: Examination] = [:]
     /// Nodes that have yet to respond in this phase.
     private var awaited: [String: OpenRequest] = [:]
@@ -117,9 +117,9 @@ struct ApplyProcedure: ChangeProcedure {
         if !view.hasQuorum, !findings.isEmpty {
             throw Stop("\(view.node) lost contact with the other nodes during the change. Try again", status: 503)
         }
-        if let obstacle = view.obstacle { throw Stop(obstacle) }
+        if let writeError = view.writeError { throw Stop(writeError) }
         if let last = view.log?.last, last != base {
-            throw Stop("meanwhile there is \(last.story). See `triad diff`, and apply your file again")
+            throw Stop("meanwhile there is \(last.attribution). See `triad diff`, and apply your file again")
         }
         switch phase {
         case .new, .proposing, .locking: if !order.isPlan || order.precedesApply { try requireTurn(view) }
@@ -133,11 +133,12 @@ struct ApplyProcedure: ChangeProcedure {
             throw Stop("a change by \(other.author) is in progress. Wait for it, or stop it with `triad cancel`")
         }
         if let revision = view.unconfirmed, !order.isRollback {
-            throw Stop("\(revision.story) is unconfirmed. Keep it with `triad confirm`, or undo it with `triad cancel`")
+            throw Stop(
+                "\(revision.attribution) is unconfirmed. Keep it with `triad confirm`, or undo it with `triad cancel`")
         }
         if let expected = order.ifRevision, expected != base?.number ?? 0 {
             throw Stop(
-                "the change is based on revision \(expected), but the last one is \(base?.story ?? "none"). See `triad diff`"
+                "the change is based on revision \(expected), but the last one is \(base?.attribution ?? "none"). See `triad diff`"
             )
         }
     }

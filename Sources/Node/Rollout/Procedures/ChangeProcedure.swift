@@ -99,7 +99,7 @@ package struct ChangeView: Sendable {
     package var unconfirmed: Revision? { log?.last.flatMap { $0.awaitsConfirmation ? $0 : nil } }
 
     /// Why this node can't write the log now.
-    var obstacle: ChangeProblem? {
+    var writeError: ChangeProblem? {
         if !hasQuorum {
             let remedy =
                 "Edit the file on each node and run `triad reload` there; `triad show N` prints an earlier revision"

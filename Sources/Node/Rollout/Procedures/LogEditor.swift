@@ -23,7 +23,7 @@ struct LogEditor: ChangeProcedure {
 
     /// The editor for `triad confirm`.
     init(confirming view: ChangeView) throws(ChangeProblem) {
-        if let obstacle = view.obstacle { throw obstacle }
+        if let writeError = view.writeError { throw writeError }
         guard let revision = view.unconfirmed else {
             throw ChangeProblem(description: "no revision is waiting for confirmation; see `triad history`")
         }
@@ -32,7 +32,7 @@ struct LogEditor: ChangeProcedure {
 
     /// The editor for `triad cancel`.
     init(cancelling view: ChangeView, from author: String) throws(ChangeProblem) {
-        if let obstacle = view.obstacle { throw obstacle }
+        if let writeError = view.writeError { throw writeError }
         if let pending = view.pending {
             edit = .stop(
                 pending, reason: "\(author.isEmpty ? "an operator" : author) cancelled the change on \(view.node)")
@@ -80,7 +80,7 @@ struct LogEditor: ChangeProcedure {
         switch edit {
         case .confirm(let number):
             if log[number]?.isConfirmed == true { return done("revision \(number) is confirmed") }
-            return log.last.flatMap { $0.number == number ? nil : late("there is \($0.story)") }
+            return log.last.flatMap { $0.number == number ? nil : late("there is \($0.attribution)") }
         case .undo(let number, _, _):
             if log[number]?.isConfirmed == true {
                 return late("revision \(number) is confirmed. `triad rollback` undoes it")

@@ -50,12 +50,12 @@ struct RestartProcedure: ChangeProcedure {
     mutating func step(_ event: ProcedureEvent, _ view: ChangeView, now: Instant) {
         switch (phase, event) {
         case (.new, _):
-            if let problem = obstacle(view) { return effects.append(.finish(ChangeOutcome(problem))) }
+            if let problem = restartError(view) { return effects.append(.finish(ChangeOutcome(problem))) }
             (phase, formerBoot) = (.checking, view.peers.first { $0.id == node }?.boot)
             effects.append(.request(node: node, .binary))
         case (.checking, .response(_, .binary, .success(.text(let installed)))):
             // Another node may have gone down meanwhile.
-            if let problem = obstacle(view) { return effects.append(.finish(ChangeOutcome(problem))) }
+            if let problem = restartError(view) { return effects.append(.finish(ChangeOutcome(problem))) }
             (phase, version) = (.ordering, installed)
             effects.append(.request(node: node, .restart))
         case (.ordering, .response(_, .restart, .success)):
@@ -78,7 +78,7 @@ struct RestartProcedure: ChangeProcedure {
         }
     }
 
-    private func obstacle(_ view: ChangeView) -> ChangeProblem? {
+    private func restartError(_ view: ChangeView) -> ChangeProblem? {
         let members = (view.peers.map(\.id) + [view.node]).sorted()
         guard members.contains(node) else {
             return ChangeProblem(status: 404, description: "there is no node \(node); there are \(members.listed)")

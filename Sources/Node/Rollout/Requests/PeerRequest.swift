@@ -44,7 +44,9 @@ package enum PeerRequest: Sendable, Equatable {
             writer.string(kind.rawValue)
         case .examine(let proposal):
             writer.byte(2)
-            for text in [proposal.text, proposal.files ?? "", proposal.asker, proposal.name] { writer.string(text) }
+            for text in [proposal.text, proposal.files ?? "", proposal.coordinator, proposal.name] {
+                writer.string(text)
+            }
             writer.strings(proposal.known)
             writer.flag(proposal.isAtOnce)
             writer.flag(proposal.isPrivileged)
@@ -77,7 +79,8 @@ package enum PeerRequest: Sendable, Equatable {
             let files = reader.string(limit: History.hashLength)
             self = .examine(
                 Proposal(
-                    text: hash, files: files.isEmpty ? nil : files, asker: reader.string(limit: Limits.nameBytesMax),
+                    text: hash, files: files.isEmpty ? nil : files,
+                    coordinator: reader.string(limit: Limits.nameBytesMax),
                     name: reader.string(limit: 4_096), known: reader.strings(countMax: 8),
                     isAtOnce: reader.flag(), isPrivileged: reader.flag()))
             if !files.isEmpty, !History.isHash(files) { return nil }

@@ -29,11 +29,11 @@ package enum InstalledBinary {
     /// The version that the installed binary reports.
     /// - Throws: why the binary can't be run.
     package static func version() throws(NodeProblem) -> String {
-        let said = run("version")
-        guard let said, said.end == .exited(0), let words = said.text.split(separator: "\n").first,
+        let output = run("version")
+        guard let output, output.end == .exited(0), let words = output.text.split(separator: "\n").first,
             words.hasPrefix("triad ")
         else {
-            let why = said.map { "\($0.end): \($0.text.prefix(200).printable)" } ?? "no answer"
+            let why = output.map { "\($0.end): \($0.text.prefix(200).printable)" } ?? "no answer"
             throw NodeProblem(description: "\(path) can't be run (\(why)): reinstall Triad")
         }
         return String(words.dropFirst("triad ".count))
@@ -65,7 +65,7 @@ package enum InstalledBinary {
         // A version that doesn't know the command exits with 2.
         let reason =
             output?.end == .exited(2)
-            ? obstacle(in: directory, forWireVersion: earlierWireVersion)
+            ? dataError(in: directory, forWireVersion: earlierWireVersion)
             : output.map { $0.end == .exited(1) ? $0.text.trimmed.printable : "its check failed: \($0.end)" }
                 ?? "its check didn't finish in time"
         if let reason { throw NodeProblem(description: "the installed binary can't open the data: \(reason)") }
@@ -78,7 +78,7 @@ package enum InstalledBinary {
             .first { has(command: $0.0) }?.1 ?? Command.scale(backend: "", nil).wireVersion
     }
 
-    private static func obstacle(in directory: String, forWireVersion version: Int) -> String? {
+    private static func dataError(in directory: String, forWireVersion version: Int) -> String? {
         do {
             guard let state = try StorageFile.inspect(directory), state.wireVersion > version else { return nil }
             let features = state.features(after: version)

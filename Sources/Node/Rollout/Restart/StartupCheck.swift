@@ -22,7 +22,7 @@ package struct StartupCheck {
 
     /// Only problems that the change introduces: an existing one must not block an unrelated change.
     func problems(of fresh: Configuration, with files: FileChanges, replacing used: Configuration) -> [Problem] {
-        guard let place = fresh.index(of: node) else {
+        guard let index = fresh.index(of: node) else {
             // A configuration may remove this node, but another id at its address is a typo.
             let own = used.nodes.first { $0.id == node }?.gossipAddress
             return fresh.nodes.filter { $0.gossipAddress == own }.map {
@@ -31,15 +31,15 @@ package struct StartupCheck {
             }
         }
         let known = used.index(of: node).map { problems(of: used, at: $0, FileChanges()) } ?? []
-        return problems(of: fresh, at: place, files).filter { !known.contains($0) }
+        return problems(of: fresh, at: index, files).filter { !known.contains($0) }
     }
 
     /// Why the node wouldn't start with this configuration; nil if it would.
-    func obstacle(to configuration: Configuration) -> String? {
-        guard let place = configuration.index(of: node) else {
+    func error(in configuration: Configuration) -> String? {
+        guard let index = configuration.index(of: node) else {
             return "nodes: \(configuration.file) doesn't list \(node)"
         }
-        return problems(of: configuration, at: place, FileChanges()).first(where: \.isFatal)?.text
+        return problems(of: configuration, at: index, FileChanges()).first(where: \.isFatal)?.text
     }
 
     /// New frontend addresses that no client could reach. The node starts with them, and another machine may have them on purpose.
@@ -51,8 +51,8 @@ package struct StartupCheck {
         }
     }
 
-    private func problems(of configuration: Configuration, at place: Int, _ files: FileChanges) -> [Problem] {
-        let own = configuration.nodes[place]
+    private func problems(of configuration: Configuration, at index: Int, _ files: FileChanges) -> [Problem] {
+        let own = configuration.nodes[index]
         var fatal: [String] = []
         for (key, host) in [("nodes", own.address), ("status.address", configuration.status.address)] {
             guard let host, !has(host) else { continue }
@@ -94,6 +94,6 @@ package struct StartupCheck {
 
 extension StartupCheck {
     package static func error(_ configuration: Configuration, node: String) -> String? {
-        StartupCheck(node: node).obstacle(to: configuration)
+        StartupCheck(node: node).error(in: configuration)
     }
 }

@@ -71,19 +71,19 @@ package struct RevisionFollower: Sendable {
     package mutating func follow(_ node: NodeSnapshot, _ input: Input, now: Instant) -> Next {
         events = []
         if input.prunes { prune(node) }
-        noteRunning(node)
+        storeRunning(node)
         if node.log == nil { report("a later version of Triad wrote the cluster's revisions: upgrade this node") }
         guard let log = node.log, let last = log.last else { return .rest }
         do {
-            guard let isNew = try mustTake(last, node, input) else { return .ask(node.living.map(\.id)) }
+            guard let isNew = try mustApply(last, node, input) else { return .ask(node.living.map(\.id)) }
             if isNew {
-                try take(last, log, node)
+                try apply(last, log, node)
             } else if input.expiredRevision == last.number, last.awaitsConfirmation, record.left != last.number {
-                try leave(last, log, node)
+                try undoAlone(last, log, node)
             } else if record.unfinished != nil {
                 try finishWriting(node, lastEdit: record.edited)
             } else {
-                noteDrift(from: last, node)
+                updateDrift(from: last, node)
                 return try retryReload(last, node, refusal: input.reloadProblem, now: now)
             }
             return .reload(revision: last.number)
@@ -109,7 +109,7 @@ package struct RevisionFollower: Sendable {
     }
 
     /// Tells the status whether this node has loaded a file that differs from the revision in more than comments.
-    private mutating func noteDrift(from last: Revision, _ node: NodeSnapshot) {
+    private mutating func updateDrift(from last: Revision, _ node: NodeSnapshot) {
         guard compared ?? (0, "") != (last.number, node.running) else { return }
         compared = (last.number, node.running)
         // While the node switches to the revision, its file has the revision already.
@@ -140,7 +140,7 @@ package struct RevisionFollower: Sendable {
     }
 
     /// Stores the last good configuration, for a start at which the file can't be used.
-    private mutating func noteRunning(_ node: NodeSnapshot) {
+    private mutating func storeRunning(_ node: NodeSnapshot) {
         guard record.running != node.running else { return }
         var fresh = record
         fresh.running = node.running
@@ -150,7 +150,7 @@ package struct RevisionFollower: Sendable {
     }
 
     /// - Returns: nil if that depends on the peers' progress.
-    private mutating func mustTake(_ last: Revision, _ node: NodeSnapshot, _ input: Input) throws -> Bool? {
+    private mutating func mustApply(_ last: Revision, _ node: NodeSnapshot, _ input: Input) throws -> Bool? {
         if let taken = record.taken { return last.number > taken || record.left == last.number && last.isConfirmed }
         if let known = input.examinedAfter, last.number > known { return true }
         // This node is new or has lost its data directory. Operators may have returned to manual files since that
@@ -167,7 +167,7 @@ package struct RevisionFollower: Sendable {
         return false
     }
 
-    private mutating func take(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {
+    private mutating func apply(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {
         let text = try node.content(revision.text, .text, from: revision.node)
         var plan = node.filePlan(text, log, record)
         var next = record
@@ -183,11 +183,11 @@ package struct RevisionFollower: Sendable {
             next.edited = running
         }
         (next.taken, next.left) = (revision.number, nil)
-        try write(text, plan, next, node, event: (revision.news, false))
+        try write(text, plan, next, node, event: (revision.summary, false))
     }
 
     /// Returns to the last confirmed configuration without the other nodes.
-    private mutating func leave(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {
+    private mutating func undoAlone(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {
         guard let confirmed = log.confirmed(before: revision.number),
             let text = [confirmed.text, record.former].lazy.compactMap({
                 $0.flatMap { node.file.history.bytes($0, .text) }
@@ -199,8 +199,8 @@ package struct RevisionFollower: Sendable {
         plan.undo(after: confirmed.number)
         var next = record
         next.left = revision.number
-        let news = "revision \(revision.number) was not confirmed: this node returns to revision \(confirmed.number)"
-        try write(text, plan, next, node, event: (news, true))
+        let summary = "revision \(revision.number) was not confirmed: this node returns to revision \(confirmed.number)"
+        try write(text, plan, next, node, event: (summary, true))
     }
 
     /// Stores `next` with the intent to write the configuration and the files, and then writes them.
@@ -233,12 +233,12 @@ package struct RevisionFollower: Sendable {
 
 extension Revision {
     /// A description for unauthenticated readers: `revision 12 at n1: frontends`.
-    var news: String {
+    var summary: String {
         "revision \(number) at \(node)\(sections.isEmpty ? "" : ": ")\(sections.joined(separator: ", "))"
     }
 
     /// For operators: `revision 12 by anna on n1 (new shop)`.
-    var story: String {
+    var attribution: String {
         "revision \(number)\(from.isEmpty ? "" : " by \(from)") on \(node)\(note.isEmpty ? "" : " (\(note))")"
     }
 }

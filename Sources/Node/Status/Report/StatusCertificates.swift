@@ -25,7 +25,7 @@ extension SitePlan {
     /// The order's state for display: `renews 2027-01-30`.
     package var text: String {
         if failures > 0 { return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC" }
-        if isUnderWay || certificate == nil { return "is being ordered" }
+        if isInProgress || certificate == nil { return "is being ordered" }
         return order?.order.isWanted ?? false
             ? "is about to be renewed" : "renews \(WallTime.text(ms: dueMs).prefix(10))"
     }
@@ -35,7 +35,7 @@ extension SitePlan {
             writer.array("names") { writer in for name in site.names { writer.element(name) } }
             writer.field("directory", directory)
             writer.field("certificate", certificate?.certificate.fingerprint)
-            writer.field("ordering", isUnderWay)
+            writer.field("ordering", isInProgress)
             writer.field("nextAttempt", dueMs == 0 ? nil : WallTime.text(ms: dueMs))
             writer.field("failures", failures)
             writer.field("problem", problem)

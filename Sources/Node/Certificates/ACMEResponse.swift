@@ -1,4 +1,4 @@
-// ACMEAnswer: parses the responses of an ACME CA (RFC 8555). Pure, except that it reads the wall clock.
+// ACMEResponse: parses the responses of an ACME CA (RFC 8555). Pure, except that it reads the wall clock.
 //
 // Responses are untrusted input: an invalid number or date is treated as absent.
 
@@ -21,7 +21,7 @@ struct ACMEProblem: Error, Equatable, CustomStringConvertible {
         description: "another node continues the order", kind: "overtaken", isPassing: true)
 }
 
-struct ACMEAnswer {
+struct ACMEResponse {
     /// The Location header: the URL of the resource that was created or found.
     let url: String?
     let body: [UInt8]

@@ -1,4 +1,4 @@
-// LeadershipTrial: runs the leadership checks that a proposed configuration adds or changes, before they can move the
+// LeadershipPreview: runs the leadership checks that a proposed configuration adds or changes, before they can move the
 // VIP. Pure.
 
 import NodeConfiguration
@@ -6,7 +6,7 @@ import NodeScout
 import NodeSupport
 import Proxy
 
-struct LeadershipTrial {
+struct LeadershipPreview {
     /// The checks for the scout, under IDs that no check in use has.
     let checks: MachineChecks
     private let isWitness: Bool
