@@ -14,7 +14,7 @@ class Component {
     /// The loop carries out the effects after this returns, so `view` doesn't show their results yet.
     func step(_ event: NodeEvent, _ view: NodeView) {}
 
-    final func nextEffect() -> NodeEffect? { effects.popFirst() }
+    final func nextEffect() -> NodeEffect? { effects.dequeue() }
 
     /// When the component needs a `tick` at the latest. It gets one at least once a second.
     var deadline: Instant? { nil }
@@ -50,6 +50,15 @@ final class Output<Value> {
     var wrappedValue: Value
 
     init(_ value: Value) { wrappedValue = value }
+}
+
+extension ArraySlice {
+    /// Like `popFirst`, but releases the storage with the last element. A slice keeps removed elements alive.
+    mutating func dequeue() -> Element? {
+        guard let first = popFirst() else { return nil }
+        if isEmpty { self = [] }
+        return first
+    }
 }
 
 typealias LogLevel = Configuration.LogSection.Level

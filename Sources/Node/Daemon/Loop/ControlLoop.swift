@@ -137,7 +137,7 @@ final class ControlLoop {
     private func drain() {
         while !changedParts.isEmpty || !queue.isEmpty {
             while let part = changedParts.popFirst() { deliver(.configurationChanged(part)) }
-            if let effect = queue.popFirst() { carryOut(effect) }
+            if let effect = queue.dequeue() { carryOut(effect) }
         }
     }
 
