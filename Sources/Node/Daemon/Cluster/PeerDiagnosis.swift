@@ -63,7 +63,7 @@ final class PeerDiagnosis: Component {
         let peers = view.peers
         let others = peers.map { fact(of: $0, view) }
         let missing = zip(peers, others).filter { !$0.0.isAlive }.map(\.1)
-        situation.facts.insert(vipFact(missing: missing, view), at: 0)
+        situation.facts.append(vipFact(missing: missing, view))
         situation.facts += others as [any Fact] + duplicates(view)
         situation.isCutOff = !view.hasQuorum && !view.servesClients
         // Rejected gossip that no other problem reports is the likeliest mistake at a first start.

@@ -31,8 +31,19 @@ package struct Situation: Sendable {
             configuration, servers, self, metrics, now: now)
     }
 
-    /// The first fact is the VIP's, and this node's own problems follow it.
-    private var ordered: [any Fact] { facts.prefix(1) + [node] + facts.dropFirst() }
+    /// The order of equally severe problems, whichever component reports them. Other facts follow.
+    private static let order: [any Fact.Type] = [
+        VIPFact.self, PortFact.self, ProberFact.self, ChecksFact.self, CheckProbationFact.self, KernelFact.self,
+        NodeFact.self, DriftFact.self, FileFact.self, RestartFact.self, AddressListFact.self, QuarantineFact.self,
+        NewcomerFact.self, ProcessorFact.self, PlatformFact.self, PeerFact.self, FitnessFact.self, DiskFact.self,
+        DuplicateNodeFact.self, AbsenceFact.self, StatusPortFact.self, SelectionFact.self, MembersFact.self,
+        VIPProposalFact.self, AddressFact.self, CapacityFact.self,
+    ]
+
+    private var ordered: [any Fact] {
+        func rank(_ fact: any Fact) -> Int { Self.order.firstIndex { $0 == type(of: fact) } ?? .max }
+        return (facts + [node]).sorted { rank($0) < rank($1) }
+    }
 
     /// All problems, the most severe first.
     func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
