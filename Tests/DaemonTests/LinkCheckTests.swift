@@ -63,7 +63,8 @@ struct LinkCheckTests {
         links.step(.configurationChanged(.vips), node.view)
         func isAnnounced(withinMs limit: Int) -> Bool {
             var sources: [InputSource] = []
-            machine.wait(until: Instant.now.advanced(by: .milliseconds(limit))) { sources.append($0) }
+            machine.wait(
+                until: Instant.now.advanced(by: .milliseconds(limit)), onWake: {}, report: { sources.append($0) })
             return sources.contains(.links)
         }
         for (command, fault) in [

@@ -69,12 +69,14 @@ final class LinuxMachine: Machine {
     // MARK: Waiting
 
     /// Sleeps until input arrives or a timer is due, lets the drivers do their I/O, and reports each that has results.
-    func wait(until deadline: Instant, report: (InputSource) -> Void) {
+    func wait(until deadline: Instant, onWake: () -> Void, report: (InputSource) -> Void) {
         let drivers = min(scout.deadline ?? .max, statusPort.deadline ?? .max)
         let timer = min(drivers, earlier(fenceLink?.deadline, gateway?.deadline)?.nanoseconds ?? .max)
         let left = min(deadline.nanoseconds, timer) -| System.bootNanoseconds()
         // Rounded up, so that the loop doesn't wake just before a deadline and spin.
-        for index in 0..<inputs.reactor.wait(timeoutMs: Int32((left + 999_999) / 1_000_000)) {
+        let count = inputs.reactor.wait(timeoutMs: Int32((left + 999_999) / 1_000_000))
+        onWake()
+        for index in 0..<count {
             let (token, readiness) = inputs.reactor.event(at: index)
             guard let source = InputSource(rawValue: token.kind) else {
                 preconditionFailure("token kind \(token.kind)")

@@ -76,7 +76,7 @@ final class LinuxNode {
         while true {
             loop.turn()
             if let exit = loop.exit { return finish(exit) }
-            machine.wait(until: loop.deadline) { source in
+            machine.wait(until: loop.deadline, onWake: loop.wake) { source in
                 guard source == .signals else { return loop.handle(.ready(source)) }
                 for signal in SignalDescriptor.take(signals) {
                     loop.handle(signal == SIGHUP ? .reloadSignal : signal == SIGUSR1 ? .reopenLogSignal : .stopSignal)

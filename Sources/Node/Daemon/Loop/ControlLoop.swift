@@ -37,6 +37,9 @@ final class ControlLoop {
     /// When `turn` must be called, unless input arrives earlier.
     var deadline: Instant { min(schedule.deadline, peek { $0.core.deadline } ?? schedule.deadline) }
 
+    /// Starts to measure the turn, so that it includes the drivers' I/O.
+    func wake() { readClock() }
+
     /// Runs the timers, and the work that the input since the last turn has caused.
     func turn() {
         let now = readClock()
