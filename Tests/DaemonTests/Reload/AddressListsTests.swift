@@ -5,7 +5,6 @@ import Testing
 @testable import Gossip
 @testable import NodeConfiguration
 @testable import NodeDaemon
-@testable import NodeRollout
 @testable import Proxy
 
 @Suite struct AddressListsTests {
@@ -25,7 +24,8 @@ import Testing
         for damaged in ["10.0.0.0/24\n10.1.", "", "\u{feff}\r\n"] {
             #expect(events(after: damaged).isEmpty)
             #expect(throws: (any Error).self, "a check must not accept the list either") {
-                try Configuration.read(Array(text.utf8), of: bench.view.configuration.file).get()
+                var reader = ConfigurationReader(file: bench.view.configuration.file) { _ in nil }
+                _ = try reader.read(Array(text.utf8)).get()
             }
             #expect(!bench.problems.isEmpty && list.set.count == 2)
         }

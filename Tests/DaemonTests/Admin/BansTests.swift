@@ -1,0 +1,28 @@
+// BansTests: bans reach the workers and expire, and never cut off the cluster.
+
+import Testing
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+@testable import Proxy
+
+@Suite struct BansTests {
+    @Test func aBanExpiresAndSparesTheNodes() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        let node = cluster["n1"]
+        let networks = ["192.0.2.7", "10.0.0.11"].compactMap { Network($0) }
+        let response = try cluster.request(.bans(BanRequest(.ban(durationMs: 3_000, note: ""), networks)))
+        #expect(response.status == 409 && response.bodyText.contains("overlaps node n1"))
+        try cluster.run { node.dataPlane.bans.count == 1 }
+        try cluster.run { node.dataPlane.bans.count == 0 }
+    }
+
+    @Test func onlyTenBansAMinuteAreEvents() throws {
+        let bench = try ComponentBench()
+        bench.component = Bans(bench.node.dataPlane, bench.node.process)
+        let effects = (0..<12).flatMap { _ in bench.step(.core(.note(Note(kind: .ban, text: "banned")))) }
+        #expect(effects.recorded.count == 10)
+        #expect(effects.logged.count == 2)
+    }
+}

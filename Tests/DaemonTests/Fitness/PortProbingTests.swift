@@ -1,0 +1,19 @@
+// PortProbingTests: the standbys' probes find a blocked port.
+
+import Testing
+
+@testable import Gossip
+@testable import NodeDaemon
+
+@Suite struct PortProbingTests {
+    @Test func theVIPLeavesABlockedPort() throws {
+        let cluster = try SimulatedCluster.settled()
+        let owner = try #require(cluster.owner)
+        try cluster.run(for: .seconds(3))
+        owner.machine.blockedPorts = [80]
+        try cluster.run { !owner.view.ports.areReachable }
+        try cluster.run { cluster.owner != nil && !owner.ownsVIP }
+        owner.machine.blockedPorts = []
+        try cluster.run { owner.view.ports.areReachable }
+    }
+}
