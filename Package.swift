@@ -94,7 +94,9 @@ let unitTests = [
     tests("Status", on: ["NodeStatus", "ConfigurationTestSupport"]),
     tests("Platform", on: ["NodePlatform"]),
     tests("AdminServer", on: ["NodeAdminServer", "NodeCommands", "StatusTestSupport"]),
-    tests("Daemon", on: ["NodeDaemon", "NodeDemo", "FenceTestSupport", "StatusTestSupport"], exclude: ["Fixtures"]),
+    tests(
+        "Daemon", on: ["NodeDaemon", "NodeDemo", "FenceTestSupport", "StatusTestSupport"],
+        exclude: ["Fixtures", "Simulation/DESIGN.md"]),
     tests("Commands", on: ["NodeCommands", "StatusTestSupport"]),
     tests("Import", on: ["NodeImport", "ConfigurationTestSupport"]),
     tests("Demo", on: ["NodeDemo", "Triad"]),

@@ -123,7 +123,11 @@ final class SimulatedCluster {
     /// The fields of `/status` that the commands read.
     func status(of id: String = "n1") throws -> StatusReport { StatusReport(json: try get(.json, on: id).body)! }
 
-    func problems(of id: String = "n1") throws -> [String] { try status(of: id).problems.map(\.text) }
+    func problems(of id: String = "n1") throws -> [String] {
+        // Foundation's parser is optimized in a debug build too.
+        let status = try JSONSerialization.jsonObject(with: Data(get(.json, on: id).body)) as! [String: Any]
+        return status["problems"] as! [String]
+    }
 }
 
 extension AdminRequest {

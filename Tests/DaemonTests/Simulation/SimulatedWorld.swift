@@ -21,6 +21,9 @@ final class SimulatedWorld: NodeClock {
     var failingServers: Set<String> = []
     /// The hosts that each name resolves to.
     var names: [String: [String]] = [:]
+    /// A driver has changed what clients get. `onChange` is called after the current action.
+    var hasChanged = false
+    var onChange: () -> Void = {}
     private(set) var trace: [String] = []
     /// A hash of the times of all actions.
     private(set) var fingerprint: UInt64 = 0
@@ -75,6 +78,7 @@ final class SimulatedWorld: NodeClock {
         let action = actions.remove(at: actions.count - 1)
         (now, fingerprint) = (Instant(nanoseconds: action.at), fingerprint &* 31 &+ action.at)
         action.run()
+        if exchange(&hasChanged, with: false) { onChange() }
         return true
     }
 

@@ -15,7 +15,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     var acknowledgedLease = 0
     var reopenings = 0
     var logProblem: String?
-    var bans = AddressSet.empty
+    var bans = AddressSet.empty { didSet { process.world.hasChanged = true } }
     /// While it is set, `apply` fails for this reason.
     var applyError: String?
     var hangs = false
@@ -23,10 +23,10 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     var suspicions: [(id: String, isOutlier: Bool)] = []
     var notices: [ProxyNotice] = []
     private(set) var settings: ProxySettings
-    private(set) var table = ServerTable(version: 0, backends: [])
-    private(set) var lease = SessionLease()
+    private(set) var table = ServerTable(version: 0, backends: []) { didSet { process.world.hasChanged = true } }
+    private(set) var lease = SessionLease() { didSet { process.world.hasChanged = true } }
     /// The content of the connection rules' address lists when the workers last read them.
-    private(set) var lists: [AddressSet] = []
+    private(set) var lists: [AddressSet] = [] { didSet { process.world.hasChanged = true } }
     private(set) var challenges: [HTTPChallenge] = []
     private(set) var isDraining = false
     /// The names of the calls that leave no other state.
@@ -34,6 +34,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
 
     init(_ process: SimulatedProcess, _ settings: ProxySettings) {
         (self.process, self.settings) = (process, settings)
+        addCounters()
         refreshLists()
     }
 
@@ -44,6 +45,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyProblem) {
         if let applyError { throw ProxyProblem(applyError) }
         self.settings = settings
+        addCounters()
         refreshLists()
         if let table { publish(table) }
     }
@@ -70,6 +72,10 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func takeNotices() -> [ProxyNotice] { exchange(&notices, with: []) }
     func reopenLog() { calls.append("reopenLog") }
     func stop() { calls.append("stop") }
+
+    private func addCounters() {
+        metrics.frontends.merge(settings.frontends.map { ($0.name, Tally()) }) { old, _ in old }
+    }
 }
 
 final class SimulatedForwarder: ForwarderDriver {
@@ -78,7 +84,7 @@ final class SimulatedForwarder: ForwarderDriver {
     var datagrams: [(payload: [UInt8], to: MemberID)] = []
     /// The last plan, and the one that is in the kernel.
     private(set) var plan: ForwardingPlan
-    private(set) var installed: ForwardingPlan?
+    private(set) var installed: ForwardingPlan? { didSet { process.world.hasChanged = true } }
     private(set) var owner: MemberID?
     private(set) var received: [[UInt8]] = []
     /// nil until `stop`.

@@ -18,7 +18,9 @@ final class SimulatedFence: FenceDriver {
     private(set) var splitOrder = SplitOrder()
     private(set) var probed: [Int] = []
     private(set) var isFinished = false
-    private var held: (until: Instant, term: UInt64, order: UInt64)?
+    private var held: (until: Instant, term: UInt64, order: UInt64)? {
+        didSet { if isOwner != (oldValue != nil) { world.hasChanged = true } }
+    }
     private var release: [UInt8] = []
     private var boots: [UInt64] = []
     private var busyUntil: Instant

@@ -27,6 +27,7 @@ final class SimulatedScout: ScoutDriver {
     private(set) var wanted: Set<HostName> = []
     private(set) var duty: CertificateOrders.Duty?
     private(set) var documentResults: [Result<WrittenDocument, DocumentProblem>] = []
+    private var writeCount = 0
     private var resolved: [HostName: NameAnswer] = [:]
 
     init(_ node: SimulatedProcess) {
@@ -48,11 +49,22 @@ final class SimulatedScout: ScoutDriver {
         recheckMachine()
     }
 
+    /// Orders no certificates, but encrypts documents again after the gossip key has changed.
+    func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
+        self.duty = duty
+        guard isAutomatic, duty.leads, writeCount <= documentResults.count else { return }
+        let vault = Vault(gossipKeys: gossipKeys)
+        guard let (old, bytes) = AgreedState(documents, vault, former: AgreedState()).aged.first,
+            let change = try? DocumentChange(old.name, bytes, replacing: old.revision, sealedBy: vault)
+        else { return }
+        writeCount += 1
+        node.wake(.scout, withinMs: 100) { self.documentChanges.append(change) }
+    }
+
     func probeNow(_ id: String) { recheckMachine() }
     func recheckMachine() { node.wake(.scout, withinMs: 20, after: check) }
     func takeChanges() -> [ProbeChange] { exchange(&changes, with: []) }
     func takeAnswers() -> [HostName: NameAnswer]? { answers.take() }
-    func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) { self.duty = duty }
     func nextChange() -> DocumentChange? { documentChanges.isEmpty ? nil : documentChanges.removeFirst() }
     func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
         documentResults.append(result)

@@ -1,0 +1,221 @@
+// DaemonSimulation: one seed's sequence of operations and faults on three nodes, and the invariants. See DESIGN.md.
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+@testable import NodeFence
+@testable import NodeStatus
+@testable import Proxy
+
+final class DaemonSimulation {
+    /// A planned move takes a few round trips and writes. A failover takes at least 200 ms.
+    private static let gapMax = Duration.milliseconds(100)
+
+    let cluster: SimulatedCluster
+    let world: SimulatedWorld
+    var model = SiteModel()
+    /// How long the cluster may take to match the model.
+    var timeout = Duration.seconds(30)
+    /// The settings of each revision that an operation has made.
+    var revisions: [(number: Int, settings: Set<SiteModel.Switch>)] = []
+    /// A fault has been planned since the cluster last matched the model, so requests and clients may fail.
+    private(set) var isDisturbed = true
+    private(set) var history: [String] = []
+    /// The switches that have been on since the cluster last matched the model.
+    private var settled: Set<SiteModel.Switch> = []
+    /// By node, the servers of `db` with a session. Clients connect as early, and stay as long, as the proxy lets them.
+    private var sessions: [[SocketAddress]] = [[], [], []]
+    private var unservedSince: Instant?
+
+    init(seed: UInt64, wrap: @escaping (Component) -> Component = { $0 }) throws {
+        cluster = try SimulatedCluster(model.text, files: ["list": model.list], seed: seed, wrap: wrap)
+        world = cluster.world
+        world.names["blog.test."] = [model.blogHost]
+        world.failingServers = ["10.0.0.21:8099", "10.0.0.22:8099", "10.0.0.23:8099", "127.0.0.1:7299"]
+        world.onChange = { [weak self] in self?.checkInvariants() }
+    }
+
+    /// Runs steps that the seed chooses: an operation, a fault, or an operation with a fault in its middle.
+    func run(steps: Int) throws {
+        try converge()
+        for _ in 0..<steps {
+            switch world.number(below: 5) {
+            case 0: try endure(world.pick(SimulatedFault.all))
+            case 1, 2: try perform(world.pick(SimulatedOperation.all))
+            default: try perform(world.pick(SimulatedOperation.all), during: world.pick(SimulatedFault.all))
+            }
+        }
+        // Some problems are reported only after they have lasted.
+        try cluster.run(for: .seconds(4))
+        try converge()
+        isDisturbed = true
+        for node in cluster.nodes { try stop(node) }
+    }
+
+    func perform(_ operation: SimulatedOperation, during fault: SimulatedFault? = nil) throws {
+        begin(operation.name + (fault.map { " with \($0.name)" } ?? ""))
+        var healsAt = world.now
+        if let fault {
+            let (id, start) = (pickNode().id, world.time(withinMs: world.pick([10, 300, 2_000])))
+            (isDisturbed, healsAt) = (true, start.advanced(by: .milliseconds(world.pick([100, 500, 3_000]))))
+            world.schedule(at: start) { [unowned self] in inject(fault, on: cluster[id]) }
+            world.schedule(at: healsAt) { [unowned self] in heal() }
+        }
+        try operation.run(self)
+        try cluster.run { world.now >= healsAt }
+        try converge()
+    }
+
+    /// Keeps a fault until another node serves clients and the status names the faulty one.
+    func endure(_ fault: SimulatedFault) throws {
+        begin(fault.name)
+        let node = pickNode()
+        isDisturbed = true
+        inject(fault, on: node)
+        try cluster.run(for: .seconds(1))
+        if fault.disablesOneNode {
+            try eventually("failover") { isServing && !node.ownsVIP ? nil : "no node has taken over from \(node.id)" }
+            for other in cluster.nodes where other !== node {
+                try eventually("right status", every: .seconds(1)) {
+                    try cluster.problems(of: other.id).contains { $0.contains(node.id) }
+                        ? nil : "\(other.id) reports nothing about \(node.id)"
+                }
+            }
+        }
+        heal()
+        try converge()
+    }
+
+    /// Waits until the data plane and the status of each node match the model, and all requests have a response.
+    func converge() throws {
+        try eventually("convergence", difference)
+        for id in cluster.nodes.map(\.id) {
+            try eventually("right status", every: .seconds(1)) { try statusError(of: id) }
+        }
+        try eventually("one response") {
+            let open = cluster.nodes.flatMap(\.statusPort.calls).first { $0.response == nil }
+            return open.map { "\($0.request.path) got none" }
+        }
+        try eventually("convergence", difference)
+        (settled, isDisturbed, unservedSince) = (model.on, false, nil)
+    }
+
+    // MARK: For operations
+
+    /// The owner in half of the cases.
+    func pickNode() -> SimulatedNode { world.pick(cluster.nodes + cluster.nodes.filter(\.ownsVIP)) }
+
+    /// - Returns: whether the switch is on now.
+    @discardableResult
+    func toggle(_ name: SiteModel.Switch) -> Bool {
+        settled.remove(name)
+        model.on.formSymmetricDifference([name])
+        world.log("model: \(name) is \(model.on.contains(name))")
+        return model.on.contains(name)
+    }
+
+    /// - Returns: nil if the node is down or ends before it responds.
+    func send(_ request: AdminRequest, to id: String? = nil) throws -> StatusResponse? {
+        let node = id.map { cluster[$0] } ?? world.pick(cluster.nodes)
+        let call = node.statusPort.post(request)
+        try cluster.run(within: .seconds(90), "the response to \(request.path)") {
+            call.response != nil || !node.isRunning
+        }
+        world.log("operator: \(request.path) on \(node.id): \(call.response?.bodyText.dropLast() ?? "no response")")
+        return call.response
+    }
+
+    /// Sends a request that must succeed. After a fault, the operator repeats it.
+    @discardableResult
+    func command(_ request: AdminRequest, on id: String? = nil) throws -> String {
+        for _ in 0..<(isDisturbed ? 30 : 1) {
+            if let response = try send(request, to: id), response.status < 300 { return response.bodyText }
+            try cluster.run(for: .milliseconds(500))
+        }
+        throw cluster.failure("commands succeed: \(request.path) failed")
+    }
+
+    func stop(_ node: SimulatedNode) throws {
+        node.send(.stopSignal)
+        try cluster.run("the stop of \(node.id)") { !node.isRunning }
+        // A fault has killed it first.
+        guard node.loop.exit != nil else { return }
+        let isClean =
+            node.fence?.isFinished == true && node.forwarder?.installed == nil && node.machine.routing.role == nil
+        if !isClean || node.dataPlane.calls.last != "stop" {
+            throw cluster.failure("clean stop: \(node.id) left something")
+        }
+    }
+
+    // MARK: Faults
+
+    private func begin(_ step: String) {
+        history.append(step)
+        world.log("=== \(step)")
+    }
+
+    private func inject(_ fault: SimulatedFault, on node: SimulatedNode) {
+        world.log("fault: \(fault.name), \(node.id)")
+        fault.inject(node, world)
+    }
+
+    private func heal() {
+        world.log("fault: healed")
+        (world.cuts, world.lossPercent) = ([], 0)
+        for node in cluster.nodes {
+            (node.process.isFrozen, node.scout.failing, node.machine.linkFaults) = (false, [], [:])
+            do { if !node.isRunning { try cluster.start(node.id) } } catch {
+                world.fail("restart: \(node.id): \(error)")
+            }
+        }
+    }
+
+    // MARK: Invariants
+
+    private var isServing: Bool { cluster.owner.map { !$0.usable("shop").isEmpty } ?? false }
+
+    private func checkInvariants() {
+        let owner = cluster.owner
+        for (index, node) in cluster.nodes.enumerated() {
+            let usable = node.usable("db")
+            sessions[index] = node.isRunning ? node.proxyWriters.filter((usable + sessions[index]).contains) : []
+        }
+        let writers = sessions.flatMap { $0 } + (owner?.kernelWriters ?? [])
+        if writers.contains(where: { $0 != writers[0] }) { world.fail("one writer: \(writers)") }
+        for (name, client) in SiteModel.Switch.guards where settled.contains(name) {
+            guard let owner, !owner.proxyDenies(client) || !owner.kernelDenies(client) else { continue }
+            world.fail("guards hold: \(owner.id) lacks `\(name)`")
+        }
+        if !isDisturbed, let gap = unservedSince?.duration(to: world.now), gap > Self.gapMax {
+            world.fail("no gap: no node served clients for \(gap)")
+        }
+        unservedSince = isServing ? nil : unservedSince ?? world.now
+    }
+
+    private func difference() -> String? {
+        for node in cluster.nodes {
+            if let difference = node.isRunning ? model.difference(on: node) : "it is down" {
+                return "\(node.id): \(difference)"
+            }
+        }
+        return isServing ? nil : "no node serves clients"
+    }
+
+    private func statusError(of id: String) throws -> String? {
+        let (problems, troubles) = (try cluster.problems(of: id), model.troubles)
+        if let wrong = problems.first(where: { !troubles.contains(where: $0.contains) }) {
+            return "\(id) reports: \(wrong)"
+        }
+        return troubles.first { !problems.joined().contains($0) }.map { "\(id) doesn't report: \($0)" }
+    }
+
+    private func eventually(
+        _ invariant: String, every pause: Duration = .milliseconds(100), _ error: () throws -> String?
+    ) throws {
+        let end = world.now.advanced(by: timeout)
+        while let error = try error() {
+            if world.now >= end { throw cluster.failure("\(invariant): \(error)") }
+            try cluster.run(for: pause)
+        }
+    }
+}

@@ -1,0 +1,159 @@
+// SimulatedOperations: what operators and faults do to the simulated cluster. An operation changes the model and sends its
+// commands. `DaemonSimulation` does the checking.
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+@testable import NodeFence
+@testable import NodeStatus
+@testable import NodeSupport
+@testable import Proxy
+
+struct SimulatedFault: Sendable {
+    let name: String
+    /// The other nodes must take over, and report the node.
+    var disablesOneNode = true
+    let inject: @Sendable (SimulatedNode, SimulatedWorld) -> Void
+
+    static let all = [
+        Self(name: "kill") { node, _ in node.kill() },
+        Self(name: "power loss") { node, _ in node.kill(withFence: true) },
+        Self(name: "freeze") { node, _ in node.process.isFrozen = true },
+        Self(name: "partition") { node, world in world.isolate(node.id) },
+        Self(name: "failing check") { node, _ in node.scout.failing = ["leadership:own"] },
+        Self(name: "lost link") { node, _ in node.machine.linkFaults = ["eth0": .noCarrier] },
+        Self(name: "packet loss", disablesOneNode: false) { _, world in world.lossPercent = 30 },
+        Self(name: "kill all", disablesOneNode: false) { _, world in for node in world.nodes { node.kill() } },
+    ]
+}
+
+struct SimulatedOperation: Sendable {
+    let name: String
+    let run: @Sendable (DaemonSimulation) throws -> Void
+
+    static let all = [
+        Self(name: "apply") { try $0.apply() },
+        Self(name: "canary") { try $0.canary() },
+        Self(name: "harmful apply") { try $0.applyWithoutConsent() },
+        Self(name: "rollback") { try $0.rollBack() },
+        Self(name: "reload") {
+            $0.toggle($0.world.pick(SiteModel.Switch.settings))
+            try $0.reloadAll("triad.json5", $0.model.text)
+        },
+        Self(name: "key rotation") {
+            let (old, new) = (SimulatedWorld.gossipKey($0.model.key), SimulatedWorld.gossipKey($0.model.key + 1))
+            $0.model.key += 1
+            for keys in ["\(old)\n\(new)", "\(new)\n\(old)", new] { try $0.reloadAll("gossip.key", keys) }
+        },
+        Self(name: "list") {
+            $0.toggle(.listed)
+            for node in $0.cluster.nodes { node.write("list", $0.model.list) }
+        },
+        Self(name: "ban") {
+            let action: BanChange.Action = $0.toggle(.banned) ? .ban(durationMs: 0, note: "") : .unban
+            try $0.command(.bans(BanRequest(action, [Network("192.0.2.3")!])))
+        },
+        Self(name: "drain") {
+            let state: AdminState = $0.toggle(.drained) ? .drain : .ready
+            for backend in ["shop", "db"] { try $0.command(.setAdmin(ServerID(backend: backend, server: "a"), state)) }
+        },
+        Self(name: "failing server") {
+            $0.toggle(.serverDown)
+            $0.world.failingServers.formSymmetricDifference(["10.0.0.22"])
+        },
+        Self(name: "name") {
+            $0.toggle(.nameMoved)
+            $0.world.names["blog.test."] = [$0.model.blogHost]
+        },
+        Self(name: "handover") {
+            $0.connectClient()
+            try $0.command(.handover(to: nil))
+        },
+        Self(name: "restart") {
+            let node = $0.pickNode()
+            $0.connectClient()
+            try $0.command(.change(.restart, ["node": node.id]))
+            try $0.cluster.run("the restart of \(node.id)") { !node.isRunning }
+        },
+        Self(name: "stop") {
+            let node = $0.pickNode()
+            $0.connectClient()
+            try $0.stop(node)
+            if !$0.cluster[node.id].isRunning { try $0.cluster.start(node.id) }
+        },
+    ]
+}
+
+extension DaemonSimulation {
+    fileprivate func apply() throws {
+        toggle(world.pick(SiteModel.Switch.settings))
+        try command(.change(.plan, ["text": model.text, "overwrite": true]))
+        let response = try command(
+            .change(.apply, ["text": model.text, "overwrite": true, "yes": true, "noCanary": true]))
+        model.applied = model.settings
+        guard let number = response.firstMatch(of: /"revision": ?(\d+)/).flatMap({ Int($0.1) }) else { return }
+        revisions.append((number, model.settings))
+    }
+
+    fileprivate func rollBack() throws {
+        let current = model.settings
+        guard let revision = revisions.last(where: { $0.settings != current }) else {
+            try apply()
+            return try rollBack()
+        }
+        for name in SiteModel.Switch.settings where current.contains(name) != revision.settings.contains(name) {
+            toggle(name)
+        }
+        model.applied = model.settings
+        try command(.change(.rollback, ["revision": revision.number, "overwrite": true, "yes": true]))
+    }
+
+    fileprivate func applyWithoutConsent() throws {
+        let (right, wrong) = world.pick([("'single'", "'roundrobin'"), (":5432", ":8099"), (":7200", ":7299")])
+        let status = try send(.change(.apply, ["text": model.text.replacing(right, with: wrong), "overwrite": true]))?
+            .status
+        if isDisturbed ? status ?? 503 < 300 : status != 409 {
+            throw cluster.failure("harm needs consent: \(wrong) wasn't refused")
+        }
+    }
+
+    fileprivate func canary() throws {
+        var isDone = false
+        defer { isDone = true }
+        sendTraffic { !isDone }
+        try cluster.run(for: .seconds(2))
+        toggle(.timeout)
+        model.applied = model.settings
+        let response = try command(.change(.apply, ["text": model.text, "overwrite": true, "yes": true]))
+        if !isDisturbed, !response.contains("canary passed") {
+            throw cluster.failure("commands succeed: the canary didn't pass")
+        }
+    }
+
+    fileprivate func reloadAll(_ file: String, _ text: String) throws {
+        for node in cluster.nodes {
+            node.write(file, text)
+            try command(.reload, on: node.id)
+        }
+    }
+
+    /// Gives the owner a connection to drain.
+    fileprivate func connectClient() {
+        let dataPlane = cluster.owner?.dataPlane
+        dataPlane?.connections = 1
+        world.schedule(at: world.time(withinMs: 1_500)) { dataPlane?.connections = 0 }
+    }
+
+    /// Counts successful requests on the owner, and on the node that its fence diverts clients to.
+    private func sendTraffic(while isWanted: @escaping () -> Bool) {
+        guard isWanted() else { return }
+        let target = cluster.owner?.fence?.splitOrder.selection?.target
+        for node in cluster.running where node.fence?.hasAddresses == true {
+            let count = node.ownsVIP ? 1_900 : node.start.me == target ? 100 : 0
+            node.dataPlane.metrics.totals[.requests] += count
+            node.dataPlane.metrics.totals[.accepted] += count
+            node.dataPlane.metrics.frontends["http", default: Tally()][.responses2] += count
+        }
+        world.schedule(at: world.time(withinMs: 200)) { [unowned self] in sendTraffic(while: isWanted) }
+    }
+}
