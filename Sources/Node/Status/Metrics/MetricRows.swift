@@ -37,7 +37,7 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
     case version
     /// The node's `WireVersion`; 0 from versions that don't send it.
     case wireVersion
-    /// The node's link faults, and the peers from which it gets no gossip: see `Runtime.linkFaults`, `Runtime.deafTo`.
+    /// The node's link faults, and the peers from which it gets no gossip: see `Links`, `PeerDiagnosis`.
     case linkFaults, deafTo
     /// 1 from a node that accepts `Bulletin.tickets`.
     case sharesTickets
