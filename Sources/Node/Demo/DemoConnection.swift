@@ -18,7 +18,7 @@ struct DemoConnection {
 
     /// Opens a WebSocket whose frames the API echoes, and waits until every node has a copy of its flow.
     init(_ cluster: LabCluster) throws {
-        let url = "http://\(cluster.lab.network.endpoint(cluster.frontAddress, LabCluster.kernelPort))/"
+        let url = "http://\(cluster.lab.network.endpoint(cluster.lab.network.vip, LabCluster.kernelPort))/"
         client = try cluster.startStreams(["--downloads", "0", "--websockets", "1", "--patience", "5000"], at: url)
         try Self.waitForCopies(cluster)
     }

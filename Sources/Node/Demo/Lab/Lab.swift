@@ -64,7 +64,7 @@ final class Lab {
         try identifyNamespaces()
     }
 
-    /// Kills all processes. The directory is removed unless `keepDirectory` was called.
+    /// Kills all processes. The directory is removed unless it contains a file named `keep`.
     func tearDown() {
         let all = isOver ? [] : running + [monitor]
         isOver = true
@@ -76,9 +76,6 @@ final class Lab {
     }
 
     deinit { tearDown() }
-
-    /// Keeps the logs and the ownership record, for debugging a failure.
-    func keepDirectory() { try? LabSystem.write("\(directory)/keep", "") }
 
     // MARK: waiting
 

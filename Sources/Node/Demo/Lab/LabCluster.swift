@@ -54,12 +54,10 @@ struct LabLoad {
 }
 
 final class LabCluster {
-    /// The VIP for clients that are started from now on.
-    var frontAddress: String
     var url: String {
         options.isSecure
-            ? "https://\(lab.network.endpoint(frontAddress, 443))/"
-            : "http://\(lab.network.endpoint(frontAddress, 80))/"
+            ? "https://\(lab.network.endpoint(lab.network.vip, 443))/"
+            : "http://\(lab.network.endpoint(lab.network.vip, 80))/"
     }
     static let statusPort: UInt16 = 8084
     static let kernelPort = 81
@@ -77,7 +75,6 @@ final class LabCluster {
     init(_ lab: Lab, _ options: LabClusterOptions = LabClusterOptions()) throws {
         self.lab = lab
         self.options = options
-        frontAddress = lab.network.vip
         if options.mayBeGated { try lab.observe() }
         let keygen = try lab.run(["keygen"], on: LabNetwork.clientName)
         guard keygen.code == 0 else { throw LabProblem("triad keygen: \(keygen.errors)") }

@@ -46,8 +46,6 @@ final class LabNetwork {
     private var cuts: [(from: String, to: String)] = []
     private var hasRules: [String] = []
 
-    static func apiAddress(_ number: Int) -> String { "10.77.0.\(20 + number)" }
-
     /// Addresses of this network by their last byte.
     func address(_ last: Int) -> String { Self.address(last, isIPv6) }
 

@@ -95,14 +95,6 @@ struct OwnershipRecord: Sendable {
         return rest
     }
 
-    /// A line per change: `  12.345 s  n1  takes`.
-    func timeline(from start: UInt64) -> String {
-        changes.map { change in
-            let microseconds = change.at > start ? (change.at - start) / 1000 : 0
-            let fraction = String(microseconds % 1_000_000 + 1_000_000).dropFirst()
-            return "  \(microseconds / 1_000_000).\(fraction) s  \(change.node)  \(change.owns ? "takes" : "drops")\n"
-        }.joined()
-    }
 }
 
 /// One line of `ip -ts -o monitor all-nsid address`.

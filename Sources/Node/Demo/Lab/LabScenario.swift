@@ -40,9 +40,6 @@ enum LabScenario: String, CaseIterable {
         }
     }
 
-    /// No request or connection may break in this scenario.
-    var isPlanned: Bool { [.cutLink, .handovers, .terminate, .rolling].contains(self) }
-
     /// The scenario's `timeouts.drain`. With the nftables gate, long connections survive a planned move for that long.
     /// Without it, the VIP moves only after the drain.
     func drain(mayBeGated: Bool) -> String {

@@ -23,15 +23,6 @@ final class HiccupMeter: Sendable {
         }
     }
 
-    /// The longest stall of any CPU since `moment`, in milliseconds.
-    func longestStallMs(since moment: UInt64) -> Double {
-        stalls.withLock { stalls in
-            stalls.reduce(0) { longest, stall in
-                stall.to > moment ? max(longest, Double(stall.to - max(stall.from, moment)) / 1e6) : longest
-            }
-        }
-    }
-
     /// The sum of all CPUs' stalls between two times, in milliseconds.
     func stalledMs(from: UInt64, to: UInt64) -> Double {
         stalls.withLock { stalls in
