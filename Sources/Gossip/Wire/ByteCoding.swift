@@ -153,27 +153,29 @@ public struct ByteReader: Sendable {
 }
 
 extension ByteWriter {
-    mutating func list<Element>(_ elements: [Element], _ write: (inout ByteWriter, Element) -> Void) {
+    /// Writes the count, then each element.
+    public mutating func list<Element>(_ elements: [Element], _ write: (inout ByteWriter, Element) -> Void) {
         varint(elements.count)
         for element in elements { write(&self, element) }
     }
 
-    mutating func member(_ member: MemberID?) { varint(member.map { $0.index + 1 } ?? 0) }
+    /// nil is written as 0.
+    public mutating func member(_ member: MemberID?) { varint(member.map { $0.index + 1 } ?? 0) }
 
     /// Writes microseconds. A negative duration is written as 0.
-    mutating func span(_ value: Duration) { varint(UInt64(clamping: value.nanoseconds / 1000)) }
+    public mutating func span(_ value: Duration) { varint(UInt64(clamping: value.nanoseconds / 1000)) }
 }
 
 extension ByteReader {
-    /// At most as many elements as bytes are left: each takes at least one.
-    mutating func list<Element>(_ read: (inout ByteReader) -> Element) -> [Element] {
-        let count = count(limit: remaining)
+    /// At most `limit` elements, and at most as many as bytes are left: each takes at least one.
+    public mutating func list<Element>(limit: Int = .max, _ read: (inout ByteReader) -> Element) -> [Element] {
+        let count = count(limit: min(limit, remaining))
         var elements: [Element] = []
         while elements.count < count, !failed { elements.append(read(&self)) }
         return elements
     }
 
-    mutating func member() -> MemberID? {
+    public mutating func member() -> MemberID? {
         let number = count(limit: Limits.seatsMax)
         return number == 0 ? nil : MemberID(number - 1)
     }

@@ -176,30 +176,19 @@ extension FenceCommand {
         switch self {
         case .hello(let settings):
             writer.byte(1)
-            Self.write(settings.vips, to: &writer)
-            Self.write(settings.members, to: &writer)
-            writer.varint(settings.me.index)
-            writer.fixed64(settings.clusterTag)
-            Self.write(settings.naming, to: &writer)
-            writer.fixed64(settings.boot)
-            Self.write(settings.keys, to: &writer)
-            writer.byte(settings.gate.rawValue)
-            writer.string(settings.gateTable)
-            writer.varint(UInt64(clamping: settings.lineGrace.nanoseconds / 1000))
-            writer.varint(UInt64(clamping: settings.lease.nanoseconds / 1000))
+            writer.settings(settings)
         case .peers(let boots):
             writer.byte(2)
-            writer.varint(boots.count)
-            for boot in boots { writer.fixed64(boot) }
+            writer.list(boots) { $0.fixed64($1) }
         case .reconfigured(let members, let naming, let keys):
             writer.byte(8)
-            Self.write(members, to: &writer)
-            Self.write(naming, to: &writer)
-            Self.write(keys, to: &writer)
+            writer.list(members) { $0.address($1) }
+            writer.naming(naming)
+            writer.list(keys) { $0.block($1) }
         case .vips(let vips, let new):
             writer.byte(10)
-            Self.write(vips, to: &writer)
-            Self.write(indices: new, to: &writer)
+            writer.list(vips) { $0.vip($1) }
+            writer.list(new) { $0.varint($1) }
         case .hold(let until, let term, let order, let release):
             writer.byte(3)
             writer.fixed64(until.nanoseconds)
@@ -215,19 +204,13 @@ extension FenceCommand {
             writer.varint(order)
         case .inquire(let vips):
             writer.byte(9)
-            Self.write(indices: vips, to: &writer)
+            writer.list(vips) { $0.varint($1) }
         case .forward(let route):
             writer.byte(7)
-            Self.write(route?.next, to: &writer)
-            guard let route else { break }
-            writer.varint(route.detours.count)
-            for detour in route.detours {
-                writer.varint(detour.from.index)
-                Self.write(detour.to, to: &writer)
-            }
+            writer.flowRoute(route)
         case .split(let order, let until):
             writer.byte(11)
-            Self.write(order, to: &writer)
+            writer.splitOrder(order)
             writer.fixed64(until.nanoseconds)
         }
         return writer.bytes
@@ -238,11 +221,8 @@ extension FenceCommand {
         var reader = ByteReader(bytes)
         let command: FenceCommand
         switch reader.byte() {
-        case 1:
-            guard let settings = settings(&reader) else { return nil }
-            command = .hello(settings)
-        case 2:
-            command = .peers(boots: (0..<reader.count(limit: Limits.seatsMax)).map { _ in reader.fixed64() })
+        case 1: command = .hello(reader.settings())
+        case 2: command = .peers(boots: reader.list(limit: Limits.seatsMax) { $0.fixed64() })
         case 3:
             command = .hold(
                 until: Instant(nanoseconds: reader.fixed64()), term: reader.varint(), order: reader.varint(),
@@ -250,185 +230,152 @@ extension FenceCommand {
         case 4: command = .drop(order: reader.varint())
         case 5: command = .bye
         case 6: command = .yield(order: reader.varint())
-        case 7:
-            guard let next = member(&reader) else {
-                command = .forward(to: nil)
-                break
-            }
-            let detours = (0..<reader.count(limit: Limits.seatsMax)).map { _ in
-                FlowRoute.Detour(from: MemberID(reader.count(limit: Limits.seatsMax)), to: member(&reader))
-            }
-            command = .forward(to: FlowRoute(next, detours: detours))
-        case 8:
-            guard let members = members(&reader) else { return nil }
-            command = .reconfigured(members: members, naming: naming(&reader), keys: keys(&reader))
-        case 9: command = .inquire(indices(&reader))
-        case 10:
-            guard let vips = vips(&reader) else { return nil }
-            command = .vips(vips, new: indices(&reader))
-        case 11: command = .split(splitOrder(&reader), until: Instant(nanoseconds: reader.fixed64()))
+        case 7: command = .forward(to: reader.flowRoute())
+        case 8: command = .reconfigured(members: reader.members(), naming: reader.naming(), keys: reader.keys())
+        case 9: command = .inquire(reader.vipIndices())
+        case 10: command = .vips(reader.vips(), new: reader.vipIndices())
+        case 11: command = .split(reader.splitOrder(), until: Instant(nanoseconds: reader.fixed64()))
         default: return nil
         }
         return reader.finished ? command : nil
     }
+}
 
-    private static func write(_ order: SplitOrder, to writer: inout ByteWriter) {
-        writer.varint(order.targets.count)
-        for target in order.targets { writer.varint(target.index) }
-        write(order.selection?.target, to: &writer)
+extension ByteWriter {
+    fileprivate mutating func settings(_ settings: FenceSettings) {
+        list(settings.vips) { $0.vip($1) }
+        list(settings.members) { $0.address($1) }
+        varint(settings.me.index)
+        fixed64(settings.clusterTag)
+        naming(settings.naming)
+        fixed64(settings.boot)
+        list(settings.keys) { $0.block($1) }
+        byte(settings.gate.rawValue)
+        string(settings.gateTable)
+        span(settings.lineGrace)
+        span(settings.lease)
+    }
+
+    fileprivate mutating func vip(_ vip: FenceAddress) {
+        address(vip.address)
+        varint(vip.prefix)
+        string(vip.interface)
+        flag(vip.isRouted)
+        list(vip.routes) { writer, route in
+            writer.address(route.network)
+            writer.varint(route.prefix)
+            writer.address(route.via)
+            writer.varint(route.metric.map { $0 + 1 } ?? 0)
+        }
+    }
+
+    fileprivate mutating func naming(_ naming: Naming?) {
+        flag(naming != nil)
+        guard let naming else { return }
+        string(naming.cluster)
+        list(naming.members) { $0.string($1) }
+        flag(naming.formerTag != nil)
+        fixed64(naming.formerTag ?? 0)
+    }
+
+    fileprivate mutating func flowRoute(_ route: FlowRoute?) {
+        member(route?.next)
+        guard let route else { return }
+        list(route.detours) { writer, hop in
+            writer.varint(hop.from.index)
+            writer.member(hop.to)
+        }
+    }
+
+    fileprivate mutating func splitOrder(_ order: SplitOrder) {
+        list(order.targets) { $0.varint($1.index) }
+        member(order.selection?.target)
         guard let selection = order.selection else { return }
-        writer.varint(selection.id)
-        writer.varint(selection.ports.count)
-        for port in selection.ports { writer.varint(UInt64(clamping: port)) }
-        writer.varint(selection.clients)
-        writer.varint(UInt64(clamping: selection.seed))
+        varint(selection.id)
+        list(selection.ports) { $0.varint(UInt64(clamping: $1)) }
+        varint(selection.clients)
+        varint(UInt64(clamping: selection.seed))
     }
 
-    private static func splitOrder(_ reader: inout ByteReader) -> SplitOrder {
-        let targets = (0..<reader.count(limit: Limits.seatsMax)).map { _ in
-            MemberID(reader.count(limit: Limits.seatsMax))
-        }
-        guard let target = member(&reader) else { return SplitOrder(targets: targets) }
-        let selection = SplitOrder.Selection(
-            id: reader.varint(), target: target,
-            ports: (0..<reader.count(limit: FenceLimits.splitPortsMax)).map { _ in UInt16(clamping: reader.varint()) },
-            clients: reader.count(limit: 1 << 16), seed: UInt32(clamping: reader.varint()))
-        return SplitOrder(targets: targets, selection: selection)
+    fileprivate mutating func address(_ address: SocketAddress?) { string(address?.description ?? "") }
+}
+
+// An invalid value makes the reader fail, and a placeholder is returned.
+extension ByteReader {
+    fileprivate mutating func settings() -> FenceSettings {
+        let (vips, members, me) = (vips(), members(), memberByIndex())
+        let (clusterTag, naming, boot, keys) = (fixed64(), naming(), fixed64(), keys())
+        let gate = GateUse(rawValue: byte())
+        var settings = FenceSettings(
+            vips: vips, members: members, me: me, clusterTag: clusterTag, boot: boot, keys: keys, gate: gate ?? .never,
+            gateTable: string(limit: FenceLimits.gateTableBytesMax),
+            lineGrace: .microseconds(count(limit: FenceLimits.lineGraceMicrosecondsMax)))
+        settings.naming = naming
+        settings.lease = .microseconds(count(limit: FenceLimits.leaseMicrosecondsMax))
+        if gate == nil || !GateTable.isName(settings.gateTable) { fail() }
+        // Envelope needs these to seal datagrams that peers accept.
+        let others = members.count { $0 != .nowhere } - 1
+        if me.index >= members.count || boot == 0 || keys.isEmpty && others != 0 { fail() }
+        return settings
     }
 
-    private static func write(indices: [Int], to writer: inout ByteWriter) {
-        writer.varint(indices.count)
-        for index in indices { writer.varint(index) }
+    fileprivate mutating func vips() -> [FenceAddress] { list(limit: FenceLimits.vipsMax) { $0.vip() } }
+
+    private mutating func vip() -> FenceAddress {
+        let (address, prefix) = (address(), count(limit: 128))
+        let (interface, isRouted) = (string(limit: Limits.nameBytesMax), flag())
+        let routes = list(limit: FenceLimits.routesMax) { $0.route() }
+        return FenceAddress(address: address, prefix: prefix, interface: interface, routes: routes, isRouted: isRouted)
     }
 
-    private static func indices(_ reader: inout ByteReader) -> [Int] {
-        (0..<reader.count(limit: FenceLimits.vipsMax)).map { _ in reader.count(limit: FenceLimits.vipsMax - 1) }
-    }
-
-    private static func write(_ vips: [FenceAddress], to writer: inout ByteWriter) {
-        writer.varint(vips.count)
-        for vip in vips {
-            writer.string(vip.address.description)
-            writer.varint(vip.prefix)
-            writer.string(vip.interface)
-            writer.flag(vip.isRouted)
-            writer.varint(vip.routes.count)
-            for route in vip.routes { write(route, to: &writer) }
-        }
-    }
-
-    private static func vips(_ reader: inout ByteReader) -> [FenceAddress]? {
-        var vips: [FenceAddress] = []
-        for _ in 0..<reader.count(limit: FenceLimits.vipsMax) {
-            let address = SocketAddress(reader.string(limit: Limits.addressBytesMax))
-            let prefix = reader.count(limit: 128)
-            let interface = reader.string(limit: Limits.nameBytesMax)
-            let isRouted = reader.flag()
-            var routes: [FenceRoute] = []
-            for _ in 0..<reader.count(limit: FenceLimits.routesMax) {
-                guard let route = route(&reader) else { return nil }
-                routes.append(route)
-            }
-            guard let address else { return nil }
-            vips.append(
-                FenceAddress(address: address, prefix: prefix, interface: interface, routes: routes, isRouted: isRouted)
-            )
-        }
-        return vips
-    }
-
-    private static func write(_ route: FenceRoute, to writer: inout ByteWriter) {
-        writer.string(route.network.description)
-        writer.varint(route.prefix)
-        writer.string(route.via?.description ?? "")
-        writer.varint(route.metric.map { $0 + 1 } ?? 0)
-    }
-
-    private static func route(_ reader: inout ByteReader) -> FenceRoute? {
-        let network = SocketAddress(reader.string(limit: Limits.addressBytesMax))
-        let prefix = reader.count(limit: 128)
-        let via = reader.string(limit: Limits.addressBytesMax)
-        let metric = reader.count(limit: 1 << 32)
-        guard let network, via.isEmpty || SocketAddress(via) != nil else { return nil }
+    private mutating func route() -> FenceRoute {
+        let (network, prefix) = (address(), count(limit: 128))
+        let (via, metric) = (string(limit: Limits.addressBytesMax), count(limit: 1 << 32))
+        if !via.isEmpty, SocketAddress(via) == nil { fail() }
         return FenceRoute(
             network: network, prefix: prefix, via: SocketAddress(via), metric: metric == 0 ? nil : metric - 1)
     }
 
-    /// nil is encoded as 0.
-    private static func write(_ member: MemberID?, to writer: inout ByteWriter) {
-        writer.varint(member.map { $0.index + 1 } ?? 0)
-    }
-
-    private static func member(_ reader: inout ByteReader) -> MemberID? {
-        let index = reader.count(limit: Limits.seatsMax)
-        return index == 0 ? nil : MemberID(index - 1)
-    }
-
-    private static func write(_ naming: Naming?, to writer: inout ByteWriter) {
-        writer.flag(naming != nil)
-        guard let naming else { return }
-        writer.string(naming.cluster)
-        writer.varint(naming.members.count)
-        for member in naming.members { writer.string(member) }
-        writer.flag(naming.formerTag != nil)
-        writer.fixed64(naming.formerTag ?? 0)
-    }
-
-    private static func naming(_ reader: inout ByteReader) -> Naming? {
-        guard reader.flag() else { return nil }
-        let cluster = reader.string(limit: Limits.nameBytesMax)
-        let members = (0..<reader.count(limit: Limits.seatsMax)).map { _ in reader.string(limit: Limits.nameBytesMax) }
-        let hasFormer = reader.flag()
-        let tag = reader.fixed64()
+    fileprivate mutating func naming() -> Naming? {
+        guard flag() else { return nil }
+        let cluster = string(limit: Limits.nameBytesMax)
+        let members = list(limit: Limits.seatsMax) { $0.string(limit: Limits.nameBytesMax) }
+        let (hasFormer, tag) = (flag(), fixed64())
         return Naming(cluster: cluster, members: members, formerTag: hasFormer ? tag : nil)
     }
 
-    private static func write(_ members: [SocketAddress], to writer: inout ByteWriter) {
-        writer.varint(members.count)
-        for member in members { writer.string(member.description) }
+    fileprivate mutating func flowRoute() -> FlowRoute? {
+        guard let next = member() else { return nil }
+        let hops = list(limit: Limits.seatsMax) { FlowRoute.Detour(from: $0.memberByIndex(), to: $0.member()) }
+        return FlowRoute(next, detours: hops)
     }
 
-    private static func members(_ reader: inout ByteReader) -> [SocketAddress]? {
-        var members: [SocketAddress] = []
-        for _ in 0..<reader.count(limit: Limits.seatsMax) {
-            guard let member = SocketAddress(reader.string(limit: Limits.addressBytesMax)) else { return nil }
-            members.append(member)
-        }
-        return members
+    fileprivate mutating func splitOrder() -> SplitOrder {
+        let targets = list(limit: Limits.seatsMax) { $0.memberByIndex() }
+        guard let target = member() else { return SplitOrder(targets: targets) }
+        let selection = SplitOrder.Selection(
+            id: varint(), target: target,
+            ports: list(limit: FenceLimits.splitPortsMax) { UInt16(clamping: $0.varint()) },
+            clients: count(limit: 1 << 16), seed: UInt32(clamping: varint()))
+        return SplitOrder(targets: targets, selection: selection)
     }
 
-    private static func write(_ keys: [[UInt8]], to writer: inout ByteWriter) {
-        writer.varint(keys.count)
-        for key in keys { writer.block(key) }
+    fileprivate mutating func vipIndices() -> [Int] {
+        list(limit: FenceLimits.vipsMax) { $0.count(limit: FenceLimits.vipsMax - 1) }
     }
 
-    private static func keys(_ reader: inout ByteReader) -> [[UInt8]] {
-        (0..<reader.count(limit: FenceLimits.keysMax)).map { _ in reader.block(limit: FenceLimits.keyBytesMax) }
+    fileprivate mutating func keys() -> [[UInt8]] {
+        list(limit: FenceLimits.keysMax) { $0.block(limit: FenceLimits.keyBytesMax) }
     }
 
-    private static func settings(_ reader: inout ByteReader) -> FenceSettings? {
-        guard let vips = vips(&reader) else { return nil }
-        guard let members = members(&reader) else { return nil }
-        let me = MemberID(reader.count(limit: Limits.seatsMax))
-        let clusterTag = reader.fixed64()
-        let naming = naming(&reader)
-        let boot = reader.fixed64()
-        let keys = keys(&reader)
-        let gate = GateUse(rawValue: reader.byte())
-        let gateTable = reader.string(limit: FenceLimits.gateTableBytesMax)
-        let lineGrace = Duration.microseconds(reader.count(limit: FenceLimits.lineGraceMicrosecondsMax))
-        let lease = Duration.microseconds(reader.count(limit: FenceLimits.leaseMicrosecondsMax))
-        guard let gate, GateTable.isName(gateTable) else { return nil }
-        // Envelope needs these to seal datagrams that peers accept.
-        let others = members.count { $0 != .nowhere } - 1
-        guard reader.finished, me.index < members.count, boot > 0, !keys.isEmpty || others == 0 else {
-            return nil
-        }
-        var settings = FenceSettings(
-            vips: vips, members: members, me: me, clusterTag: clusterTag, boot: boot, keys: keys, gate: gate,
-            gateTable: gateTable, lineGrace: lineGrace)
-        (settings.naming, settings.lease) = (naming, lease)
-        return settings
+    fileprivate mutating func members() -> [SocketAddress] { list(limit: Limits.seatsMax) { $0.address() } }
+
+    private mutating func memberByIndex() -> MemberID { MemberID(count(limit: Limits.seatsMax)) }
+
+    private mutating func address() -> SocketAddress {
+        if let address = SocketAddress(string(limit: Limits.addressBytesMax)) { return address }
+        fail()
+        return .nowhere
     }
 }
 
