@@ -41,47 +41,58 @@ package final class ScoutLink {
         static let all: Parts = [.targets, .names, .orders]
     }
 
-    // The process.
+    /// The state of the restart backoff, the write retry and the watchdog.
+    private struct Timers {
+        var startedAt: UInt64 = 0
+        var startAt: UInt64 = 0
+        var pauseNs: UInt64 = 0
+        var retryAt: UInt64 = 0
+        var silentAt: UInt64 = 0
+        var isDoubted = false
+        var firstWordNs = Limit.silenceNs
+        var hasSpoken = false
+    }
+
+    /// The work that the scout is to do.
+    private struct Work {
+        var targets: [ProbeTarget] = []
+        var machine = MachineChecks()
+        var addresses: [String: SocketAddress] = [:]
+        var names: Set<HostName> = []
+        var resolvers: [SocketAddress] = []
+        var duty = CertificateOrders.Duty()
+        var documents: [Document] = []
+        var gossipKeys: [[UInt8]] = []
+    }
+
+    /// The scout's results, kept for the daemon to collect.
+    private struct Results {
+        var changes: [ProbeChange] = []
+        var answers: [HostName: NameAnswer] = [:]
+        var hasNewAnswers = false
+        var documentChanges: [DocumentChange] = []
+        var news: [CertificateOrders.News] = []
+        var ends: [String] = []
+    }
+
     private let node: Int
     private let nodeCount: Int
     private let token: Token
     private let program: String
     private let environment = Environment.all
     private var child: (process: ChildProcess, stream: FrameStream, faultFile: Int32)?
-    private var startedAt: UInt64 = 0
-    private var startAt: UInt64 = 0
-    private var pauseNs: UInt64 = 0
-    private var retryAt: UInt64 = 0
-    private var silentAt: UInt64 = 0
-    private var isDoubted = false
-    private var firstWordNs = Limit.silenceNs
-    private var hasSpoken = false
     /// The scout keeps CAP_NET_RAW, for ICMP checks.
     private var mayPing = false
     /// The parts that still have to be sent.
     private var stale: Parts = []
     /// The scout process has just started. Its first work includes the last known check and DNS results.
     private var isNew = false
-
-    // The scout's work.
-    private var targets: [ProbeTarget] = []
-    private var machine = MachineChecks()
-    private var addresses: [String: SocketAddress] = [:]
-    private var names: Set<HostName> = []
-    private var resolvers: [SocketAddress] = []
-    private var duty = CertificateOrders.Duty()
-    private var documents: [Document] = []
-    private var gossipKeys: [[UInt8]] = []
     /// The revisions of the documents that the scout has, by name.
     private var toldRevisions: [String: UInt64] = [:]
 
-    // The scout's results.
-    private var changes: [ProbeChange] = []
-    private var answers: [HostName: NameAnswer] = [:]
-    private var hasNewAnswers = false
-    private var documentChanges: [DocumentChange] = []
-    private var news: [CertificateOrders.News] = []
-    private var ends: [String] = []
+    private var timers = Timers()
+    private var work = Work()
+    private var results = Results()
 
     /// The latest health check result of each server, by id.
     package private(set) var views: Prober.Views = [:]
@@ -111,8 +122,8 @@ package final class ScoutLink {
 
     /// Descriptions of the scout crashes since the last call.
     package func takeEnds() -> [String] {
-        defer { ends = [] }
-        return ends
+        defer { results.ends = [] }
+        return results.ends
     }
 
     /// Re-enables quarantined work.
@@ -132,18 +143,18 @@ package final class ScoutLink {
     /// Run exactly these checks from now on. One that stays (same id and address) keeps its health.
     package func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
         let wanted = servers + machine.probes
-        if wanted == targets, machine == self.machine { return }
-        (targets, self.machine) = (wanted, machine)
+        if wanted == work.targets, machine == work.machine { return }
+        (work.targets, work.machine) = (wanted, machine)
         // A process can't regain a capability, so another scout takes over.
         if let child, needsPing, !mayPing {
             Subprocess.destroy(child.process)
             System.close(child.faultFile)
-            (self.child, startAt) = (nil, 0)
+            (self.child, timers.startAt) = (nil, 0)
         }
-        addresses = Dictionary(wanted.map { ($0.id, $0.address) }) { first, _ in first }
-        for command in machine.commands { addresses[command.id] = ScoutCoder.nowhere }
+        work.addresses = Dictionary(wanted.map { ($0.id, $0.address) }) { first, _ in first }
+        for command in machine.commands { work.addresses[command.id] = ScoutCoder.nowhere }
         failedRuns.formIntersection(machine.ids)
-        views = views.filter { addresses[$0.key] == $0.value.address }
+        views = views.filter { work.addresses[$0.key] == $0.value.address }
         stale.insert(.targets)
         tell()
     }
@@ -162,21 +173,21 @@ package final class ScoutLink {
 
     /// Servers whose health changed since the last call, in order.
     package func takeChanges() -> [ProbeChange] {
-        defer { changes = [] }
-        return changes
+        defer { results.changes = [] }
+        return results.changes
     }
 
     private func take(_ view: ProbeView) {
         // Ignore results for a server that was removed or moved meanwhile.
-        guard addresses[view.id] == view.address else { return }
+        guard work.addresses[view.id] == view.address else { return }
         let before = views.updateValue(view, forKey: view.id)
-        if machine.ids.contains(view.id) {
+        if work.machine.ids.contains(view.id) {
             guard view.checkedNs != before?.checkedNs else { return }
             if view.passes > before?.passes ?? 0 { failedRuns.remove(view.id) } else { failedRuns.insert(view.id) }
             return
         }
         if view.verdict == before?.verdict || view.verdict == .unknown { return }
-        changes.append(ProbeChange(id: view.id, verdict: view.verdict, reason: view.reason))
+        results.changes.append(ProbeChange(id: view.id, verdict: view.verdict, reason: view.reason))
     }
 
     // MARK: names
@@ -184,17 +195,17 @@ package final class ScoutLink {
     /// Resolve exactly these names from now on.
     /// - Parameter resolvers: as in `NameLookup`.
     package func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress]) {
-        if wanted == names, resolvers == self.resolvers { return }
-        (names, self.resolvers) = (wanted, resolvers)
-        answers = answers.filter { wanted.contains($0.key) }
+        if wanted == work.names, resolvers == work.resolvers { return }
+        (work.names, work.resolvers) = (wanted, resolvers)
+        results.answers = results.answers.filter { wanted.contains($0.key) }
         stale.insert(.names)
         tell()
     }
 
     /// All DNS answers, if any changed since the last call.
     package func takeAnswers() -> [HostName: NameAnswer]? {
-        defer { hasNewAnswers = false }
-        return hasNewAnswers ? answers : nil
+        defer { results.hasNewAnswers = false }
+        return results.hasNewAnswers ? results.answers : nil
     }
 
     // MARK: orders
@@ -202,15 +213,15 @@ package final class ScoutLink {
     /// Order certificates, if this node is the leader.
     /// - Parameter documents: all that the cluster has agreed on.
     package func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]]) {
-        if duty == self.duty, !duty.leads || documents == self.documents && gossipKeys == self.gossipKeys { return }
-        (self.duty, self.documents, self.gossipKeys) = (duty, documents, gossipKeys)
+        if duty == work.duty, !duty.leads || documents == work.documents && gossipKeys == work.gossipKeys { return }
+        (work.duty, work.documents, work.gossipKeys) = (duty, documents, gossipKeys)
         stale.insert(.orders)
         tell()
     }
 
     /// The scout's oldest document change that hasn't been started.
     package func nextChange() -> DocumentChange? {
-        documentChanges.isEmpty ? nil : documentChanges.removeFirst()
+        results.documentChanges.isEmpty ? nil : results.documentChanges.removeFirst()
     }
 
     package func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
@@ -218,38 +229,39 @@ package final class ScoutLink {
     }
 
     package func takeNews() -> [CertificateOrders.News] {
-        defer { news = [] }
-        return news
+        defer { results.news = [] }
+        return results.news
     }
 
     // MARK: the process
 
     /// When `tick` is next due; nil: no scout runs and there is no work.
     package var deadline: UInt64? {
-        guard let child else { return hasWork ? startAt : nil }
-        return child.stream.isIdle && stale.isEmpty ? silentAt : min(retryAt, silentAt)
+        guard let child else { return hasWork ? timers.startAt : nil }
+        return child.stream.isIdle && stale.isEmpty ? timers.silentAt : min(timers.retryAt, timers.silentAt)
     }
 
-    private var needsPing: Bool { targets.contains { $0.settings.kind == .icmp } }
+    private var needsPing: Bool { work.targets.contains { $0.settings.kind == .icmp } }
 
     private var hasWork: Bool {
-        !addresses.isEmpty || !names.isEmpty || duty.leads && !(duty.sites.isEmpty && documents.isEmpty)
+        !work.addresses.isEmpty || !work.names.isEmpty
+            || work.duty.leads && !(work.duty.sites.isEmpty && work.documents.isEmpty)
     }
 
     package func tick(now: UInt64, reactor: borrowing Reactor) {
         guard child != nil else {
-            if hasWork, now >= startAt { start(now: now, reactor: reactor) }
+            if hasWork, now >= timers.startAt { start(now: now, reactor: reactor) }
             return
         }
         child?.stream.flush()
         tell()
-        retryAt = now + Limit.retryNs
-        guard now >= silentAt else { return }
-        if isDoubted {
-            if !hasSpoken { firstWordNs = min(firstWordNs * 2, Limit.firstWordNsMax) }
+        timers.retryAt = now + Limit.retryNs
+        guard now >= timers.silentAt else { return }
+        if timers.isDoubted {
+            if !timers.hasSpoken { timers.firstWordNs = min(timers.firstWordNs * 2, Limit.firstWordNsMax) }
             return end("\(Self.name) hung and is restarted", now: now)
         }
-        (isDoubted, silentAt) = (true, now + Limit.doubtNs)
+        (timers.isDoubted, timers.silentAt) = (true, now + Limit.doubtNs)
     }
 
     /// Call when the reactor reports `token`.
@@ -259,22 +271,23 @@ package final class ScoutLink {
             switch ScoutAnswer.decoded(frame) {
             case .checked(let views): for view in views { take(view) }
             case .found(let found):
-                for (name, answer) in found where names.contains(name) { answers[name] = answer }
-                hasNewAnswers = true
+                for (name, answer) in found where work.names.contains(name) { results.answers[name] = answer }
+                results.hasNewAnswers = true
             case .change(var change):
                 change.scout = process
-                documentChanges.append(change)
-            case .ordered(let order): news.append(order)
+                results.documentChanges.append(change)
+            case .ordered(let order): results.news.append(order)
             case nil: return died(now: now)
             }
         }
-        (hasSpoken, isDoubted, silentAt) = (true, false, now + Limit.silenceNs)
+        (timers.hasSpoken, timers.isDoubted, timers.silentAt) = (true, false, now + Limit.silenceNs)
     }
 
     private func put(_ command: ScoutCommand) { child?.stream.put(command.encoded()) }
 
     private func start(now: UInt64, reactor: borrowing Reactor) {
-        (startedAt, hasSpoken, isDoubted, silentAt) = (now, false, false, now + firstWordNs)
+        (timers.startedAt, timers.silentAt) = (now, now + timers.firstWordNs)
+        (timers.hasSpoken, timers.isDoubted) = (false, false)
         let file = clinux_faults_file()
         mayPing = needsPing
         do throws(SystemError) {
@@ -295,26 +308,27 @@ package final class ScoutLink {
     private func tell() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
         if stale.contains(.targets) {
-            let wanted = targets.filter { !leftOut.contains(.check, $0.id) }
+            let wanted = work.targets.filter { !leftOut.contains(.check, $0.id) }
             put(.check(wanted, known: isNew ? Array(views.values) : []))
-            put(.checkMachine(machine.ids, commands: machine.commands, known: machine.ids.compactMap { views[$0] }))
+            let known = work.machine.ids.compactMap { views[$0] }
+            put(.checkMachine(work.machine.ids, commands: work.machine.commands, known: known))
         }
         if stale.contains(.names) {
-            let wanted = names.filter { !leftOut.contains(.name, $0.description) }
-            put(.lookUp(Array(wanted), asking: resolvers, known: isNew ? answers : [:]))
+            let wanted = work.names.filter { !leftOut.contains(.name, $0.description) }
+            put(.lookUp(Array(wanted), asking: work.resolvers, known: isNew ? results.answers : [:]))
         }
         if stale.contains(.orders) { tellOrders() }
         (stale, isNew) = ([], false)
     }
 
     private func tellOrders() {
-        if duty.leads {
-            let fresh = documents.filter { toldRevisions[$0.name] != $0.revision }
-            let kept = Set(documents.map(\.name))
-            put(.documents(fresh, gone: toldRevisions.keys.filter { !kept.contains($0) }, gossipKeys: gossipKeys))
-            toldRevisions = Dictionary(documents.map { ($0.name, $0.revision) }) { first, _ in first }
+        if work.duty.leads {
+            let fresh = work.documents.filter { toldRevisions[$0.name] != $0.revision }
+            let kept = Set(work.documents.map(\.name))
+            put(.documents(fresh, gone: toldRevisions.keys.filter { !kept.contains($0) }, gossipKeys: work.gossipKeys))
+            toldRevisions = Dictionary(work.documents.map { ($0.name, $0.revision) }) { first, _ in first }
         }
-        var duty = duty
+        var duty = work.duty
         duty.leftOut = leftOut.names(.order)
         put(.order(duty))
     }
@@ -340,15 +354,16 @@ package final class ScoutLink {
     ///   - isKnown: the work that crashed it is known, and is quarantined if that recurs, so no backoff is needed.
     ///   - isGone: the process was reaped, so its pid may have been reused.
     private func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
-        ends.append(text)
+        results.ends.append(text)
         if let child {
             // The process stays a zombie for a second (`clinux_reap_strays`).
             if isGone { System.close(child.process.descriptor) } else { Subprocess.destroy(child.process) }
             System.close(child.faultFile)
         }
         child = nil
-        let hasWorked = now -| startedAt >= Limit.lifeNs
-        pauseNs = hasWorked || isKnown ? 0 : min(max(pauseNs * 2, Limit.pauseNs.lowerBound), Limit.pauseNs.upperBound)
-        startAt = now + pauseNs
+        let hasWorked = now -| timers.startedAt >= Limit.lifeNs
+        timers.pauseNs =
+            hasWorked || isKnown ? 0 : min(max(timers.pauseNs * 2, Limit.pauseNs.lowerBound), Limit.pauseNs.upperBound)
+        timers.startAt = now + timers.pauseNs
     }
 }
