@@ -51,7 +51,7 @@ struct StatusConnection {
     /// -1: the slot is free.
     var channel = Channel.none
     /// The source whose slots this connection counts toward: an IPv4 address or an IPv6 /64.
-    var source = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
+    var source = SocketAddress.nowhere
     var origin: RequestOrigin?
     /// The client has closed its side of the connection.
     var isPeerClosed = false

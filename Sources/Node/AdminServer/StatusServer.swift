@@ -163,10 +163,7 @@ package final class StatusServer {
     }
 
     /// Authorized changes since the last call; each wants an `answer`.
-    package func takeAdminRequests() -> [(AdminTicket, AdminRequest)] {
-        defer { adminRequests.removeAll() }
-        return adminRequests
-    }
+    package func takeAdminRequests() -> [(AdminTicket, AdminRequest)] { exchange(&adminRequests, with: []) }
 
     /// What became of a change. A ticket whose client has gone is ignored.
     /// - Parameters:
@@ -227,7 +224,7 @@ package final class StatusServer {
         // A few at a time: the listener is level-triggered, and heartbeats must not wait behind a flood.
         for _ in 0..<8 {
             guard listeners.has(listener) else { return }
-            var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
+            var peer = SocketAddress.nowhere
             let (accepted, code) = System.accept(listener, &peer)
             guard let descriptor = accepted else {
                 if code == EMFILE || code == ENFILE || code == ENOMEM || code == ENOBUFS {

@@ -471,8 +471,3 @@ package enum FenceLimits {
     /// Maximum length of a report's text, in UTF-8 bytes.
     static let textBytesMax = 512
 }
-
-extension SocketAddress {
-    /// A placeholder address that is never sent to or received from.
-    package static var nowhere: SocketAddress { SocketAddress(high: 0, low: 0, port: 0, isIPv6: false) }
-}

@@ -136,10 +136,7 @@ package struct AddressCourse: Sendable {
     }
 
     /// Returns the events since the last call.
-    package mutating func takeNews() -> [News] {
-        defer { news = [] }
-        return news
-    }
+    package mutating func takeNews() -> [News] { exchange(&news, with: []) }
 
     private mutating func note(_ place: AddressDestination, now: Instant) {
         defer { self.place = place }

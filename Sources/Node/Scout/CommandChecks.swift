@@ -52,7 +52,7 @@ struct CommandChecks: ~Copyable {
         checks = wanted.map { target in
             let old = checks.first { $0.target.id == target.id }
             if let old, old.target == target { return old }
-            let view = old?.view ?? known[target.id] ?? ProbeView(id: target.id, address: ScoutCoder.nowhere)
+            let view = old?.view ?? known[target.id] ?? ProbeView(id: target.id, address: .nowhere)
             let settings = target.settings
             let pacing = CheckPacing(
                 interval: settings.interval, timeout: settings.timeout + Self.killTime, rise: settings.rise,

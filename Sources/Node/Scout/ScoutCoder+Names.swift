@@ -17,7 +17,7 @@ extension ScoutCoder {
             coder.name(&name)
             coder.addresses(&answer.latest)
             coder.addresses(&answer.recent)
-            coder.entries(&answer.shares, (Self.nowhere, ServerShare())) { coder, address, share in
+            coder.entries(&answer.shares, (.nowhere, ServerShare())) { coder, address, share in
                 coder.address(&address)
                 coder.number(&share.weight)
                 coder.flag(&share.isBackup)

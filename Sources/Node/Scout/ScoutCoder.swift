@@ -80,10 +80,7 @@ struct ScoutCoder {
         value = port.map { UInt16(clamping: $0) }
     }
 
-    mutating func addresses(_ values: inout [SocketAddress]) { list(&values, Self.nowhere) { $0.address(&$1) } }
-
-    /// A placeholder to decode into.
-    static let nowhere = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
+    mutating func addresses(_ values: inout [SocketAddress]) { list(&values, .nowhere) { $0.address(&$1) } }
 
     mutating func address(_ value: inout SocketAddress) {
         var (high, low, port, isIPv6) = (value.high, value.low, UInt64(clamping: value.port), value.isIPv6)
@@ -126,7 +123,7 @@ struct ScoutCoder {
     mutating func targets(_ targets: inout [ProbeTarget]) {
         // A backend's servers share their settings, so a repetition is encoded as a flag.
         var last = ProbeSettings()
-        list(&targets, ProbeTarget(id: "", address: Self.nowhere, settings: last)) { coder, target in
+        list(&targets, ProbeTarget(id: "", address: .nowhere, settings: last)) { coder, target in
             var (id, address, settings, names) = (target.id, target.address, target.settings, target.names)
             coder.text(&id)
             coder.address(&address)
@@ -151,7 +148,7 @@ struct ScoutCoder {
     }
 
     mutating func views(_ views: inout [ProbeView]) {
-        list(&views, ProbeView(id: "", address: Self.nowhere)) { coder, view in
+        list(&views, ProbeView(id: "", address: .nowhere)) { coder, view in
             coder.text(&view.id)
             coder.address(&view.address)
             coder.choice(&view.verdict)
@@ -171,7 +168,7 @@ struct ScoutCoder {
         number(&settings.fall)
         optional(&settings.greeting, .v1) { $0.choice(&$1) }
         port(&settings.port)
-        optional(&settings.address, Self.nowhere) { $0.address(&$1) }
+        optional(&settings.address, .nowhere) { $0.address(&$1) }
         optional(&settings.tls, TLSClientSettings()) { $0.tls(&$1) }
     }
 

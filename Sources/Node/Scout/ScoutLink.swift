@@ -121,10 +121,7 @@ package final class ScoutLink {
     package var process: Int32? { child?.process.process }
 
     /// Descriptions of the scout crashes since the last call.
-    package func takeEnds() -> [String] {
-        defer { results.ends = [] }
-        return results.ends
-    }
+    package func takeEnds() -> [String] { exchange(&results.ends, with: []) }
 
     /// Re-enables quarantined work.
     /// - Returns: the re-enabled entries; empty for an unknown name.
@@ -152,7 +149,7 @@ package final class ScoutLink {
             (self.child, timers.startAt) = (nil, 0)
         }
         work.addresses = Dictionary(wanted.map { ($0.id, $0.address) }) { first, _ in first }
-        for command in machine.commands { work.addresses[command.id] = ScoutCoder.nowhere }
+        for command in machine.commands { work.addresses[command.id] = .nowhere }
         failedRuns.formIntersection(machine.ids)
         views = views.filter { work.addresses[$0.key] == $0.value.address }
         stale.insert(.targets)
@@ -172,10 +169,7 @@ package final class ScoutLink {
     package func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
 
     /// Servers whose health changed since the last call, in order.
-    package func takeChanges() -> [ProbeChange] {
-        defer { results.changes = [] }
-        return results.changes
-    }
+    package func takeChanges() -> [ProbeChange] { exchange(&results.changes, with: []) }
 
     private func take(_ view: ProbeView) {
         // Ignore results for a server that was removed or moved meanwhile.
@@ -228,10 +222,7 @@ package final class ScoutLink {
         if change.scout == process { put(.written(change.number, result)) }
     }
 
-    package func takeNews() -> [CertificateOrders.News] {
-        defer { results.news = [] }
-        return results.news
-    }
+    package func takeNews() -> [CertificateOrders.News] { exchange(&results.news, with: []) }
 
     // MARK: the process
 

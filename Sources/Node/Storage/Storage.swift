@@ -158,10 +158,7 @@ private final class StorageChannel: Sendable {
     }
 
     func takeCompletions() -> [Storage.Completion] {
-        state.take { state in
-            defer { state.completions = [] }
-            return state.completions
-        }
+        state.take { state in exchange(&state.completions, with: []) }
     }
 
     func stop() {

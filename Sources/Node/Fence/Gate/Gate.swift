@@ -238,10 +238,7 @@ struct Gate: ~Copyable {
     }
 
     /// Returns the warnings about unreachable forwarding targets since the last call.
-    mutating func takeComplaints() -> [String] {
-        defer { complaints = [] }
-        return complaints
-    }
+    mutating func takeComplaints() -> [String] { exchange(&complaints, with: []) }
 
     private mutating func ways(_ route: FlowRoute?, _ addresses: inout AddressWatch) -> [GateTable.Way] {
         seeks = false

@@ -220,10 +220,7 @@ struct GateState: Sendable {
         return next
     }
 
-    mutating func takeEffects() -> [Effect] {
-        defer { effects = [] }
-        return effects
-    }
+    mutating func takeEffects() -> [Effect] { exchange(&effects, with: []) }
 
     // MARK: events
 

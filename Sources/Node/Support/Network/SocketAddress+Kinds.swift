@@ -4,6 +4,8 @@ package import ProxySystem
 
 extension SocketAddress {
     package static let unspecified = SocketAddress(high: 0, low: 0, port: 0, isIPv6: true)
+    /// A placeholder address that is never sent to or received from.
+    package static let nowhere = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
 
     /// `a multicast`, … when no single machine can have this address.
     package var unusableKind: String? {
