@@ -126,7 +126,7 @@ public enum Outcome: Equatable, Sendable {
 }
 
 /// An entry for the event log that operators read.
-public struct Note: Equatable, Sendable {
+public struct LogEvent: Equatable, Sendable {
     public enum Kind: String, Sendable {
         case leaderElected = "leader-elected"
         case leaderLost = "leader-lost"
@@ -162,7 +162,7 @@ public struct Note: Equatable, Sendable {
 /// The next hop for packets that belong to none of this member's connections (Member+Flows).
 public struct FlowRoute: Equatable, Sendable {
     /// A different next hop for packets that a particular member forwarded.
-    public struct Detour: Equatable, Sendable {
+    public struct NextHopOverride: Equatable, Sendable {
         public var from: MemberID
         /// nil: no other member is left to try, so the packets are handled locally.
         public var to: MemberID?
@@ -174,17 +174,17 @@ public struct FlowRoute: Equatable, Sendable {
     }
 
     public var next: MemberID
-    public var detours: [Detour]
+    public var overrides: [NextHopOverride]
 
-    public init(_ next: MemberID, detours: [Detour] = []) {
+    public init(_ next: MemberID, overrides: [NextHopOverride] = []) {
         self.next = next
-        self.detours = detours
+        self.overrides = overrides
     }
 
     /// The next hop for a packet from `sender` (nil: a client). Returns nil if the packet is handled locally.
     public func next(from sender: MemberID?) -> MemberID? {
-        guard let detour = detours.first(where: { $0.from == sender }) else { return next }
-        return detour.to
+        guard let hop = overrides.first(where: { $0.from == sender }) else { return next }
+        return hop.to
     }
 }
 
@@ -211,7 +211,7 @@ public enum Effect: Equatable, Sendable {
     /// The process must restart, because the members were renumbered. The new numbering is already on disk.
     case startAgain
     case answer(RequestID, Outcome)
-    case note(Note)
+    case log(LogEvent)
     /// Check this server at once, because some node's connection to it failed.
     case probeNow(ServerID)
     /// Run the leadership checks at once, because the leader fails its own.

@@ -4,7 +4,7 @@ public enum Limits {
     /// Nodes that vote.
     public static let membersMax = 7
     /// Member indices: enough to replace the largest cluster's nodes all at once, plus one for a local non-member.
-    public static let seatsMax = 2 * membersMax + 1
+    public static let memberSlotsMax = 2 * membersMax + 1
     /// Bytes of a backend's, server's or node's name.
     public static let nameBytesMax = 64
     public static let addressBytesMax = 64

@@ -12,7 +12,7 @@ public struct Losses: Equatable, Sendable {
 
     public init(memory: Duration) { self.memory = memory }
 
-    public mutating func note(now: Instant) {
+    public mutating func record(now: Instant) {
         times.removeAll { $0.duration(to: now) >= memory }
         times = times.suffix(Self.countMax - 1) + [now]
     }
@@ -24,7 +24,7 @@ public struct Losses: Equatable, Sendable {
 
     /// How long the link or member must be stable before it is trusted again.
     /// - Parameter first: the delay after a single outage.
-    public func trial(_ first: Duration, atMost longest: Duration, now: Instant) -> Duration {
+    public func holdDown(_ first: Duration, atMost longest: Duration, now: Instant) -> Duration {
         min(first * (1 << max(0, count(now: now) - 1)), max(first, longest))
     }
 }

@@ -9,7 +9,7 @@ import Synchronization
 /// The data plane of one node. Any thread may call any method.
 public final class DataPlane: Sendable {
     /// The most client connections that a worker can hold. Fixed at startup.
-    public let connectionPlaces: Int
+    public let connectionSlots: Int
 
     /// The number of worker threads. Fixed at startup.
     public var workers: Int { mailboxes.count }
@@ -50,9 +50,9 @@ public final class DataPlane: Sendable {
 
     /// Binds every frontend's address; nothing is accepted before `start`.
     /// - Throws: the problem (port in use, no permission, unsupported address family) and its remedy.
-    public init(_ settings: ProxySettings) throws(ProxyProblem) {
+    public init(_ settings: ProxySettings) throws(ProxyError) {
         let workers = min(max(settings.workers, 1), ProxyLimits.workersMax)
-        connectionPlaces = settings.limits.connectionPlaces
+        connectionSlots = settings.limits.connectionSlots
         pageBytesMax = settings.limits.bufferBytes - ProxyLimits.errorPageRoom
         budget = DescriptorBudget(descriptors: System.raiseDescriptorLimit(), workers: workers)
         let settings = budget.applied(to: settings)
@@ -82,7 +82,7 @@ public final class DataPlane: Sendable {
             self.counters = counters
             self.threads = threads
         } catch {
-            throw ProxyProblem("data plane: \(error)")
+            throw ProxyError("data plane: \(error)")
         }
         try apply(settings)
     }
@@ -96,10 +96,10 @@ public final class DataPlane: Sendable {
     /// A removed frontend accepts no new connections, and closes existing ones after their next response or when they
     /// are idle. Changes to a backend apply from the next request on, and a removed backend finishes its requests.
     /// `workers` and `limits.bufferBytes` keep their startup values, and `limits.connectionsMax` is capped at
-    /// `connectionPlaces`.
+    /// `connectionSlots`.
     /// - Parameter table: published together with the settings, so that a new backend has its servers immediately.
     /// - Throws: which frontend cannot be set up, and the remedy. In that case nothing has changed.
-    public func apply(_ settings: ProxySettings, _ table: ServerTable? = nil) throws(ProxyProblem) {
+    public func apply(_ settings: ProxySettings, _ table: ServerTable? = nil) throws(ProxyError) {
         precondition(
             settings.frontends.allSatisfy {
                 ([$0.backend] + $0.routes.map(\.backend) + $0.backendsOfRules)
@@ -111,12 +111,12 @@ public final class DataPlane: Sendable {
         try checkPages(settings)
         let settings = budget.applied(to: settings)
         let usage = usage
-        try shared.withLock { shared throws(ProxyProblem) in
+        try shared.withLock { shared throws(ProxyError) in
             if settings.accessLog != nil {
                 do throws(SystemError) {
                     try log.begin()
                 } catch {
-                    throw ProxyProblem("the access log's thread can't start: \(error)")
+                    throw ProxyError("the access log's thread can't start: \(error)")
                 }
             }
             try shared.slots.adopt(settings, workers: mailboxes.count, usage: usage)
@@ -139,11 +139,11 @@ public final class DataPlane: Sendable {
     }
 
     /// The error that `apply` would throw for these settings now, or nil. Changes nothing and does not affect clients.
-    public func objection(to settings: ProxySettings) -> ProxyProblem? {
+    public func objection(to settings: ProxySettings) -> ProxyError? {
         let usage = usage
-        do throws(ProxyProblem) {
+        do throws(ProxyError) {
             try checkPages(settings)
-            try shared.withLock { shared throws(ProxyProblem) in try shared.slots.rehearse(settings, usage: usage) }
+            try shared.withLock { shared throws(ProxyError) in try shared.slots.rehearse(settings, usage: usage) }
             return nil
         } catch {
             return error
@@ -159,25 +159,25 @@ public final class DataPlane: Sendable {
 
     /// Starts the workers. Until a table is published, requests get 503.
     /// - Throws: if a thread cannot be started. In that case all workers are stopped.
-    public func start() throws(ProxyProblem) {
+    public func start() throws(ProxyError) {
         shared.withLock { $0.isRunning = true }
         for thread in threads {
             do {
                 try thread.start()
             } catch {
                 stop()
-                throw ProxyProblem("data plane: \(error)")
+                throw ProxyError("data plane: \(error)")
             }
         }
     }
 
-    private func checkPages(_ settings: ProxySettings) throws(ProxyProblem) {
+    private func checkPages(_ settings: ProxySettings) throws(ProxyError) {
         let owners =
             settings.frontends.map { ("frontend", $0.name, $0.errorPages + $0.requestRules.compactMap(\.body)) }
             + settings.backends.map { ("backend", $0.name, $0.requestRules.compactMap(\.body)) }
         for (kind, name, pages) in owners {
             for page in pages where page.body.count > pageBytesMax {
-                throw ProxyProblem(
+                throw ProxyError(
                     "\(kind) \(name): the error page for \(page.status) has \(page.body.count) bytes, but the "
                         + "buffers allocated at startup have room for \(pageBytesMax): restart to use larger ones (limits.buffer)"
                 )
@@ -263,7 +263,7 @@ public final class DataPlane: Sendable {
 
     /// The frontends that do not accept clients although their workers run. Call this about once a second: waiting
     /// clients count as ignored if the worker has not tried to accept since the previous call.
-    public func deafFrontends() -> [DeafFrontend] {
+    public func stalledFrontends() -> [StalledFrontend] {
         shared.withLock { shared in
             guard shared.isRunning else { return [] }
             let listeners = shared.slots.listeners
@@ -312,7 +312,7 @@ public final class DataPlane: Sendable {
     }
 
     /// Replaces the counters of the traffic that the kernel forwards, and logs the flows that have ended.
-    public func note(_ traffic: ForwardedTraffic, ended: [ForwardedRecord]) {
+    public func record(_ traffic: ForwardedTraffic, ended: [ForwardedRecord]) {
         shared.withLock { $0.forwarded = traffic }
         if !ended.isEmpty { log.add(ended) }
     }
@@ -356,12 +356,12 @@ public final class DataPlane: Sendable {
         return Double(weights.values.max() ?? 0) / Double(max(1, weights.values.reduce(0, +)))
     }
 
-    /// Readable when `takeSuspicions` has something: register it for reading with the control thread's reactor.
+    /// Readable when `drainSuspicions` has something: register it for reading with the control thread's reactor.
     public var suspicionDescriptor: Int32 { suspicions.descriptor }
 
     /// The servers whose connections failed since the last call, each listed once. `isOutlier` marks those that have
     /// just reached the threshold of consecutive errors.
-    public func takeSuspicions() -> [(id: String, isOutlier: Bool)] {
+    public func drainSuspicions() -> [(id: String, isOutlier: Bool)] {
         let taken = suspicions.drain()
         return shared.withLock { shared in taken.map { (shared.servers.ids[$0.slot], $0.isOutlier) } }
     }
@@ -372,7 +372,7 @@ public final class DataPlane: Sendable {
 
     /// Examples of refused messages and failed server connections since the last call, at most one per cause, worker
     /// and second. `suspicionDescriptor` is readable while notices are waiting.
-    public func takeNotices() -> [ProxyNotice] {
+    public func drainNotices() -> [ProxyNotice] {
         let taken = notices.drain()
         guard !taken.isEmpty else { return [] }
         return shared.withLock { shared in

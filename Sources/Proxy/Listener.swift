@@ -5,7 +5,7 @@ import CLinux
 import Glibc
 
 /// The reason why the data plane cannot start or cannot apply new settings, with the remedy.
-public struct ProxyProblem: Error, Equatable, Sendable, CustomStringConvertible {
+public struct ProxyError: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
 
     init(_ description: String) { self.description = description }
@@ -59,7 +59,7 @@ enum Listener {
     ///   - listens: false to only test whether the address can be bound.
     static func open(
         _ frontend: FrontendSettings, count: Int, port: UInt16, besideOurs: Bool, listens: Bool = true
-    ) throws(ProxyProblem) -> [ListenerSocket] {
+    ) throws(ProxyError) -> [ListenerSocket] {
         let wanted = usable(frontend.address)
         var address = wanted.at(port)
         var sockets: [ListenerSocket] = []
@@ -75,7 +75,7 @@ enum Listener {
                     isIPv6: address.isIPv6)
             }
         } catch {
-            throw ProxyProblem(explain(error, frontend))
+            throw ProxyError(explain(error, frontend))
         }
         return sockets
     }

@@ -7,7 +7,7 @@
 // paused deliberately (out of descriptors, or at a connection limit) are not reported.
 
 /// A frontend that doesn't accept clients.
-public struct DeafFrontend: Equatable, Sendable {
+public struct StalledFrontend: Equatable, Sendable {
     public enum Cause: Sendable {
         /// One of the frontend's sockets no longer listens.
         case closed
@@ -36,11 +36,11 @@ struct ListenerWatch {
     mutating func inspect(
         at frontends: [(name: String, slot: Int, sockets: [ListenerSocket])],
         attention: (_ worker: Int, _ slot: Int) -> Attention
-    ) -> [DeafFrontend] {
+    ) -> [StalledFrontend] {
         var fresh: [ObjectIdentifier: Int] = [:]
-        var stalled: [DeafFrontend] = []
+        var stalled: [StalledFrontend] = []
         for frontend in frontends {
-            var cause: DeafFrontend.Cause?
+            var cause: StalledFrontend.Cause?
             for (worker, socket) in frontend.sockets.enumerated() {
                 let attention = attention(worker, frontend.slot)
                 guard let waiting = System.waitingClients(socket.descriptor) else {
@@ -51,7 +51,7 @@ struct ListenerWatch {
                 fresh[ObjectIdentifier(socket)] = attention.acceptAttempts
                 if acceptAttempts[ObjectIdentifier(socket)] == attention.acceptAttempts { cause = cause ?? .ignored }
             }
-            if let cause { stalled.append(DeafFrontend(name: frontend.name, cause: cause)) }
+            if let cause { stalled.append(StalledFrontend(name: frontend.name, cause: cause)) }
         }
         acceptAttempts = fresh
         return stalled

@@ -341,7 +341,7 @@ public struct ProxyLimits: Sendable, Equatable {
     var sentFieldsMax: Int { fieldsMax + 512 }
 
     /// The most client connections that a worker started with these limits can ever hold.
-    public var connectionPlaces: Int { min(max(connectionsMax, Self.connectionSlotsMin), 1 << 22) }
+    public var connectionSlots: Int { min(max(connectionsMax, Self.connectionSlotsMin), 1 << 22) }
 
     /// Interim responses (1xx) per request. Beyond it: 502. Some servers send 102 every few seconds while they work.
     static let interimsMax = 1_000

@@ -92,7 +92,7 @@ struct SlotRegistry {
     ///   - workers: sockets per frontend.
     ///   - usage: the slots that workers still use, which must not be reassigned.
     /// - Throws: which frontend or backend cannot be set up, and the remedy. In that case nothing has changed.
-    mutating func adopt(_ settings: ProxySettings, workers: Int, usage: SlotUsage) throws(ProxyProblem) {
+    mutating func adopt(_ settings: ProxySettings, workers: Int, usage: SlotUsage) throws(ProxyError) {
         var next = self
         next.generation += 1
         next.timeouts = settings.timeouts
@@ -113,7 +113,7 @@ struct SlotRegistry {
     }
 
     /// A dry run of `adopt`: changes nothing, and binds new sockets without listening.
-    func rehearse(_ settings: ProxySettings, usage: SlotUsage) throws(ProxyProblem) {
+    func rehearse(_ settings: ProxySettings, usage: SlotUsage) throws(ProxyError) {
         var next = self
         next.isRehearsal = true
         next.generation += 1
@@ -125,7 +125,7 @@ struct SlotRegistry {
 
     private mutating func assignBackends(
         _ settings: [BackendSettings], _ usage: SlotUsage
-    ) throws(ProxyProblem) -> [Int] {
+    ) throws(ProxyError) -> [Int] {
         for slot in backends.indices where backends[slot].goneSince == nil { backends[slot].goneSince = generation }
         var known = Dictionary(
             backends.enumerated().map { ($1.name, $0) }, uniquingKeysWith: { first, _ in first })
@@ -135,7 +135,7 @@ struct SlotRegistry {
             let slot = if let former = known[backend.name] { former } else { try freeBackend(backend, &free, usage) }
             known[backends[slot].name] = nil
             known[backend.name] = slot
-            if backends[slot].goneSince == nil { throw ProxyProblem("two backends are named \(backend.name)") }
+            if backends[slot].goneSince == nil { throw ProxyError("two backends are named \(backend.name)") }
             backends[slot] = Backend(name: backend.name, settings: backend)
             slots.append(slot)
         }
@@ -146,7 +146,7 @@ struct SlotRegistry {
     /// - Parameter free: the slots that can be reassigned, in descending order. Computed on first need; nil until then.
     private mutating func freeBackend(
         _ settings: BackendSettings, _ free: inout [Int]?, _ usage: SlotUsage
-    ) throws(ProxyProblem) -> Int {
+    ) throws(ProxyError) -> Int {
         if backends.count < ProxyLimits.backendsMax {
             backends.append(Backend(name: settings.name, settings: settings, goneSince: generation))
             return backends.count - 1
@@ -161,7 +161,7 @@ struct SlotRegistry {
         }
         while let last = free?.last, backends[last].goneSince == nil { free?.removeLast() }
         guard let slot = free?.popLast() else {
-            throw ProxyProblem(
+            throw ProxyError(
                 "backend \(settings.name): \(ProxyLimits.backendsMax) backends are in use, including removed ones "
                     + "that still have requests; use fewer, or try again later")
         }
@@ -172,7 +172,7 @@ struct SlotRegistry {
 
     private mutating func assignFrontends(
         _ settings: [FrontendSettings], backends slots: [Int], workers: Int, _ usage: SlotUsage
-    ) throws(ProxyProblem) {
+    ) throws(ProxyError) {
         for slot in order { frontends[slot].goneSince = generation }
         order = []
         var known = KnownSockets(frontends)
@@ -180,7 +180,7 @@ struct SlotRegistry {
             let key = FrontendKey(address: frontend.address, mode: frontend.mode)
             let sameAddress = known.slots[key.address, default: []]
             if key.address.port != 0, sameAddress.contains(where: { frontends[$0].goneSince == nil }) {
-                throw ProxyProblem("frontend \(frontend.name): another frontend already uses \(frontend.address)")
+                throw ProxyError("frontend \(frontend.name): another frontend already uses \(frontend.address)")
             }
             let former = sameAddress.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
             let slot = if let former { former } else { try freeFrontend(frontend, usage) }
@@ -195,7 +195,7 @@ struct SlotRegistry {
         for slot in frontends.indices where frontends[slot].goneSince != nil { frontends[slot].sockets = [] }
     }
 
-    private mutating func freeFrontend(_ settings: FrontendSettings, _ usage: SlotUsage) throws(ProxyProblem) -> Int {
+    private mutating func freeFrontend(_ settings: FrontendSettings, _ usage: SlotUsage) throws(ProxyError) -> Int {
         let key = FrontendKey(address: settings.address, mode: settings.mode)
         if frontends.count < ProxyLimits.frontendsMax {
             frontends.append(Frontend(key: key, settings: settings, goneSince: generation))
@@ -205,7 +205,7 @@ struct SlotRegistry {
             frontends[slot].goneSince.map { $0 < generation } ?? false && isFree(slot, usage)
         }
         guard let free else {
-            throw ProxyProblem(
+            throw ProxyError(
                 "frontend \(settings.name): \(ProxyLimits.frontendsMax) frontends are in use, including removed ones "
                     + "that still have connections; use fewer, or try again later")
         }
@@ -226,7 +226,7 @@ struct SlotRegistry {
     /// mode, or of one that was just removed, and opens the rest.
     private func sockets(
         for frontend: FrontendSettings, at slot: Int, workers: Int, _ known: inout KnownSockets
-    ) throws(ProxyProblem) -> [ListenerSocket] {
+    ) throws(ProxyError) -> [ListenerSocket] {
         // Each frontend with port 0 has a port of its own.
         let sameAddress = frontend.address.port == 0 ? [slot] : known.slots[frontend.address, default: []]
         var sockets: [ListenerSocket?] = (0..<workers).map { worker in

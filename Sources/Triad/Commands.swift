@@ -34,7 +34,7 @@ enum Commands {
 
     /// The warnings about a configuration that depend on this machine.
     private static let advice: InitCommand.Advice = {
-        LocalFirewall.problems(of: $0, at: LocalFirewall.place(in: $0)) + VIPAdvice.problems(of: $0)
+        LocalFirewall.problems(of: $0, at: LocalFirewall.localNode(in: $0)) + VIPAdvice.problems(of: $0)
     }
 
     /// Runs the command given by the words after `triad`, and returns the exit code.

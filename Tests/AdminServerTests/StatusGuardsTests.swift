@@ -48,15 +48,15 @@ import Testing
             try Self.client("10.0.0.9", openedNs: 2), try Self.client("10.0.0.9", .waitingForView(view)),
             try Self.client("10.0.0.2", input: ""),
         ]
-        #expect(clients.whoGivesWay(to: try Self.address("10.0.0.3"), in: .any) == 2)
+        #expect(clients.slotToEvict(to: try Self.address("10.0.0.3"), in: .any) == 2)
         // Nobody was there longer, and all have one: the one that says nothing.
-        #expect([clients[0], clients[4]].whoGivesWay(to: try Self.address("10.0.0.3"), in: .any) == 1)
-        #expect(clients.whoGivesWay(to: try Self.address("10.0.0.3"), in: .checks) == nil)
+        #expect([clients[0], clients[4]].slotToEvict(to: try Self.address("10.0.0.3"), in: .any) == 1)
+        #expect(clients.slotToEvict(to: try Self.address("10.0.0.3"), in: .checks) == nil)
         // Streams end only for a source that has clearly less; what is being done isn't ended.
         let streams = try (0..<3).map { _ in try Self.client("2001:db8::9", .streaming) }
-        #expect(streams.whoGivesWay(to: try Self.address("10.0.0.3"), in: .any) != nil)
-        #expect(streams.whoGivesWay(to: try Self.address("2001:db8::8").source, in: .any) == nil)
-        #expect([clients[3]].whoGivesWay(to: try Self.address("10.0.0.3"), in: .any) == nil)
+        #expect(streams.slotToEvict(to: try Self.address("10.0.0.3"), in: .any) != nil)
+        #expect(streams.slotToEvict(to: try Self.address("2001:db8::8").source, in: .any) == nil)
+        #expect([clients[3]].slotToEvict(to: try Self.address("10.0.0.3"), in: .any) == nil)
     }
 
     // MARK: - Guesses
@@ -67,39 +67,39 @@ import Testing
         var now: UInt64 = 1_000_000_000
         var pauses: [UInt64] = []
         for _ in 0..<100 {
-            guesses.note(wrongOneFrom: guesser, now: now)
+            guesses.record(wrongOneFrom: guesser, now: now)
             pauses.append(guesses.turnNs(of: guesser) - now)
             now = guesses.turnNs(of: guesser)
         }
         #expect(pauses == pauses.sorted() && pauses[0] < pauses[10] && pauses.last == StatusGuesses.Limit.pauseNsMax)
         #expect(guesses.turnNs(of: other) == 0 && guesses.count == 100)
         now += StatusGuesses.Limit.memoryNs + 1
-        guesses.note(wrongOneFrom: guesser, now: now)
+        guesses.record(wrongOneFrom: guesser, now: now)
         #expect(guesses.turnNs(of: guesser) - now == pauses[0])
     }
 
     @Test func guessesAreToldAtOnceAndThenOnceAMinute() throws {
         var guesses = StatusGuesses()
-        let none = guesses.takeNews(now: 5)
+        let none = guesses.pollLogLine(now: 5)
         #expect(none == nil)
-        guesses.note(wrongOneFrom: try Self.address("10.0.0.9"), now: 5)
-        let first = guesses.takeNews(now: 5) ?? ""
+        guesses.record(wrongOneFrom: try Self.address("10.0.0.9"), now: 5)
+        let first = guesses.pollLogLine(now: 5) ?? ""
         #expect(first.hasPrefix("the status port received a wrong admin token or password from 10.0.0.9:"))
-        for _ in 0..<9 { guesses.note(wrongOneFrom: try Self.address("10.0.0.9"), now: 6) }
-        guesses.note(wrongOneFrom: try Self.address("10.0.0.8"), now: 6)
-        let early = guesses.takeNews(now: 7)
+        for _ in 0..<9 { guesses.record(wrongOneFrom: try Self.address("10.0.0.9"), now: 6) }
+        guesses.record(wrongOneFrom: try Self.address("10.0.0.8"), now: 6)
+        let early = guesses.pollLogLine(now: 7)
         #expect(early == nil)
-        let later = guesses.takeNews(now: 5 + StatusGuesses.Limit.silenceNs) ?? ""
+        let later = guesses.pollLogLine(now: 5 + StatusGuesses.Limit.silenceNs) ?? ""
         #expect(
             later.hasPrefix("the status port received 10 wrong admin tokens or passwords from 10.0.0.9 and 1 more:"))
-        let rest = guesses.takeNews(now: .max)
+        let rest = guesses.pollLogLine(now: .max)
         #expect(rest == nil)
     }
 
     @Test func guessesFromManyAddressesTakeNoMemory() {
         var guesses = StatusGuesses()
         for number in 0..<UInt64(3 * StatusGuesses.Limit.sources) {
-            guesses.note(wrongOneFrom: SocketAddress(high: number << 32, low: 0, port: 0, isIPv6: false), now: number)
+            guesses.record(wrongOneFrom: SocketAddress(high: number << 32, low: 0, port: 0, isIPv6: false), now: number)
         }
         let known = (0..<UInt64(3 * StatusGuesses.Limit.sources)).count {
             guesses.turnNs(of: SocketAddress(high: $0 << 32, low: 0, port: 0, isIPv6: false)) > 0
@@ -121,7 +121,7 @@ import Testing
         #expect(stage.now - before < 4_000_000_000)
         #expect(stage.run { $0.server.denied == 90 })
         for client in guessers { #expect(stage.text(client).contains("this isn't the admin token")) }
-        let news = stage.server.takeDenials(now: stage.now)
+        let news = stage.server.pollDenials(now: stage.now)
         #expect(news?.contains("from 127.0.0.1") == true)
     }
 

@@ -62,7 +62,7 @@ import Testing
         let first = [try stage.connect(), try stage.connect()]
         for client in first { stage.send(client, get) }
         stage.settle()
-        let views = stage.server.takeViews { _ in true }
+        let views = stage.server.drainViews { _ in true }
         #expect(views == [.json])
         let later = try stage.connect()
         stage.send(later, get)
@@ -73,7 +73,7 @@ import Testing
         #expect(stage.run { stage in first.allSatisfy { stage.closed[$0] } })
         #expect(first.allSatisfy { body(stage.text($0)) == "former\n" })
         #expect(stage.received[later].isEmpty)
-        let rest = stage.server.takeViews { _ in true }
+        let rest = stage.server.drainViews { _ in true }
         #expect(rest == [.json])
         stage.server.respond(.json, StatusResponse(200, "present"), now: stage.now)
         #expect(stage.run { $0.closed[later] })
@@ -91,7 +91,7 @@ import Testing
             stage.idleReaders.formUnion(pair)
             for client in pair { stage.send(client, "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n") }
             stage.settle()
-            let views = stage.server.takeViews { _ in true }
+            let views = stage.server.drainViews { _ in true }
             #expect(views == [.metrics])
             stage.server.respond(
                 .metrics, StatusResponse(200, type: "text/plain", body: large), now: stage.now)

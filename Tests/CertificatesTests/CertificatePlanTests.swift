@@ -106,15 +106,15 @@ import Testing
     }
 
     @Test("pauses keep to Let's Encrypt's five failures an hour, and to what the authority asks") func patience() {
-        func seconds(_ problem: ACMEProblem, _ failures: Int) -> Double {
+        func seconds(_ problem: ACMEError, _ failures: Int) -> Double {
             OrderBackoff.after(problem, refusals: failures, silences: failures).milliseconds / 1_000
         }
-        let refused = ACMEProblem(description: "")
+        let refused = ACMEError(description: "")
         let pauses = (1...9).map { seconds(refused, $0) }
         #expect(pauses.prefix(4).reduce(0, +) > 3_600 && pauses.last == 86_400 && pauses == pauses.sorted())
-        #expect(seconds(ACMEProblem(description: "", isPassing: true), 1) == 5)
-        #expect(seconds(ACMEProblem(description: "", kind: "rateLimited"), 1) == 3_600)
-        #expect(seconds(ACMEProblem(description: "", kind: "rateLimited", retryAfter: .seconds(7_000)), 1) == 7_000)
+        #expect(seconds(ACMEError(description: "", isPassing: true), 1) == 5)
+        #expect(seconds(ACMEError(description: "", kind: "rateLimited"), 1) == 3_600)
+        #expect(seconds(ACMEError(description: "", kind: "rateLimited", retryAfter: .seconds(7_000)), 1) == 7_000)
     }
 
     @Test("an authority's window is used somewhere in it, and never at once for a new certificate") func window() throws

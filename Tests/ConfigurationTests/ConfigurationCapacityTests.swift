@@ -46,7 +46,7 @@ import Testing
         let after = try Self.limited.with(old, new).load()
         #expect(before.changes(to: after) == text && before.sectionsDiffering(from: after.sectionDigests).count == 1)
         var taken = before
-        taken.takeOver(after, connectionsMax: 65_536)
+        taken.adopt(after, connectionsMax: 65_536)
         #expect(taken.whatNeedsRestart(comparedTo: after).isEmpty)
         #expect(taken.proxySettings(workers: 1) == after.proxySettings(workers: 1))
     }

@@ -99,7 +99,7 @@ import Testing
         settings.frontends[0].address = try #require(SocketAddress("127.0.0.1:0"))
         let plane = try DataPlane(settings)
         settings.frontends[0].errorPages = large.frontends[0].errorPages
-        let problem = #expect(throws: ProxyProblem.self) { try plane.apply(settings) }
+        let problem = #expect(throws: ProxyError.self) { try plane.apply(settings) }
         #expect(problem?.description.contains("restart to use larger ones (limits.buffer)") == true)
     }
 }

@@ -72,7 +72,7 @@ import Testing
         try #require(text.contains(change.old))
         let (before, fresh) = (try load(text), try load(text.replacing(change.old, with: change.new)))
         var after = before
-        after.takeOver(fresh, connectionsMax: 65_536)
+        after.adopt(fresh, connectionsMax: 65_536)
         let fixed = after.whatNeedsRestart(comparedTo: fresh)
         #expect(fixed == change.fixed)
         after.adoptDigests(of: fresh, without: Configuration.sections(named: fixed))

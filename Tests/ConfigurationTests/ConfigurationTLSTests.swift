@@ -31,7 +31,7 @@ import Testing
         #expect(settings.defaultCertificates == settings.certificates && settings.versionMin == .v13)
         #expect(settings.forwardsCertificate)
         #expect(configuration.frontends[0].settings.hstsSeconds == 730 * 86_400)
-        guard case .optional = settings.clientCertificates else { throw SiteProblem.wrong }
+        guard case .optional = settings.clientCertificates else { throw SiteError.wrong }
         #expect(configuration.frontends[1].settings.tls?.certificates.count == 2)
         #expect(configuration.frontends[1].settings.tls?.protocols == ["h2", "http/1.1", "http/1.0"])
         #expect(configuration.frontends[2].settings.requestRules == [.toHTTPS(port: 443)])
@@ -39,7 +39,7 @@ import Testing
         #expect(configuration.servedCertificates.count == 2)
     }
 
-    private enum SiteProblem: Error { case wrong }
+    private enum SiteError: Error { case wrong }
 
     private func tcpFrontend(tls keys: String, rules: String = "") throws -> Configuration {
         try site.load(

@@ -57,7 +57,7 @@ import Testing
         (#"{"type":"metadata","records":2}\#n{"cidr":"192.0.2.0/24"}"#, "announces more"),
         ("root:secret:19000", "isn't an address"),
     ]) func badLines(line: String, cause: String) {
-        let problem = #expect(throws: AddressFile.Problem.self) { try read("# list\r\n10.0.0.1\r\n\(line)\r\n".utf8) }
+        let problem = #expect(throws: AddressFile.LoadError.self) { try read("# list\r\n10.0.0.1\r\n\(line)\r\n".utf8) }
         #expect(problem?.text.contains(": line 3 \(cause)") == true, "\(problem?.text ?? "")")
         #expect(problem?.text.contains("secret") == false)
         #expect(problem?.text.contains(": expected ") == false, "`triad restart` would take it for an unknown setting")

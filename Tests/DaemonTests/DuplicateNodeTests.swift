@@ -21,8 +21,8 @@ import Testing
         let member = MemberID(0)
         for tenth in UInt64(0)..<30 {
             let now = Self.second * 10 + tenth * Self.second / 10
-            twins.heard(member, now: now)
-            twins.note(earlier.seal([1], to: MemberID(1)), now: now)
+            twins.recordContact(member, now: now)
+            twins.record(earlier.seal([1], to: MemberID(1)), now: now)
             #expect(twins.second(of: member, now: now) == (tenth >= 10 ? 100 : nil))
         }
         let now = Self.second * 13
@@ -36,8 +36,8 @@ import Testing
         let recorded = (0..<5).map { _ in earlier.seal([1], to: MemberID(1)) }
         for tenth in UInt64(0)..<40 {
             let now = Self.second * 10 + tenth * Self.second / 10
-            twins.heard(MemberID(0), now: now)
-            twins.note(recorded[Int(tenth) % 5], now: now)
+            twins.recordContact(MemberID(0), now: now)
+            twins.record(recorded[Int(tenth) % 5], now: now)
             #expect(twins.second(of: MemberID(0), now: now) == nil)
         }
     }
@@ -45,11 +45,11 @@ import Testing
     @Test("a node that isn't listened to waits until nobody hears the later one any more") func own() {
         var twins = DuplicateNode(memberCount: 3)
         #expect(twins.later(now: Self.second) == nil)
-        twins.note(later: 200, age: .milliseconds(50), now: 10 * Self.second)
+        twins.record(later: 200, age: .milliseconds(50), now: 10 * Self.second)
         #expect(twins.later(now: 10 * Self.second) == 200 && twins.former(now: 10 * Self.second) == nil)
         for seconds in UInt64(1)...8 {
             let now = (10 + seconds) * Self.second
-            twins.note(later: 200, age: .seconds(Int64(seconds)), now: now)
+            twins.record(later: 200, age: .seconds(Int64(seconds)), now: now)
             #expect(twins.former(now: now) == (seconds >= 5 ? 200 : nil))
         }
         #expect(twins.former(now: 30 * Self.second) == nil, "nobody speaks to it at all")

@@ -17,7 +17,7 @@ import Testing
         var log = EventLog(node: "n1", .onlyErrors, SystemClock()) { _ in true }
         log.add(.serverDown, "api/api_1 is down", level: .debug)
         log.add(.serverDown, "api/api_2 is down", level: .debug)
-        _ = log.note(Note.sample)
+        _ = log.record(LogEvent.sample)
         var report = StatusReport.sample()
         report.eventCounts = log.counts
         let metrics = String(decoding: StatusMetrics.text(report), as: UTF8.self)
@@ -64,7 +64,7 @@ import Testing
     }
 }
 
-extension Note {
+extension LogEvent {
     /// As the core makes one.
-    fileprivate static var sample: Note { Note(kind: .vipAcquired, text: "n1 has the VIP") }
+    fileprivate static var sample: LogEvent { LogEvent(kind: .vipAcquired, text: "n1 has the VIP") }
 }

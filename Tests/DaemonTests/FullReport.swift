@@ -82,7 +82,7 @@ struct FullReport {
         whole[.version] = 3008
         whole[.wireVersion] = 3009
         whole[.linkFaults] = 3010
-        whole[.deafTo] = 3011
+        whole[.notReceivingFrom] = 3011
         return whole.row
     }
 
@@ -107,8 +107,8 @@ struct FullReport {
                 rows.append(MetricRow(name: server.name, values: places.map { $0 + 100 * UInt64(number + 1) }))
             }
             let nothing = rows.map { MetricRow(name: $0.name, values: []) }
-            told.take(nothing, from: node, boot: 1, now: now.advanced(by: .milliseconds(-1200)))
-            told.take(rows, from: node, boot: 1, now: now.advanced(by: .milliseconds(-200)))
+            told.record(nothing, from: node, boot: 1, now: now.advanced(by: .milliseconds(-1200)))
+            told.record(rows, from: node, boot: 1, now: now.advanced(by: .milliseconds(-200)))
         }
         return told
     }
@@ -131,7 +131,7 @@ struct FullReport {
                 lastHeardMs: 3030 + node, rttMs: Double(3040 + node) / 1000, role: "follower",
                 index: UInt64(3050 + node), configDigest: "c\(node + 1)", configDiffers: ["limits"],
                 draining: node == 1, gate: node == 0, unfit: node == 0 ? [] : ["gateway"],
-                word: told.word(of: node, now: now), loss: Double(node) / 8, disagrees: node == 2, version: "0.1.0",
+                sample: told.sample(of: node, now: now), loss: Double(node) / 8, disagrees: node == 2, version: "0.1.0",
                 wireVersion: 3060 + node)
         }
         report.nodes[1].vipConnections = 12

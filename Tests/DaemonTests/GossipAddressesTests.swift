@@ -21,7 +21,7 @@ import Testing
     init() { for node in [1, 2] { hear(node, from: 1, at: 1) } }
 
     private mutating func hear(_ node: Int, from source: UInt16, at target: UInt16) {
-        _ = addresses.hear(MemberID(node), from: Self.at(node, source), at: Self.at(0, target))
+        _ = addresses.recordContact(MemberID(node), from: Self.at(node, source), at: Self.at(0, target))
     }
 
     private func targets(_ node: Int) -> [UInt16] { addresses.targets[node].map(\.port).sorted() }
@@ -61,9 +61,9 @@ import Testing
     @Test func aNodeThatIsAloneMovesOnceItCan() {
         var alone = GossipAddresses(Self.named(agreed: 1, file: 1, count: 1), me: MemberID(0))
         alone.name(Self.named(agreed: 2, file: 2, count: 1), newcomers: [])
-        alone.settleAlone(listensAt: [Self.at(0, 1)])
+        alone.adoptAlone(listensAt: [Self.at(0, 1)])
         #expect(alone.listening.map(\.port) == [1, 2])
-        alone.settleAlone(listensAt: alone.listening)
+        alone.adoptAlone(listensAt: alone.listening)
         #expect(alone.listening.map(\.port) == [2])
     }
 }

@@ -39,7 +39,8 @@ import Testing
     @Test mutating func whatPassesIsNotTold() {
         faults.refused(datagram(from: 1), .oldBoot, now: second)
         faults.greeted(by: peer, now: second)
-        #expect(faults.refusal(of: peer, now: 5 * second / 2) == nil && !faults.isDeaf(peer, now: 5 * second / 2))
+        #expect(
+            faults.refusal(of: peer, now: 5 * second / 2) == nil && !faults.isNotReceiving(peer, now: 5 * second / 2))
         // One late packet, and another one much later.
         faults.refused(datagram(from: 1), .oldBoot, now: 9 * second)
         #expect(faults.refusal(of: peer, now: 9 * second) == nil)
@@ -47,7 +48,7 @@ import Testing
 
     @Test mutating func whoSendsAndDoesNotHearIsDeaf() {
         for time in stride(from: second, to: 3 * second, by: 100_000_000) { faults.greeted(by: peer, now: time) }
-        #expect(faults.isDeaf(peer, now: 3 * second) && !faults.isDeaf(MemberID(2), now: 3 * second))
-        #expect(!faults.isDeaf(peer, now: 6 * second), "it is gone")
+        #expect(faults.isNotReceiving(peer, now: 3 * second) && !faults.isNotReceiving(MemberID(2), now: 3 * second))
+        #expect(!faults.isNotReceiving(peer, now: 6 * second), "it is gone")
     }
 }

@@ -89,7 +89,8 @@ extension GossipSocket {
         defer { System.close(socket.descriptor) }
         var peer = envelope(1, boot: 200, knownBoots: [100])
         func areHeard(_ agreed: [String], file: [String]) throws -> [Int] {
-            socket.seat(try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 1))
+            socket.setMembers(
+                try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 1))
             try #require(socket.listen().isEmpty)
             return try ["127.0.0.2", "127.0.0.5"].map { source in
                 try send([peer.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: source, to: target)

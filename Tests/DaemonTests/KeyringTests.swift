@@ -12,7 +12,7 @@ import Testing
     @discardableResult private func run(_ files: [[UInt8]]) -> [UInt8] {
         let (keyring, files) = (Keyring(), files.map { $0.map { Keyring.Key(repeating: $0, count: 32) } })
         for keys in files { keyring.remember(keys, in: data.path) }
-        #expect(keyring.takeProblem() == nil)
+        #expect(keyring.pollError() == nil)
         return keyring.documentKeys(files.last ?? []).map { $0[0] }
     }
 
@@ -55,6 +55,6 @@ import Testing
     @Test func aDiskErrorIsReportedAndTheKeyStaysInMemory() {
         let keyring = Keyring()
         for key: Keyring.Key in [[1], [2]] { keyring.remember([key], in: data.file("missing")) }
-        #expect(keyring.takeProblem() != nil && keyring.documentKeys([[2]]) == [[2], [1]])
+        #expect(keyring.pollError() != nil && keyring.documentKeys([[2]]) == [[2], [1]])
     }
 }

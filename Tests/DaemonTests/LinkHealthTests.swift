@@ -16,19 +16,19 @@ import Testing
 
     /// Goes at one time and comes back at another.
     private mutating func flap(_ from: Double, _ to: Double) {
-        _ = link.note(.noCarrier, now: at(from))
-        _ = link.note(nil, now: at(to))
+        _ = link.record(.noCarrier, now: at(from))
+        _ = link.record(nil, now: at(to))
     }
 
     @Test mutating func aLossCountsAtOnceForEverybody() {
         #expect(fault(0) == nil)
-        var isNews = link.note(.off, now: at(1))
-        #expect(isNews)
+        var isNew = link.record(.off, now: at(1))
+        #expect(isNew)
         #expect(fault(1) == .off && fault(1, leads: true) == .off)
-        isNews = link.note(.off, now: at(2))
-        #expect(!isNews)
-        isNews = link.note(.missing, now: at(3))
-        #expect(isNews && fault(3) == .missing)
+        isNew = link.record(.off, now: at(2))
+        #expect(!isNew)
+        isNew = link.record(.missing, now: at(3))
+        #expect(isNew && fault(3) == .missing)
         #expect(link.deadline(now: at(3)) == nil)
     }
 
@@ -68,7 +68,7 @@ import Testing
         for time in [30.0, 32, 34] { flap(time, time + 1) }
         link.spare(now: at(35))
         #expect(fault(35) == .unproven, "not one that goes all the time")
-        _ = link.note(.off, now: at(60))
+        _ = link.record(.off, now: at(60))
         link.spare(now: at(60))
         #expect(fault(60) == .off)
     }
@@ -80,7 +80,7 @@ import Testing
         var moves = 0
         for tick in 0..<6000 {
             let now = at(Double(tick) / 10)
-            _ = links[0].note(tick % 40 < 10 ? .noCarrier : nil, now: now)
+            _ = links[0].record(tick % 40 < 10 ? .noCarrier : nil, now: now)
             if links[owner].fault(leads: true, now: now) != nil,
                 let next = links.indices.first(where: { links[$0].fault(leads: false, now: now) == nil })
             {

@@ -27,12 +27,12 @@ import Testing
     }
 
     @Test func placesAreByNumberAndAFileComesFirst() {
-        var file = Configuration.NodeEntry(id: "n2", place: Array("10.0.0.9 8083 8084".utf8))
+        var file = Configuration.NodeEntry(id: "n2", encodedAddress: Array("10.0.0.9 8083 8084".utf8))
         file.priority = 7
         let nodes = [file].seated(roster)
-        #expect(nodes.count == Limits.seatsMax && nodes[1] == file && nodes[3].id.isEmpty)
+        #expect(nodes.count == Limits.memberSlotsMax && nodes[1] == file && nodes[3].id.isEmpty)
         #expect(nodes[0].id == "n1" && nodes[0].address.isEmpty, "an address that can't be read leads nowhere")
-        #expect(Configuration.NodeEntry(id: "n2", place: file.place).address == "10.0.0.9")
+        #expect(Configuration.NodeEntry(id: "n2", encodedAddress: file.encodedAddress).address == "10.0.0.9")
     }
 
     @Test func whatAChangeWaitsForIsSaidWithTheWayOn() throws {
@@ -46,8 +46,9 @@ import Testing
         #expect(founding.contains("waits for n3") && founding.contains("triad force-leader --node n1"))
         #expect(!text { $0.founders = ["n2", "n3"] }.contains("force-leader"), "it would be refused")
         let more = ["n1", "n2", "n3", "n4", "n5"]
-        #expect(text { $0.wishes = [("n2", more)] }.contains("n2: n1, n2, n3, n4 and n5"))
-        #expect(text { ($0.wishes, $0.wanted, $0.awaited) = ([("n2", more)], more, ["n5"]) }.contains("waits for n5"))
+        #expect(text { $0.proposals = [("n2", more)] }.contains("n2: n1, n2, n3, n4 and n5"))
+        #expect(
+            text { ($0.proposals, $0.wanted, $0.awaited) = ([("n2", more)], more, ["n5"]) }.contains("waits for n5"))
         #expect(text { $0.isMember = false }.contains("doesn't belong to the cluster"))
     }
 }

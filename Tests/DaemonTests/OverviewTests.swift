@@ -30,8 +30,8 @@ import Testing
         return metrics.row
     }
 
-    private func item(_ sequence: UInt64, _ text: String = "api/api_1 is down: connection refused") -> NewsItem {
-        NewsItem(sequence: sequence, atMs: 1_767_225_600_000 + sequence, kind: "server-down", text: text)
+    private func item(_ sequence: UInt64, _ text: String = "api/api_1 is down: connection refused") -> PeerEvent {
+        PeerEvent(sequence: sequence, atMs: 1_767_225_600_000 + sequence, kind: "server-down", text: text)
     }
 
     // MARK: Bulletins
@@ -40,7 +40,7 @@ import Testing
         let bulletins: [Bulletin] = [
             .metrics([whole(requests: 12_345), row("api/api_1", requests: 7, errors: 1), row("api/api_2", requests: 0)]
             ),
-            .metrics([]), .news([item(1), item(2, "grün 🚀")]), .outages(["nobody can connect", "grün 🚀"]),
+            .metrics([]), .events([item(1), item(2, "grün 🚀")]), .outages(["nobody can connect", "grün 🚀"]),
         ]
         for bulletin in bulletins {
             let bytes = bulletin.encode()
@@ -57,9 +57,9 @@ import Testing
         (metrics[.responses1], metrics[.responses5]) = (1, 5)
         (metrics[.stateIndex], metrics.stateDigest, metrics[.datagramsSent]) = (9, .max - 2, 77)
         (metrics[.version], metrics[.wireVersion]) = (Version.number, 2)
-        (metrics[.linkFaults], metrics[.deafTo], metrics[.sharesTickets]) = (3, 15, 1)
+        (metrics[.linkFaults], metrics[.notReceivingFrom], metrics[.sharesTickets]) = (3, 15, 1)
         // A row leaves out zeros at its end.
-        metrics[try #require(NodePlace.allCases.last)] = 2
+        metrics[try #require(NodeField.allCases.last)] = 2
         guard case .metrics(let rows) = Bulletin.decode(Bulletin.metrics([metrics.row]).encode()) else {
             Issue.record("no metrics")
             return
@@ -91,7 +91,7 @@ import Testing
         }
         var random = SplitMix(seed: 3)
         for _ in 0..<4000 {
-            var damaged = random.next() % 2 == 0 ? bytes : Bulletin.news([item(1), item(2)]).encode()
+            var damaged = random.next() % 2 == 0 ? bytes : Bulletin.events([item(1), item(2)]).encode()
             damaged[Int(random.next() % UInt64(damaged.count))] = UInt8(truncatingIfNeeded: random.next())
             guard let read = Bulletin.decode(damaged) else { continue }
             #expect(Bulletin.decode(read.encode())?.encode() == read.encode())
@@ -136,7 +136,7 @@ import Testing
             metrics.servers["api/api_1"]?.counted[.requests] = own
             let second = ServerSecond(
                 now: at(Double(number)), node: 0, boot: 1, configuration: configuration, servers: servers)
-            ledger.take(
+            ledger.record(
                 [row("api/api_1", requests: other), row("api/gone", requests: 9)], from: 1, boot: 1, at: second.now)
             let payloads = ledger.close(second, metrics)
             return (payloads, ledger.loads(second)["api"])
@@ -151,12 +151,12 @@ import Testing
     }
 
     @Test func newsKeepToOneDatagramAndTheLatestWin() throws {
-        #expect(Bulletin.news(latestOf: []) == nil)
+        #expect(Bulletin.events(latestOf: []) == nil)
         let long = String(repeating: "ü", count: 500)
         let items = (1...40).map { item(UInt64($0), long) }
-        let payload = try #require(Bulletin.news(latestOf: items))
+        let payload = try #require(Bulletin.events(latestOf: items))
         #expect(payload.count <= Envelope.payloadBytesMax)
-        guard case .news(let read) = Bulletin.decode(payload) else {
+        guard case .events(let read) = Bulletin.decode(payload) else {
             Issue.record("unreadable")
             return
         }
@@ -169,18 +169,18 @@ import Testing
         for number in 1...250 { log.add(.reload, "event \(number)", level: .debug) }
         #expect(log.latest(3).map(\.sequence) == [248, 249, 250])
         #expect(log.latest(3).map(\.text) == ["event 248", "event 249", "event 250"])
-        var news = ClusterNews(nodeCount: 3)
-        news.take([item(2), item(3)], from: 1, id: "n2", boot: 7)
+        var news = PeerEvents(nodeCount: 3)
+        news.record([item(2), item(3)], from: 1, id: "n2", boot: 7)
         // A datagram that came late, and one that repeats.
-        news.take([item(1), item(2)], from: 1, id: "n2", boot: 7)
-        news.take([item(3)], from: 1, id: "n2", boot: 7)
+        news.record([item(1), item(2)], from: 1, id: "n2", boot: 7)
+        news.record([item(3)], from: 1, id: "n2", boot: 7)
         #expect(news.events.map(\.atMs) == [1, 2, 3].map { 1_767_225_600_000 + $0 })
         // Another life of that node counts anew, and what the earlier one said stays.
-        news.take([item(1)], from: 1, id: "n2", boot: 8)
+        news.record([item(1)], from: 1, id: "n2", boot: 8)
         #expect(news.events.count == 4)
-        for sequence in 1...500 { news.take([item(UInt64(sequence))], from: 0, id: "n1", boot: 1) }
-        news.take([item(1)], from: 9, id: "n9", boot: 1)
-        #expect(news.events.count == 4 + ClusterNews.eventsPerNodeMax)
+        for sequence in 1...500 { news.record([item(UInt64(sequence))], from: 0, id: "n1", boot: 1) }
+        news.record([item(1)], from: 9, id: "n9", boot: 1)
+        #expect(news.events.count == 4 + PeerEvents.eventsPerNodeMax)
     }
 
     // MARK: Adding up
@@ -191,10 +191,10 @@ import Testing
         for second in 0...4 {
             let count = UInt64(second)
             let now = at(Double(second))
-            metrics.take(
+            metrics.record(
                 [whole(requests: 100 * count), row("api/a", requests: 90 * count, sessions: 2)], from: 0, boot: 5,
                 now: now)
-            metrics.take(
+            metrics.record(
                 [row("api/a", requests: 10 * count, errors: count, sessions: 3), row("api/unknown", requests: 9)],
                 from: 1, boot: 6, now: now)
             metrics.sample(now: now)
@@ -206,15 +206,15 @@ import Testing
         #expect(metrics.traces["api/a"]?.errors == [1, 1])
         #expect(metrics.total.requests == [100, 100])
         #expect(metrics.metrics(of: "api/unknown", at: 1) == nil)
-        let word = try #require(metrics.word(of: 0, now: at(4.5)))
-        #expect(word.ageMs == 500 && word.metrics[.requests] == 400 && abs(word.requestsPerSecond - 100) < 0.01)
-        #expect(metrics.word(of: 2, now: at(4.5)) == nil)
+        let sample = try #require(metrics.sample(of: 0, now: at(4.5)))
+        #expect(sample.ageMs == 500 && sample.metrics[.requests] == 400 && abs(sample.requestsPerSecond - 100) < 0.01)
+        #expect(metrics.sample(of: 2, now: at(4.5)) == nil)
         // Who is alive and has said nothing makes the age unknown; who is dead doesn't.
         #expect(metrics.work(alive: [true, false, false], now: at(4.5)).ageMs == 500)
         #expect(metrics.work(alive: [true, true, true], now: at(4.5)).ageMs == nil)
 
         // A node that fell silent counts with its last word, and does nothing now.
-        metrics.take([whole(requests: 500), row("api/a", requests: 450, sessions: 2)], from: 0, boot: 5, now: at(20))
+        metrics.record([whole(requests: 500), row("api/a", requests: 450, sessions: 2)], from: 0, boot: 5, now: at(20))
         let later = metrics.metrics(of: "api/a", now: at(20))
         #expect(later.metrics[.requests] == 490 && later.metrics[.sessions] == 2 && later.errorsPerSecond == 0)
         // What is no longer configured is forgotten.
@@ -225,19 +225,19 @@ import Testing
     @Test func aRestartIsNoPeakAndNoLoss() {
         var metrics = ClusterMetrics(nodeCount: 2)
         metrics.keep(["api/a"])
-        metrics.take([row("api/a", requests: 1_000_000)], from: 0, boot: 5, now: at(0))
+        metrics.record([row("api/a", requests: 1_000_000)], from: 0, boot: 5, now: at(0))
         // The first word of a node that ran for long already says nothing about now.
         #expect(metrics.metrics(of: "api/a", now: at(0)).requestsPerSecond == 0)
-        metrics.take([row("api/a", requests: 1_000_050)], from: 0, boot: 5, now: at(1))
+        metrics.record([row("api/a", requests: 1_000_050)], from: 0, boot: 5, now: at(1))
         #expect(metrics.metrics(of: "api/a", now: at(1)).requestsPerSecond == 50)
-        metrics.take([row("api/a", requests: 20)], from: 0, boot: 6, now: at(2))
-        metrics.take([row("api/a", requests: 60)], from: 0, boot: 6, now: at(3))
+        metrics.record([row("api/a", requests: 20)], from: 0, boot: 6, now: at(2))
+        metrics.record([row("api/a", requests: 60)], from: 0, boot: 6, now: at(3))
         #expect(metrics.metrics(of: "api/a", now: at(3)).requestsPerSecond == 40)
         // A late word of the earlier life.
-        metrics.take([row("api/a", requests: 1_000_090)], from: 0, boot: 5, now: at(3.5))
+        metrics.record([row("api/a", requests: 1_000_090)], from: 0, boot: 5, now: at(3.5))
         #expect(metrics.metrics(of: "api/a", now: at(3.5)).metrics[.requests] == 60)
         // The same process with a server that was removed and added again.
-        metrics.take([row("api/a", requests: 10)], from: 0, boot: 6, now: at(4))
+        metrics.record([row("api/a", requests: 10)], from: 0, boot: 6, now: at(4))
         #expect(metrics.metrics(of: "api/a", now: at(4)).requestsPerSecond == 10)
     }
 
@@ -255,16 +255,16 @@ import Testing
     @Test func lossIsWhatDidNotComeOfWhatWasSent() throws {
         var meter = LossMeter()
         #expect(meter.loss == nil)
-        meter.note(sent: 1000, received: 7)
+        meter.record(sent: 1000, received: 7)
         #expect(meter.loss == nil)
-        meter.note(sent: 1100, received: 97)
+        meter.record(sent: 1100, received: 97)
         #expect(abs(try #require(meter.loss) - 0.1) < 1e-9)
         // What is long over counts no more, and a start anew isn't a loss.
-        for word in 1...20 { meter.note(sent: 1100 + UInt64(word) * 10, received: 97 + UInt64(word) * 10) }
+        for sample in 1...20 { meter.record(sent: 1100 + UInt64(sample) * 10, received: 97 + UInt64(sample) * 10) }
         #expect(meter.loss == 0)
-        meter.note(sent: 5, received: 300)
+        meter.record(sent: 5, received: 300)
         #expect(meter.loss == nil)
-        meter.note(sent: 15, received: 312)
+        meter.record(sent: 15, received: 312)
         #expect(meter.loss == 0)
     }
 
@@ -294,38 +294,38 @@ import Testing
 
     @Test func tenureKnowsSinceWhenAndWhatAMoveTook() throws {
         let (me, other) = (MemberID(0), MemberID(1))
-        var tenure = Tenure(now: at(0))
-        #expect(tenure.takeMove(now: at(0)) == nil)
+        var roles = RoleHistory(now: at(0))
+        #expect(roles.completeMove(now: at(0)) == nil)
         for tenth in 0...20 {
             let now = at(Double(tenth) / 10)
-            tenure.observe(leader: other, owner: other, ownerHeardAt: now, now: now)
+            roles.observe(leader: other, owner: other, ownerContactAt: now, now: now)
         }
-        #expect(tenure.owner == Tenure.Holding(member: other, since: at(0)))
-        tenure.observe(leader: nil, owner: nil, ownerHeardAt: nil, now: at(2.15))
-        #expect(tenure.leader == Tenure.Holding(member: nil, since: at(2.15)))
-        tenure.observe(leader: me, owner: me, ownerHeardAt: nil, now: at(2.2))
-        let taken = tenure.takeMove(now: at(2.2))
+        #expect(roles.owner == RoleHistory.Holding(member: other, since: at(0)))
+        roles.observe(leader: nil, owner: nil, ownerContactAt: nil, now: at(2.15))
+        #expect(roles.leader == RoleHistory.Holding(member: nil, since: at(2.15)))
+        roles.observe(leader: me, owner: me, ownerContactAt: nil, now: at(2.2))
+        let taken = roles.completeMove(now: at(2.2))
         let move = try #require(taken)
         #expect(move.from == other && abs(move.after.milliseconds - 200) < 1)
         // Taken again after a lapse: nobody else had it in between.
-        #expect(tenure.takeMove(now: at(3)) == nil)
+        #expect(roles.completeMove(now: at(3)) == nil)
 
-        #expect(tenure.takeLeaseLow() == nil)
-        for left in [120, 96, 131] { tenure.noteLease(.milliseconds(left)) }
-        #expect(tenure.takeLeaseLow() == .milliseconds(96))
-        #expect(tenure.takeLeaseLow() == nil)
+        #expect(roles.resetLeaseLow() == nil)
+        for left in [120, 96, 131] { roles.recordLease(.milliseconds(left)) }
+        #expect(roles.resetLeaseLow() == .milliseconds(96))
+        #expect(roles.resetLeaseLow() == nil)
     }
 
     @Test func theOwnersOwnWordTellsSinceWhen() {
         var metrics = ClusterMetrics(nodeCount: 2)
-        let holding = Tenure.Holding(member: MemberID(1), since: at(0))
+        let holding = RoleHistory.Holding(member: MemberID(1), since: at(0))
         #expect(metrics.span(holding, .ownsMs, now: at(2)) == .seconds(2))
-        var word = NodeRow()
-        word[.ownsMs] = 60_000
-        metrics.take([word.row], from: 1, boot: 1, now: at(1))
+        var sample = NodeRow()
+        sample[.ownsMs] = 60_000
+        metrics.record([sample.row], from: 1, boot: 1, now: at(1))
         #expect(metrics.span(holding, .ownsMs, now: at(2)) == .seconds(61))
         #expect(metrics.span(holding, .leadsMs, now: at(2)) == .seconds(2))
         #expect(metrics.span(holding, .ownsMs, now: at(9)) == .seconds(9))
-        #expect(metrics.span(Tenure.Holding(since: at(0)), .ownsMs, now: at(2)) == nil)
+        #expect(metrics.span(RoleHistory.Holding(since: at(0)), .ownsMs, now: at(2)) == nil)
     }
 }

@@ -15,14 +15,14 @@ import Testing
         #expect(vips.new == [0])
         #expect(learn(true, atSecond: 0))
         #expect(vips.new.isEmpty)
-        vips.follow(["10.0.0.100", "10.0.0.1"])
+        vips.update(["10.0.0.100", "10.0.0.1"])
         #expect(vips.new == [1])
         #expect(!learn(true, atSecond: 60), "the owner may only be asking for it")
         #expect(!learn(false, atSecond: 61), "somebody answered")
         #expect(!learn(true, atSecond: 62) && vips.new == [1])
         #expect(learn(true, atSecond: 64) && vips.new.isEmpty)
-        vips.follow(["10.0.0.100"])
-        vips.follow(["10.0.0.100", "10.0.0.1"])
+        vips.update(["10.0.0.100"])
+        vips.update(["10.0.0.100", "10.0.0.1"])
         #expect(vips.new == [1], "it was anybody's meanwhile")
     }
 }

@@ -19,7 +19,7 @@ import Testing
         return stride(from: 0, to: 60_000, by: 100).filter { now in
             peers.observe(
                 MemberID(1), boot: now < restartsAtMs ? 1 : 2, isServing: !cutOff.contains(now),
-                heardAt: at(min(now, silentFromMs)), now: at(now))
+                lastContactAt: at(min(now, silentFromMs)), now: at(now))
             if now < ownsFromMs { peers.leaveToOwner(now: at(now)) }
             return now >= ownsFromMs && peers.nextRound(now: at(now))?.flows.count == 1
         }

@@ -22,18 +22,18 @@ import Testing
     }
 
     @Test(arguments: [
-        ("here", AddressCourse.Answer.leads(.here, remark: "")),
+        ("here", PlatformRouting.Answer.leads(.here, remark: "")),
         ("elsewhere i-0abc", .leads(.elsewhere("i-0abc"), remark: "")),
         ("elsewhere", .leads(.elsewhere(""), remark: "")), ("nowhere", .leads(.nowhere, remark: "")),
         ("here but n2 lacks a port", .leads(.here, remark: "but n2 lacks a port")),
     ])
-    func answers(words: String, answer: AddressCourse.Answer) {
+    func answers(words: String, answer: PlatformRouting.Answer) {
         let program = program("echo 'a warning of the client' >&2; echo starting; echo '\(words)'")
-        #expect(program.ask(.look, within: .seconds(60)) == answer)
+        #expect(program.ask(.locate, within: .seconds(60)) == answer)
     }
 
     @Test func whatIsNoAnswerIsTold() {
-        let odd = program("echo 'yes, it is'").ask(.look, within: .seconds(60))
+        let odd = program("echo 'yes, it is'").ask(.locate, within: .seconds(60))
         guard case .refused(let why) = odd else {
             Issue.record("\(odd)")
             return
@@ -49,8 +49,8 @@ import Testing
     /// A name takes time that clients don't have after an election.
     @Test func isToldWhenClientsWait() {
         let program = program("echo elsewhere ${TRIAD_AWAITED:-name}")
-        #expect(program.ask(.look, within: AddressCourse.Limit.firstLook) == .leads(.elsewhere("1"), remark: ""))
-        #expect(program.ask(.look, within: AddressCourse.Limit.call) == .leads(.elsewhere("name"), remark: ""))
+        #expect(program.ask(.locate, within: PlatformRouting.Limit.firstCheck) == .leads(.elsewhere("1"), remark: ""))
+        #expect(program.ask(.locate, within: PlatformRouting.Limit.call) == .leads(.elsewhere("name"), remark: ""))
     }
 
     @Test func isToldWhatItNeedsAndNoSecret() throws {
@@ -82,7 +82,7 @@ import Testing
         #expect(none.digest == one.digest && none.hasPlatform == false && one.hasPlatform)
         #expect(none.changes(to: one) == "vip 10.0.0.9: changed platform")
         var running = none
-        running.takeOver(one, connectionsMax: 20_000)
+        running.adopt(one, connectionsMax: 20_000)
         #expect(running.vips[0].platform == "/opt/move" && running.whatNeedsRestart(comparedTo: one) == [])
         for wrong in ["\"hetzner\"", "3", "\"\""] {
             #expect(throws: ConfigurationProblems.self) { try read(", platform: \(wrong)") }
@@ -92,7 +92,7 @@ import Testing
     // MARK: Calls
 
     private func follow(
-        _ link: PlatformLink, _ stage: AddressCourse.Stage, until isTrue: (AddressCourse) -> Bool
+        _ link: PlatformLink, _ stage: PlatformRouting.Stage, until isTrue: (PlatformRouting) -> Bool
     ) throws {
         let isMet = eventually {
             _ = link.update(stage, now: Instant.now)
@@ -114,10 +114,10 @@ import Testing
                     take) [ -e refused ] || { touch refused; echo 429 >&2; exit 1; }; echo n1 >cloud ;;
                 esac
                 """), ThreadRunner())
-        try follow(link, .owns) { $0.place == .here }
+        try follow(link, .owns) { $0.destination == .here }
         scratch.write("cloud", "n2\n")
-        try follow(link, .owns) { $0.place == .elsewhere("n2") || scratch.bytes("cloud") == Array("n1\n".utf8) }
-        try follow(link, .owns) { $0.place == .here && scratch.bytes("cloud") == Array("n1\n".utf8) }
+        try follow(link, .owns) { $0.destination == .elsewhere("n2") || scratch.bytes("cloud") == Array("n1\n".utf8) }
+        try follow(link, .owns) { $0.destination == .here && scratch.bytes("cloud") == Array("n1\n".utf8) }
         let calls = String(decoding: scratch.bytes("calls"), as: UTF8.self).split(separator: "\n")
         #expect(calls.prefix(5) == ["where", "take", "where", "take", "where"], "\(calls)")
     }
@@ -139,7 +139,8 @@ import Testing
     // MARK: What is told
 
     private func problems(
-        _ leads: StatusReport.VIP.Platform.Place, _ name: String? = nil, seconds: Double = 1, problem: String? = nil
+        _ leads: StatusReport.VIP.Platform.Destination, _ name: String? = nil, seconds: Double = 1,
+        problem: String? = nil
     ) -> [Problem] {
         let platform = StatusReport.VIP.Platform(leads: leads, name: name, sinceSeconds: seconds, problem: problem)
         return PlatformFact(vip: "10.0.0.9", node: "n1", platform: platform).problems
@@ -153,7 +154,7 @@ import Testing
         #expect(refused.first?.why.hasPrefix("n1 owns it, but the platform routes it to i-1 (429)") == true)
         #expect(problems(.here, seconds: 99) == [])
         #expect(problems(.here, problem: "n2's port lacks it").map(\.level) == [.warning])
-        let standby = PlatformFact(vip: "10.0.0.9", node: "n1", platform: nil, obstacle: "no token")
+        let standby = PlatformFact(vip: "10.0.0.9", node: "n1", platform: nil, failureReason: "no token")
         #expect(standby.problems.map(\.level) == [.warning])
     }
 }

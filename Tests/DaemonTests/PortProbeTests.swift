@@ -22,7 +22,7 @@ import Testing
         for _ in 0..<ticks {
             for target in probes.advance(isSkipped: { _ in isLocal }) {
                 sent += 1
-                if let isOpen { probes.note(target, isOpen: isOpen) }
+                if let isOpen { probes.record(target, isOpen: isOpen) }
             }
         }
         return sent
@@ -97,7 +97,7 @@ import Testing
         var now: Instant { Instant(nanoseconds: seconds * 1_000_000_000) }
 
         /// - Parameter results: each other node's results.
-        mutating func judge(_ results: [SocketAddress: ProbeReport.Result]...) -> PortFact.State? {
+        mutating func evaluate(_ results: [SocketAddress: ProbeReport.Result]...) -> PortFact.State? {
             var reports: [(node: String, report: ProbeReport)] = []
             for (index, one) in results.enumerated() {
                 var report = ProbeReport(term: 7)
@@ -105,7 +105,7 @@ import Testing
                 reports.append(("n\(index + 2)", report))
             }
             let targets = [PortVerdict.Target(frontend: "http", address: PortProbeTests.vip)]
-            verdict.judge(
+            verdict.evaluate(
                 PortVerdict.Evidence(
                     node: "n1", own: PortProbeTests.own.at(0), targets: targets, ownedTerm: ownedTerm, reports: reports,
                     firewall: firewall), now: now)
@@ -115,59 +115,59 @@ import Testing
 
     @Test func theOwnerNeedsTwoWitnesses() {
         var scene = Scene()
-        #expect(scene.judge([vip: .silent], [vip: .answers]) == .partial)
-        #expect(scene.judge([vip: .silent]) == .unconfirmed && scene.verdict.blocked.isEmpty)
-        #expect(scene.judge([vip: .silent], [vip: .refused]) == .blocked && scene.verdict.blocked == [vip])
-        #expect(scene.judge([vip: .answers], [vip: .answers]) == nil && scene.verdict.blocked.isEmpty)
+        #expect(scene.evaluate([vip: .silent], [vip: .answers]) == .partial)
+        #expect(scene.evaluate([vip: .silent]) == .unconfirmed && scene.verdict.blocked.isEmpty)
+        #expect(scene.evaluate([vip: .silent], [vip: .refused]) == .blocked && scene.verdict.blocked == [vip])
+        #expect(scene.evaluate([vip: .answers], [vip: .answers]) == nil && scene.verdict.blocked.isEmpty)
         scene.firewall = [vip: "this machine's firewall blocks TCP 80"]
-        #expect(scene.judge([vip: .silent]) == .blocked)
+        #expect(scene.evaluate([vip: .silent]) == .blocked)
         #expect(
             scene.verdict.facts.flatMap(\.problems) == [
                 Problem(.outage, "clients can't reach frontend http at 10.0.0.100:80: node n1's firewall blocks TCP 80")
             ])
         var next = Scene(wanted: [own])
-        #expect(next.judge([vip: .silent]) == .blocked, "the previous owner had the same fault")
+        #expect(next.evaluate([vip: .silent]) == .blocked, "the previous owner had the same fault")
         var later = Scene(ownedTerm: 8)
-        #expect(later.judge([vip: .silent], [vip: .silent]) == nil, "these reports are about the previous owner")
+        #expect(later.evaluate([vip: .silent], [vip: .silent]) == nil, "these reports are about the previous owner")
     }
 
     @Test func anOwnerThatAcceptsClientsKeepsTheVIP() {
         var scene = Scene()
-        scene.verdict.note(busy: ["http"], now: scene.now)
-        #expect(scene.judge([vip: .silent], [vip: .silent]) == .blocked, "clients from before the fault don't count")
-        scene.verdict.note(busy: ["http"], now: scene.now)
-        #expect(scene.judge([vip: .silent], [vip: .silent]) == .restricted && scene.verdict.blocked.isEmpty)
+        scene.verdict.record(busy: ["http"], now: scene.now)
+        #expect(scene.evaluate([vip: .silent], [vip: .silent]) == .blocked, "clients from before the fault don't count")
+        scene.verdict.record(busy: ["http"], now: scene.now)
+        #expect(scene.evaluate([vip: .silent], [vip: .silent]) == .restricted && scene.verdict.blocked.isEmpty)
         scene.seconds += 60
-        #expect(scene.judge([vip: .silent], [vip: .silent]) == .blocked)
+        #expect(scene.evaluate([vip: .silent], [vip: .silent]) == .blocked)
     }
 
     private func formerOwner(firewall: [SocketAddress: String]? = nil) -> Scene {
         var scene = Scene(firewall: firewall)
-        #expect(scene.judge([vip: .silent], [vip: .silent]) == .blocked)
+        #expect(scene.evaluate([vip: .silent], [vip: .silent]) == .blocked)
         scene.ownedTerm = nil
         return scene
     }
 
     @Test func aFormerOwnerIsUnfitUntilASignOfTheFaultDisappears() {
         var scene = formerOwner(firewall: [:])
-        #expect(scene.judge([vip: .answers, own: .answers]) == .suspect, "its own address never showed the fault")
-        #expect(scene.judge([vip: .answers, own: .silent]) == .suspect)
-        #expect(scene.judge([vip: .answers, own: .answers]) == nil && scene.verdict.blocked.isEmpty)
+        #expect(scene.evaluate([vip: .answers, own: .answers]) == .suspect, "its own address never showed the fault")
+        #expect(scene.evaluate([vip: .answers, own: .silent]) == .suspect)
+        #expect(scene.evaluate([vip: .answers, own: .answers]) == nil && scene.verdict.blocked.isEmpty)
 
         scene = formerOwner(firewall: [vip: "blocked"])
         scene.seconds += 3600
-        #expect(scene.judge([vip: .answers]) == .suspect)
+        #expect(scene.evaluate([vip: .answers]) == .suspect)
         scene.firewall = [:]
-        #expect(scene.judge([vip: .answers]) == nil)
+        #expect(scene.evaluate([vip: .answers]) == nil)
     }
 
     @Test func theBackoffRunsOnlyWhileAnotherNodeServes() {
         var scene = formerOwner()
         scene.seconds += 3600
-        #expect(scene.judge([vip: .silent]) == .suspect)
+        #expect(scene.evaluate([vip: .silent]) == .suspect)
         scene.seconds += 299
-        #expect(scene.judge([vip: .answers]) == .suspect)
+        #expect(scene.evaluate([vip: .answers]) == .suspect)
         scene.seconds += 1
-        #expect(scene.judge([vip: .answers]) == nil)
+        #expect(scene.evaluate([vip: .answers]) == nil)
     }
 }

@@ -46,7 +46,7 @@ import Testing
         func id(_ name: String) -> ServerID { ServerID(backend: "api", server: name) }
         var table = BackendTable()
         func agree() {
-            for (index, place) in configuration.places(by: answers, table).enumerated() {
+            for (index, place) in configuration.relocations(by: answers, table).enumerated() {
                 let command = Command.locate(place.server, address: place.address)
                 _ = table.apply(Entry(index: UInt64(index + 1), term: 1, request: nil, command: command))
             }
@@ -56,7 +56,7 @@ import Testing
         #expect(table.added.map(\.id) == [id("10.0.0.1_80"), id("10.0.0.2_80"), id("a")])
         // The other one is as good; nothing is known of the others.
         answers = [database: NameAnswer(latest: [first]), web: NameAnswer(problem: "timed out")]
-        #expect(configuration.places(by: answers, table).isEmpty)
+        #expect(configuration.relocations(by: answers, table).isEmpty)
         answers[web] = NameAnswer(recent: [try Self.address(2)])
         answers[database] = NameAnswer(latest: [try Self.address(9, port: 5432)])
         agree()

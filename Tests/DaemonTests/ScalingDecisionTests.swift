@@ -20,7 +20,7 @@ private struct Curve {
     /// - Parameter load: of a second after the beginning of this call.
     mutating func run(_ seconds: Int, _ load: (Double) -> Double) {
         for step in 0..<seconds {
-            decision.note(load(Double(step)), rules, now: at(second))
+            decision.record(load(Double(step)), rules, now: at(second))
             if let next = decision.decide(current: current, serving: current ?? 2, rules, now: at(second)) {
                 #expect(next.count != current && (rules.min...rules.max).contains(next.count))
                 #expect(next.reason.utf8.count <= Limits.reasonBytesMax)
@@ -41,7 +41,7 @@ private struct Curve {
         #expect(curve.current == 2 && curve.changes.map(\.at) == [5])
         // Never fewer than are serving: it was somebody's will.
         var decision = ScalingDecision()
-        for second in 0...10 { decision.note(0, curve.rules, now: at(Double(second))) }
+        for second in 0...10 { decision.record(0, curve.rules, now: at(Double(second))) }
         let first = decision.decide(current: nil, serving: 5, curve.rules, now: at(10))
         #expect(first?.count == 5)
     }

@@ -51,7 +51,7 @@ final class NotifySocket {
         while System.bootNanoseconds() < deadline {
             if let message = next(withinMs: 100), message.hasPrefix(start) { return message }
         }
-        throw LabProblem("\(start) was never said; heard: \(heard)")
+        throw LabError("\(start) was never said; heard: \(heard)")
     }
 }
 
@@ -66,8 +66,8 @@ final class NotifySocket {
         let socket = try socket()
         var notifier = ServiceNotifier(environment: { $0 == "NOTIFY_SOCKET" ? socket.path : nil }, now: Self.start)
         notifier.ready()
-        notifier.tell("leads")
-        notifier.tell("leads")
+        notifier.sendStatus("leads")
+        notifier.sendStatus("leads")
         notifier.reloading()
         notifier.stopping(within: .seconds(7))
         #expect(socket.next(withinMs: 1000) == "READY=1")
@@ -82,14 +82,14 @@ final class NotifySocket {
         let variables = ["NOTIFY_SOCKET": socket.path, "WATCHDOG_USEC": "3000000", "WATCHDOG_PID": "77"]
         var notifier = ServiceNotifier(environment: { variables[$0] }, process: 77, now: Self.start)
         #expect(notifier.watchdogInterval == .seconds(1))
-        notifier.elapse(now: Self.start, isHealthy: true)
+        notifier.tick(now: Self.start, isHealthy: true)
         #expect(socket.next(withinMs: 1000) == "WATCHDOG=1")
-        notifier.elapse(now: Self.start.advanced(by: .milliseconds(500)), isHealthy: true)
-        notifier.elapse(now: Self.start.advanced(by: .seconds(1)), isHealthy: false)
+        notifier.tick(now: Self.start.advanced(by: .milliseconds(500)), isHealthy: true)
+        notifier.tick(now: Self.start.advanced(by: .seconds(1)), isHealthy: false)
         #expect(socket.next(withinMs: 0) == nil, "too early, then not healthy")
         let next = try #require(notifier.deadline)
         #expect(next == Self.start.advanced(by: .seconds(2)))
-        notifier.elapse(now: next, isHealthy: true)
+        notifier.tick(now: next, isHealthy: true)
         #expect(socket.next(withinMs: 1000) == "WATCHDOG=1")
     }
 
@@ -104,11 +104,11 @@ final class NotifySocket {
         let socket = try socket()
         var notifier = ServiceNotifier(environment: { $0 == "NOTIFY_SOCKET" ? socket.path : nil }, now: Self.start)
         // The receiver's queue is some hundred messages long at most (net.unix.max_dgram_qlen).
-        for number in 0..<2000 where notifier.deadline == nil { notifier.tell("\(number)") }
+        for number in 0..<2000 where notifier.deadline == nil { notifier.sendStatus("\(number)") }
         let waits = notifier.deadline
         notifier.ready()
         while socket.next(withinMs: 0) != nil {}
-        notifier.elapse(now: try #require(waits), isHealthy: true)
+        notifier.tick(now: try #require(waits), isHealthy: true)
         var last: String?
         while let message = socket.next(withinMs: 100) { last = message }
         #expect(last == "READY=1")
@@ -119,7 +119,7 @@ final class NotifySocket {
         var notifier = ServiceNotifier(
             environment: { ["NOTIFY_SOCKET": path, "WATCHDOG_USEC": "3000000"][$0] ?? nil }, now: Self.start)
         notifier.ready()
-        notifier.elapse(now: Self.start, isHealthy: true)
+        notifier.tick(now: Self.start, isHealthy: true)
         #expect(notifier.deadline == nil)
     }
 }

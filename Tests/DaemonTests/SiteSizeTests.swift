@@ -98,7 +98,7 @@ import Testing
         try expectNoFaster(from: 250) {
             (try certificates($0), try certificates($0))
         } _: { before, after in
-            #expect(after.certificateNews(after: before).hasPrefix("new certificates are in use: site0"))
+            #expect(after.certificateChanges(after: before).hasPrefix("new certificates are in use: site0"))
         }
     }
 }

@@ -52,7 +52,7 @@ import Testing
             ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: draft.servers))
         var made = Reporter.Results()
         let isDone = eventually {
-            let results = reporter.take()
+            let results = reporter.drainResults()
             made.answers += results.answers
             made.frame = results.frame ?? made.frame
             made.loads = results.loads ?? made.loads

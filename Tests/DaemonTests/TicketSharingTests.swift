@@ -22,7 +22,7 @@ import Testing
 
     /// Node `from` tells the other one what it would tell now; whether that brought new keys.
     private func tell(_ from: Int, leads: Bool, now: Instant = start) throws -> Bool {
-        let note = try #require(nodes[from].note(for: MemberID(1 - from), leads: leads, now: now))
+        let note = try #require(nodes[from].message(for: MemberID(1 - from), leads: leads, now: now))
         guard case .tickets(let received)? = Bulletin.decode(Bulletin.tickets(note).encode()) else { return false }
         let isNew = nodes[1 - from].apply(received, from: MemberID(from), leads: leads, now: now)
         if isNew { nodes[1 - from].install(in: rings[1 - from]) }

@@ -19,15 +19,15 @@ import Testing
 
     @Test func heartbeatsCauseAFullTurnOnlyAfterThePause() {
         let full = fullTurns([1030, 1060, 1090, 1120, 1150]) { schedule in
-            schedule.note(Event.tick)
-            schedule.note(Effect.hold(until: at(1150), term: 1, order: 1))
+            schedule.record(Event.tick)
+            schedule.record(Effect.hold(until: at(1150), term: 1, order: 1))
         }
         #expect(full == [1120])
     }
 
     @Test func aChangeCausesOneFullTurn() {
-        #expect(fullTurns([1001, 1002]) { $0.note(Effect.tableChanged) } == [1001])
-        #expect(fullTurns([1001, 1002]) { $0.note(Event.link(isUp: false)) } == [1001])
+        #expect(fullTurns([1001, 1002]) { $0.record(Effect.tableChanged) } == [1001])
+        #expect(fullTurns([1001, 1002]) { $0.record(Event.link(isUp: false)) } == [1001])
     }
 
     @Test func aDeadlineCausesAFullTurn() {

@@ -93,26 +93,26 @@ import Testing
         #expect(full.target.description == "[2001:db8::1]:8080" && full.path == "/a/b?c=d")
         let secure = try Load.url("https://10.0.0.100/")
         #expect(secure.isSecure && secure.target.description == "10.0.0.100:443")
-        #expect(throws: UsageProblem.self) { try Load.url("ftp://10.0.0.100/") }
-        #expect(throws: UsageProblem.self) { try Load.url("http://web.example/") }
-        #expect(throws: UsageProblem.self) { try Load.url("http://10.0.0.1/a b") }
+        #expect(throws: UsageError.self) { try Load.url("ftp://10.0.0.100/") }
+        #expect(throws: UsageError.self) { try Load.url("http://web.example/") }
+        #expect(throws: UsageError.self) { try Load.url("http://10.0.0.1/a b") }
     }
 
-    private func loadOptions(_ words: [String]) throws(UsageProblem) -> LoadOptions {
+    private func loadOptions(_ words: [String]) throws(UsageError) -> LoadOptions {
         try Load.options(Load.command.parse(words))
     }
 
     @Test func argumentsAreChecked() throws {
         let options = try loadOptions(["http://10.0.0.1/", "--rate=50", "--seconds", "2", "--new-connections"])
         #expect(options.rate == 50 && options.seconds == 2 && options.usesNewConnections && options.timeoutMs == 250)
-        #expect(throws: UsageProblem.self) { try loadOptions([]) }
+        #expect(throws: UsageError.self) { try loadOptions([]) }
         let closed = try loadOptions(["http://10.0.0.1/", "--closed-loop", "--forget-neighbour", "eth0"])
         #expect(closed.isClosedLoop && closed.forgetsOn == "eth0")
-        #expect(throws: UsageProblem.self) {
+        #expect(throws: UsageError.self) {
             try loadOptions(["http://10.0.0.1/", "--closed-loop", "--new-connections"])
         }
-        #expect(throws: UsageProblem.self) { try loadOptions(["http://10.0.0.1/", "--rate", "0"]) }
-        #expect(throws: UsageProblem.self) { try loadOptions(["http://10.0.0.1/", "--rat", "5"]) }
+        #expect(throws: UsageError.self) { try loadOptions(["http://10.0.0.1/", "--rate", "0"]) }
+        #expect(throws: UsageError.self) { try loadOptions(["http://10.0.0.1/", "--rat", "5"]) }
     }
 
     @Test func apiRequestsAreRead() {

@@ -23,10 +23,10 @@ import Testing
         for (probe, stations) in answers.enumerated() {
             let sent = UInt64(probe + 1) * 1_000_000
             for station in stations { tracker.answered(station, probe: probe, sent: sent, at: sent + 100) }
-            tracker.elapse(sent: sent)
+            tracker.tick(sent: sent)
         }
         tracker.complete(at: 9_000_000_000, probes: answers.count)
-        return tracker.takeLines().joined(separator: "\n") + "\n"
+        return tracker.drainLines().joined(separator: "\n") + "\n"
     }
 
     private func times(_ count: Int, _ stations: [String]) -> [[String]] { Array(repeating: stations, count: count) }

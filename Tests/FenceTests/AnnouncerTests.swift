@@ -197,7 +197,7 @@ struct AnnouncerWireTests {
         var conflicts = ConflictWatch(vips)
         for (index, vip) in vips.enumerated() {
             #expect(announcer.announce(vip) == nil)
-            #expect(!bench.live(200) { _ in conflicts.takeClaim(index) != nil }, "\(vip.text): nobody else has it")
+            #expect(!bench.live(200) { _ in conflicts.pollClaim(index) != nil }, "\(vip.text): nobody else has it")
         }
         runShell(
             """
@@ -206,10 +206,10 @@ struct AnnouncerWireTests {
         for (index, vip) in vips.enumerated() {
             let isHeard = bench.awaits { _ in
                 _ = announcer.announce(vip)
-                return conflicts.takeClaim(index) == [0x02, 0x88, 0, 0, 0, 0x77]
+                return conflicts.pollClaim(index) == [0x02, 0x88, 0, 0, 0, 0x77]
             }
             #expect(isHeard, "\(vip.text)")
-            #expect(conflicts.takeClaim(1 - index) == nil, "of another VIP")
+            #expect(conflicts.pollClaim(1 - index) == nil, "of another VIP")
         }
     }
 }

@@ -27,12 +27,12 @@ import Testing
         .hello(settings),
         .peers(boots: [1, .max, 0]), .reconfigured(members: members, keys: keys),
         .reconfigured(members: [members[0]], keys: []), .vips(settings.vips, new: [1]), .vips([], new: []),
-        .inquire([0, 15]),
+        .probeConflicts([0, 15]),
         .hold(until: Instant(nanoseconds: 1 << 50), term: 7, order: 9, release: [1, 2, 3]), .drop(order: 10), .bye,
         .yield(order: 11), .forward(to: nil), .forward(to: FlowRoute(MemberID(0))),
         .forward(
             to: FlowRoute(
-                MemberID(6), detours: [.init(from: MemberID(6), to: MemberID(0)), .init(from: MemberID(0), to: nil)])),
+                MemberID(6), overrides: [.init(from: MemberID(6), to: MemberID(0)), .init(from: MemberID(0), to: nil)])),
         .split(SplitOrder(), until: Instant(nanoseconds: 0)),
         .split(
             SplitOrder(

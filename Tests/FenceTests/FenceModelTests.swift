@@ -52,7 +52,7 @@ private struct ModelGate {
         case .keep:
             forwarding = nil
             dropsUnknown = false
-        case .install, .renew, .noteEnds, .mute, .remove, .remember, .refresh: break
+        case .install, .renew, .trackCloses, .mute, .remove, .remember, .refresh: break
         }
         return true
     }
@@ -76,7 +76,7 @@ private struct FenceModel {
     var holds: [UInt64] = []
     var reports: [FenceAnswer] = []
     var ended = false
-    var story: [String] = []
+    var scenario: [String] = []
     var violations: [String] = []
     var gate = ModelGate()
     var forward: FlowRoute?
@@ -96,7 +96,7 @@ private struct FenceModel {
     private mutating func check(_ holds: Bool, _ rule: String) {
         if holds { return }
         violations.append(rule)
-        story.append("VIOLATED: \(rule)")
+        scenario.append("VIOLATED: \(rule)")
     }
 
     private mutating func step() {
@@ -128,13 +128,13 @@ private struct FenceModel {
         case 18...22:
             executeGateLine(refusing: generator.next() % 40 == 0)
             // Mostly it is quick.
-            if generator.next() % 4 != 0 { hearGate() }
-        case 23, 24: hearGate()
+            if generator.next() % 4 != 0 { readGate() }
+        case 23, 24: readGate()
         case 25 where generator.next() % 8 == 0: disturb()
         case 26: beQuick()
         case 27:
             let impossible = generator.next() % 2 == 0 ? [0] : []
-            tell(.obstructed(generator.next() % 2 == 0 ? nil : Obstacle(reason: "x", impossible: impossible)))
+            tell(.obstructed(generator.next() % 2 == 0 ? nil : LocalFault(reason: "x", impossible: impossible)))
         case 28:
             // The file is read again, and may have the VIP elsewhere.
             tell(.gate(.outdated))
@@ -171,7 +171,7 @@ private struct FenceModel {
     private mutating func executeGateLine(refusing: Bool) {
         guard !gate.lines.isEmpty, !ended else { return }
         let line = gate.lines.removeFirst()
-        story.append("nft executes \(line.line)\(refusing ? ", which fails" : "")")
+        scenario.append("nft executes \(line.line)\(refusing ? ", which fails" : "")")
         if case .open(let until) = line.line {
             check(killAt.map { now < $0 } ?? false, "a line that opens is executed with the kernel's timer standing")
             check(
@@ -187,12 +187,12 @@ private struct FenceModel {
             execute()
             deliver()
             executeGateLine(refusing: false)
-            hearGate()
+            readGate()
             tell(.tick)
         }
     }
 
-    private mutating func hearGate() { if !gate.news.isEmpty { tell(.gate(gate.news.removeFirst())) } }
+    private mutating func readGate() { if !gate.news.isEmpty { tell(.gate(gate.news.removeFirst())) } }
 
     /// Somebody else, or `nft` by itself.
     private mutating func disturb() {
@@ -239,7 +239,7 @@ private struct FenceModel {
     private mutating func remove(by whom: String) {
         validUntil = Instant(nanoseconds: .max)
         guard hasVIP else { return }
-        story.append("removed by \(whom)")
+        scenario.append("removed by \(whom)")
         hasVIP = false
         announcements.append(.vanished(vip: 0))
     }
@@ -247,7 +247,7 @@ private struct FenceModel {
     private mutating func execute() {
         guard !lines.isEmpty, !ended else { return }
         let line = lines.removeFirst()
-        story.append("ip executes \(line)")
+        scenario.append("ip executes \(line)")
         switch line {
         case .put:
             if !isGated {
@@ -268,14 +268,14 @@ private struct FenceModel {
 
     private mutating func tell(_ event: FenceState.Event) {
         if ended { return }
-        story.append("\(now.nanoseconds / 1000): \(event)")
+        scenario.append("\(now.nanoseconds / 1000): \(event)")
         state.step(event, now: now)
         act()
     }
 
     private mutating func act() {
         while let effect = state.nextEffect() {
-            story.append("    \(effect)")
+            scenario.append("    \(effect)")
             switch effect {
             case .startTool: break
             case .announce:
@@ -292,10 +292,10 @@ private struct FenceModel {
                     check(!holds.isEmpty || isGated, "an order that was reported as done with has an effect")
                 }
                 lines.append(line)
-            case .look:
+            case .listAddresses:
                 while !announcements.isEmpty { state.step(announcements.removeFirst(), now: now) }
-                story.append("    looked: \(hasVIP)")
-                state.step(.looked(present: [hasVIP], strays: []), now: now)
+                scenario.append("    looked: \(hasVIP)")
+                state.step(.listed(present: [hasVIP], strays: []), now: now)
             case .killAt(let time):
                 killAt = time
                 if time == nil { check(isGated || isSilent, "disarmed when nothing answers") }
@@ -333,7 +333,7 @@ private struct FenceModel {
             model.run(steps: 200)
             if !model.violations.isEmpty {
                 Issue.record(
-                    "seed \(seed): \(model.violations)\n\(model.story.filter { !$0.hasSuffix(": tick") }.suffix(30).joined(separator: "\n"))"
+                    "seed \(seed): \(model.violations)\n\(model.scenario.filter { !$0.hasSuffix(": tick") }.suffix(30).joined(separator: "\n"))"
                 )
                 return
             }

@@ -50,7 +50,7 @@ struct FencePreflightTests {
         let bench = try FenceBench()
         defer { bench.close() }
         let vips = [try vip("10.88.0.100", "eth0")]
-        func problems(_ gate: GateUse) -> [FencePreflight.Problem] {
+        func problems(_ gate: GateUse) -> [FencePreflight.Finding] {
             FencePreflight.check(vips: vips, gate: gate, searchPath: "/nonexistent").filter { $0.text.contains("nft") }
         }
         #expect(problems(.never) == [])

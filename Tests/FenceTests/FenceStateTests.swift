@@ -19,7 +19,7 @@ private struct Stage {
         state = FenceState(vips: vips, now: Stage.at(1000))
         _ = drain()
         _ = tell(.gate(.ended(reason: "no nft")))
-        _ = tell(.looked(present: present ?? vips.map { _ in false }, strays: []))
+        _ = tell(.listed(present: present ?? vips.map { _ in false }, strays: []))
     }
 
     static func at(_ milliseconds: Int) -> Instant { Instant(nanoseconds: UInt64(milliseconds) * 1_000_000) }
@@ -89,12 +89,12 @@ extension [FenceState.Effect] {
 @Suite struct FenceStateTests {
     @Test func startsItsToolLooksAndIsReady() {
         var state = FenceState(vips: ["v"], now: Stage.at(0))
-        #expect(state.nextEffect() == .look)
+        #expect(state.nextEffect() == .listAddresses)
         #expect(state.nextEffect() == .startTool)
         #expect(state.nextEffect() == .gate(.start))
         #expect(state.nextEffect() == .gate(.write(.remove, id: 1)))
         #expect(state.nextEffect() == nil)
-        state.step(.looked(present: [false], strays: []), now: Stage.at(0))
+        state.step(.listed(present: [false], strays: []), now: Stage.at(0))
         // A table that an earlier life left is swept first.
         #expect(state.nextEffect() == nil)
         state.step(.gate(.committed(line: 1)), now: Stage.at(0))
@@ -110,7 +110,7 @@ extension [FenceState.Effect] {
         var state = FenceState(vips: ["v"], now: Stage.at(0))
         state.step(.gate(.ended(reason: "no nft")), now: Stage.at(0))
         while state.nextEffect() != nil {}
-        state.step(.looked(present: [true], strays: []), now: Stage.at(0))
+        state.step(.listed(present: [true], strays: []), now: Stage.at(0))
         #expect(state.nextEffect() == .write(.remove(vip: 0), id: 1, before: nil))
         #expect(state.nextEffect() == nil)
         state.step(.vanished(vip: 0), now: Stage.at(1))
@@ -160,15 +160,15 @@ extension [FenceState.Effect] {
 
     @Test func anObstacleLastsUntilItIsGone() {
         var stage = Stage(vips: ["v", "w"])
-        let obstacle = Obstacle(reason: "IPv6 is off", impossible: [1])
-        #expect(stage.tell(.obstructed(obstacle)).reports == [.failed("IPv6 is off")])
+        let localFault = LocalFault(reason: "IPv6 is off", impossible: [1])
+        #expect(stage.tell(.obstructed(localFault)).reports == [.failed("IPv6 is off")])
         // Nobody tries anything, and it isn't forgotten; nor is there anything to wake up for.
         #expect(stage.pass(untilMs: 20_000).reports == [])
         #expect(stage.state.deadline == nil)
         // What can be held is.
         #expect(stage.hold(untilMs: 20_150).lines == [.put(vip: 0)])
         #expect(stage.tell(.appeared(vip: 0)).reports == [.held(term: 1)])
-        #expect(stage.tell(.obstructed(obstacle)) == [])
+        #expect(stage.tell(.obstructed(localFault)) == [])
         let effects = stage.tell(.obstructed(nil))
         #expect(effects.reports == [.recovered])
         #expect(stage.tell(.tick).lines + effects.lines == [.put(vip: 0)] || effects.lines == [.put(vip: 1)])
@@ -180,8 +180,8 @@ extension [FenceState.Effect] {
         _ = stage.tell(.appeared(vip: 0))
         let done = FenceAnswer.dropped(order: 0, term: 1, cause: .commanded)
         // The kernel removes it when IPv6 is switched off.
-        let obstacle = Obstacle(reason: "IPv6 is off", impossible: [0])
-        let effects = stage.tell(.vanished(vip: 0)) + stage.tell(.obstructed(obstacle))
+        let localFault = LocalFault(reason: "IPv6 is off", impossible: [0])
+        let effects = stage.tell(.vanished(vip: 0)) + stage.tell(.obstructed(localFault))
         #expect(effects.reports.contains(.failed("IPv6 is off")))
         let rest = stage.pass(untilMs: 1040) + stage.tell(.vanished(vip: 0))
         #expect((effects + rest).reports.contains(done), "\(effects + rest)")
@@ -281,11 +281,11 @@ extension [FenceState.Effect] {
         _ = stage.drop()
         let effects = stage.pass(untilMs: 1010)
         #expect(effects.first == .stopTool)
-        #expect(effects.contains(.look))
+        #expect(effects.contains(.listAddresses))
         #expect(effects.contains(.startTool))
         #expect(!effects.reports.contains(.dropped(order: 0, term: 1, cause: .commanded)))
         #expect(
-            stage.tell(.looked(present: [false], strays: [])).reports == [
+            stage.tell(.listed(present: [false], strays: [])).reports == [
                 .dropped(order: 0, term: 1, cause: .commanded)
             ])
     }
@@ -369,8 +369,8 @@ extension [FenceState.Effect] {
         var effects: [FenceState.Effect] = []
         while !effects.contains(.exit), stage.nowMs < 10_000 {
             effects += stage.pass(untilMs: stage.nowMs + 1)
-            if effects.last == .look || effects.contains(.look) {
-                effects += stage.tell(.looked(present: [true], strays: []))
+            if effects.last == .listAddresses || effects.contains(.listAddresses) {
+                effects += stage.tell(.listed(present: [true], strays: []))
             }
         }
         #expect(stage.nowMs <= 3001)
@@ -386,7 +386,7 @@ extension [FenceState.Effect] {
             if let line = effects.lastLine {
                 tries.append(stage.nowMs)
                 effects = stage.tell(.refused(line: line, reason: "no device"))
-                effects += stage.tell(.looked(present: [false], strays: []))
+                effects += stage.tell(.listed(present: [false], strays: []))
                 reports += effects.reports
             }
             effects = stage.pass(untilMs: stage.nowMs + 1)
@@ -407,7 +407,7 @@ extension [FenceState.Effect] {
         let line = try #require(effects.lastLine)
         _ = stage.tell(.refused(line: line, reason: "Cannot assign requested address"))
         #expect(
-            stage.tell(.looked(present: [false], strays: [])).reports == [
+            stage.tell(.listed(present: [false], strays: [])).reports == [
                 .dropped(order: 0, term: 1, cause: .commanded)
             ])
     }
@@ -418,7 +418,7 @@ extension [FenceState.Effect] {
         _ = stage.tell(.appeared(vip: 0))
         let effects = stage.tell(.toolEnded(reason: "ip ended"), atMs: 1100)
         #expect(effects.reports == [.failed("ip ended")])
-        _ = stage.tell(.looked(present: [true], strays: []))
+        _ = stage.tell(.listed(present: [true], strays: []))
         #expect(stage.pass(untilMs: 1120).contains(.startTool))
         #expect(stage.pass(untilMs: 1300).lines == [.put(vip: 0)])
     }
@@ -443,7 +443,7 @@ extension [FenceState.Effect] {
         _ = stage.tell(.appeared(vip: 1))
         _ = stage.tell(.named([.init(text: "a"), .init(), .init(text: "c", isNew: true)]))
         // What is to go goes first, and nothing happens to the first one.
-        #expect(stage.tell(.looked(present: [true, true, false], strays: [])).lines == [.remove(vip: 1)])
+        #expect(stage.tell(.listed(present: [true, true, false], strays: [])).lines == [.remove(vip: 1)])
         var effects = stage.tell(.vanished(vip: 1))
         #expect(effects.lines == [.put(vip: 2)] && !effects.contains(.forget(vips: [1])))
         effects = stage.tell(.appeared(vip: 2))
@@ -457,8 +457,8 @@ extension [FenceState.Effect] {
         var stage = Stage()
         _ = stage.hold(untilMs: 9000)
         _ = stage.tell(.appeared(vip: 0))
-        #expect(stage.tell(.overrun).contains(.look))
-        #expect(stage.tell(.looked(present: [false], strays: [])).lines == [])
+        #expect(stage.tell(.overrun).contains(.listAddresses))
+        #expect(stage.tell(.listed(present: [false], strays: [])).lines == [])
         #expect(stage.pass(untilMs: 1020).lines == [.put(vip: 0)])
     }
 }

@@ -255,7 +255,7 @@ final class GateBench {
         var watch = try AddressWatch()
         var renewed: Set<UInt64> = []
         live(1000) { _ in
-            for case .appeared(let entry) in watch.takeChanges() where Self.isVIP(entry) {
+            for case .appeared(let entry) in watch.drainChanges() where Self.isVIP(entry) {
                 renewed.insert(entry.address.low)
             }
             return renewed.count == vips
@@ -267,7 +267,7 @@ final class GateBench {
     func addresses(of node: Node) throws -> Int {
         enter(node.space)
         var watch = try AddressWatch()
-        return try watch.look().count(where: Self.isVIP)
+        return try watch.listAddresses().count(where: Self.isVIP)
     }
 
     private static func isVIP(_ entry: AddressEntry) -> Bool { [vip, vip6].contains(entry.address.host) }

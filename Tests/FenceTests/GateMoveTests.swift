@@ -346,8 +346,8 @@ struct GateMoveTests {
         for connection in first { #expect(bench.talk(connection) == 1) }
         _ = try bench.move(from: a, to: b)
         let (ofA, ofB, ofC) = (MemberID(0), MemberID(1), MemberID(2))
-        b.link?.forward(to: FlowRoute(ofA, detours: [.init(from: ofA, to: ofC)]))
-        a.link?.forward(to: FlowRoute(ofB, detours: [.init(from: ofB, to: ofC)]))
+        b.link?.forward(to: FlowRoute(ofA, overrides: [.init(from: ofA, to: ofC)]))
+        a.link?.forward(to: FlowRoute(ofB, overrides: [.init(from: ofB, to: ofC)]))
         #expect(bench.awaits { $0.inside(a, "nft list ruleset").contains("fwd ip to 10.88.0.12") })
         #expect(bench.awaits { $0.inside(b, "nft list ruleset").contains("ether saddr 02:88:00:00:00:01") })
         for connection in third { #expect(bench.talk(connection) == 3, "from the owner") }
@@ -370,7 +370,7 @@ struct GateMoveTests {
         _ = try bench.move(from: a, to: b)
         _ = try bench.move(from: b, to: c)
         for connection in old {
-            b.link?.forward(to: FlowRoute(MemberID(2), detours: [.init(from: MemberID(2), to: nil)]))
+            b.link?.forward(to: FlowRoute(MemberID(2), overrides: [.init(from: MemberID(2), to: nil)]))
             #expect(bench.awaits { $0.inside(b, "nft list ruleset").contains("fwd ip to 10.88.0.13") })
             let changedAt = bench.nowMs
             b.link?.forward(to: nil)

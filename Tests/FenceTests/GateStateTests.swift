@@ -37,7 +37,7 @@ private struct GateStage {
             if case .endLocalClients = effect { continue }
             effects.append(effect)
             switch effect {
-            case .look: state.step(.looked(present: [false], strays: []), now: Self.at(nowMs))
+            case .listAddresses: state.step(.listed(present: [false], strays: []), now: Self.at(nowMs))
             case .report(let answer): reports.append(answer)
             case .write(let line, _, _):
                 addressLines.append(line)
@@ -97,7 +97,7 @@ private struct GateStage {
 
     @Test func theGateStandsBeforeReadyIsSaid() {
         let stage = GateStage()
-        #expect(stage.lines == [.install, .noteEnds])
+        #expect(stage.lines == [.install, .trackCloses])
         #expect(stage.reports == [.gate(isUsable: true, reason: ""), .ready])
     }
 
@@ -128,7 +128,7 @@ private struct GateStage {
         stage.nftWorks = false
         stage.tell(.gate(.disturbed))
         stage.commit()
-        #expect(stage.lines.last == .noteEnds)
+        #expect(stage.lines.last == .trackCloses)
         stage.forget()
         stage.tell(.gate(.refused(line: stage.lastLine, reason: "Operation not supported")))
         #expect(stage.reports == [] && stage.lines == [])
@@ -352,7 +352,7 @@ private struct GateStage {
         #expect(stage.reports == [.failed("x")])
         #expect(stage.effects.contains(.gate(.stop)))
         stage.pass(untilMs: 1030)
-        #expect(stage.lines.suffix(3) == [.install, .open(until: GateStage.at(1150)), .noteEnds])
+        #expect(stage.lines.suffix(3) == [.install, .open(until: GateStage.at(1150)), .trackCloses])
         #expect(stage.reports == [.failed("x"), .recovered, .held(term: 1)])
     }
 
@@ -377,7 +377,7 @@ private struct GateStage {
         #expect(stage.lines == [.install])
         stage.commit()
         stage.pass(untilMs: 2600)
-        #expect(stage.lines == [.install, .noteEnds])
+        #expect(stage.lines == [.install, .trackCloses])
         #expect(stage.reports == [.warning("nft did not respond within 250ms and was restarted")])
     }
 
@@ -399,7 +399,7 @@ private struct GateStage {
         stage.hold(untilMs: 1150)
         stage.forget()
         stage.tell(.gate(.disturbed))
-        #expect(stage.lines == [.install, .open(until: GateStage.at(1150)), .noteEnds])
+        #expect(stage.lines == [.install, .open(until: GateStage.at(1150)), .trackCloses])
         #expect(stage.reports == [.warning("another program changed the gate's nftables table; reinstalling it")])
     }
 
@@ -432,7 +432,7 @@ private struct GateStage {
             while let effect = state.nextEffect() {
                 switch effect {
                 case .report(let answer): said.append(answer)
-                case .look: state.step(.looked(present: [false], strays: []), now: GateStage.at(nowMs))
+                case .listAddresses: state.step(.listed(present: [false], strays: []), now: GateStage.at(nowMs))
                 case .gate(.start): starts.append(nowMs)
                 case .gate(.stop): state.step(.gate(.stopped), now: GateStage.at(nowMs))
                 case .gate(.write(_, let id)): last = id
@@ -465,7 +465,7 @@ private struct GateStage {
         stage = GateStage(.required)
         stage.nftWorks = false
         var refused = FenceState(vips: ["v"], gate: .required, lineGrace: .milliseconds(40), now: GateStage.at(1000))
-        refused.step(.looked(present: [false], strays: []), now: GateStage.at(1000))
+        refused.step(.listed(present: [false], strays: []), now: GateStage.at(1000))
         refused.step(.gate(.ended(reason: "no nft")), now: GateStage.at(1000))
         refused.step(.hold(until: GateStage.at(1150), term: 1, order: 1), now: GateStage.at(1000))
         var said: [FenceAnswer] = []

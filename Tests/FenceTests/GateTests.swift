@@ -314,7 +314,7 @@ struct GateTests {
         defer { bench.close() }
         let node = bench.nodes[0]
         _ = bench.asClient("ip addr add \(GateBench.vip)/24 dev br0")
-        node.link?.inquire([0, 1])
+        node.link?.probeConflicts([0, 1])
         node.leads = true
         let told =
             "10.88.0.100 is the address of another machine on eth0, so it was not added: 02:88:00:00:00:cc answers for it"

@@ -99,8 +99,10 @@ import Testing
 
     @Test func aFullConntrackTableIsAProblem() {
         func texts(_ entries: Int) -> [String] {
-            KernelFact(obstacle: nil, warnings: [], copyProblem: nil, conntrack: (entries, 1_000), flows: 0, lag: .zero)
-                .problems.map(\.text)
+            KernelFact(
+                failureReason: nil, warnings: [], copyProblem: nil, conntrack: (entries, 1_000), flows: 0, lag: .zero
+            )
+            .problems.map(\.text)
         }
         #expect(texts(799).isEmpty && texts(800).map { $0.hasSuffix("nf_conntrack_max=2000") } == [true])
     }

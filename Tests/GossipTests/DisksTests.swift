@@ -179,13 +179,15 @@ extension ClusterWorld {
     @Test("trials double, have an end, and are forgotten") func trials() {
         var losses = Losses(memory: .seconds(100))
         func at(_ seconds: Int) -> Instant { Instant(nanoseconds: 0).advanced(by: .seconds(seconds)) }
-        func trial(_ seconds: Int) -> Duration { losses.trial(.seconds(1), atMost: .seconds(6), now: at(seconds)) }
-        #expect(trial(0) == .seconds(1))
+        func holdDown(_ seconds: Int) -> Duration {
+            losses.holdDown(.seconds(1), atMost: .seconds(6), now: at(seconds))
+        }
+        #expect(holdDown(0) == .seconds(1))
         for (second, expected) in [(1, 1), (2, 2), (3, 4), (4, 6), (50, 6)] {
-            losses.note(now: at(second))
-            #expect(trial(second) == .seconds(expected))
+            losses.record(now: at(second))
+            #expect(holdDown(second) == .seconds(expected))
         }
         #expect(losses.count(within: .seconds(10), now: at(50)) == 1)
-        #expect(trial(120) == .seconds(1))
+        #expect(holdDown(120) == .seconds(1))
     }
 }

@@ -168,14 +168,14 @@ struct TranscriptWorld {
             nodes[node].fence.yields = true
         case .forward(let route):
             var words = route.map { text.name($0.next) } ?? "nobody"
-            for detour in route?.detours ?? [] {
-                words += "; from \(text.name(detour.from)) \(detour.to.map { "to \(text.name($0))" } ?? "nowhere")"
+            for hop in route?.overrides ?? [] {
+                words += "; from \(text.name(hop.from)) \(hop.to.map { "to \(text.name($0))" } ?? "nowhere")"
             }
             emit(node, "forwards unknown connections to \(words)")
         case .tableChanged, .serverChanged, .documentsChanged, .membersChanged, .startAgain: break
         case .answer(let request, let outcome):
             emit(node, "answers change \(request.number): \(text.describe(outcome))")
-        case .note(let note): emit(node, "\(note.kind.rawValue): \(note.text)")
+        case .log(let note): emit(node, "\(note.kind.rawValue): \(note.text)")
         case .probeNow(let server): emit(node, "probes \(server) at once")
         case .runChecks: emit(node, "runs its checks at once")
         case .handoverWanted(let target):

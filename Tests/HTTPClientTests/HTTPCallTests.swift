@@ -14,7 +14,7 @@ import Testing
         if isListening { try System.listen(socket, backlog: 1) }
         let address = try #require(System.localAddress(socket))
 
-        let problem = try #require(throws: HTTPProblem.self) {
+        let problem = try #require(throws: HTTPError.self) {
             try HTTPCall().send(
                 Array("GET / HTTP/1.0\r\n\r\n".utf8), to: address, over: nil, deadline: System.deadline(afterMs: 2_000))
         }

@@ -88,7 +88,7 @@ private struct Stage: ~Copyable {
         }
         late.removeAll { $0.atNs <= now }
         prober.tick(now: now, reactor: reactor)
-        changes += prober.takeChanges()
+        changes += prober.drainChanges()
     }
 
     private mutating func accept(_ slot: Int) {

@@ -18,7 +18,7 @@ import Testing
         let first = try DataPlane(settings(port: port))
         try first.start()
         #expect(first.ports == [port])
-        let problem = #expect(throws: ProxyProblem.self) { try DataPlane(settings(port: port)) }
+        let problem = #expect(throws: ProxyError.self) { try DataPlane(settings(port: port)) }
         #expect(problem?.description.contains("port \(port) is in use") == true)
         first.stop()
         // A child that another test is starting may still have the sockets.

@@ -28,8 +28,8 @@ import Testing
         // Avoided for a while after each failure, as long as another server is left.
         #expect(metrics[.retries] >= 1 && metrics[.retries] <= 1 + avoidanceEnds(since: begun))
         #expect(metrics.servers[dead.id]?[.errors] == metrics[.retries] && metrics[.errors] == 0)
-        #expect(plane.plane.takeSuspicions().map(\.id) == [dead.id])
-        #expect(plane.plane.takeSuspicions().map(\.id) == [])
+        #expect(plane.plane.drainSuspicions().map(\.id) == [dead.id])
+        #expect(plane.plane.drainSuspicions().map(\.id) == [])
     }
 
     @Test("a server that closes before its response: repeated elsewhere if idempotent, else 502") func closing() throws
@@ -46,7 +46,7 @@ import Testing
         #expect(try plane.get().status == 502)
         plane.publish([good.route, bad.route])
         for _ in 0..<4 { #expect(try plane.get().text == "good") }
-        #expect(plane.plane.takeSuspicions().map(\.id) == [bad.route.id])
+        #expect(plane.plane.drainSuspicions().map(\.id) == [bad.route.id])
     }
 
     @Test("a repeated request arrives whole, body included") func replay() throws {
@@ -113,7 +113,7 @@ import Testing
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         let response = try wire.readMessage()
         #expect(response.status == 504 && response["connection"] == [])
-        #expect(plane.plane.takeSuspicions().map(\.id) == [server.route.id])
+        #expect(plane.plane.drainSuspicions().map(\.id) == [server.route.id])
         // The next answer may take the server longer than that on a busy machine.
         settings?.timeouts = .endless
         try plane.plane.apply(try #require(settings))
@@ -201,7 +201,7 @@ import Testing
         }
         #expect(server.requests.count == 5)
         #expect(plane.plane.metrics[.errors] == 0)
-        #expect(plane.plane.takeSuspicions().map(\.id) == [])
+        #expect(plane.plane.drainSuspicions().map(\.id) == [])
     }
 
     @Test("a pooled connection that closes as the request reaches it: repeated on a fresh one") func staleInFlight()

@@ -131,8 +131,8 @@ final class FixtureRunner {
         for step in item.steps { try perform(step) }
     }
 
-    private func fail(_ text: String) -> FixtureProblem {
-        FixtureProblem(description: "\(item) (\(item.section)), \(division): \(text)")
+    private func fail(_ text: String) -> FixtureError {
+        FixtureError(description: "\(item) (\(item.section)), \(division): \(text)")
     }
 
     private func perform(_ step: FixtureCase.Step) throws {
@@ -314,7 +314,7 @@ enum FixturePlane {
         case ("page", let status):
             let page = ErrorPage(status: Int(status) ?? 0, contentType: "text/plain", body: Array("sorry\n".utf8))
             settings.frontends[0].errorPages.append(page)
-        default: throw FixtureProblem(description: "no setting \(setting.name) \(setting.value)")
+        default: throw FixtureError(description: "no setting \(setting.name) \(setting.value)")
         }
     }
 }

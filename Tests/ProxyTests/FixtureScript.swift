@@ -55,7 +55,7 @@ struct FixtureCase: Sendable, CustomStringConvertible {
     }
 }
 
-struct FixtureProblem: Error, CustomStringConvertible {
+struct FixtureError: Error, CustomStringConvertible {
     var description: String
 }
 
@@ -76,15 +76,15 @@ enum FixtureScript {
                 cases.append(FixtureCase(file: file, line: index + 1, title: String(line.dropFirst(3))))
                 continue
             }
-            guard !cases.isEmpty else { throw FixtureProblem(description: "\(file):\(index + 1): before any case") }
+            guard !cases.isEmpty else { throw FixtureError(description: "\(file):\(index + 1): before any case") }
             do {
                 try read(line, into: &cases[cases.count - 1])
-            } catch let problem as FixtureProblem {
-                throw FixtureProblem(description: "\(file):\(index + 1): \(problem)")
+            } catch let problem as FixtureError {
+                throw FixtureError(description: "\(file):\(index + 1): \(problem)")
             }
         }
         for item in cases where item.section.isEmpty || item.steps.isEmpty {
-            throw FixtureProblem(description: "\(item): says no section, or has no steps")
+            throw FixtureError(description: "\(item): says no section, or has no steps")
         }
         return cases
     }
@@ -110,7 +110,7 @@ enum FixtureScript {
         case ("refused", let status?): item.steps.append(.refused(Int(status) ?? 0))
         case ("answered", let status?): item.steps.append(.answered(Int(status) ?? 0))
         case ("with", let name?): item.settings.append((name, words.count > 2 ? words[2] : ""))
-        default: throw FixtureProblem(description: "not understood: \(line)")
+        default: throw FixtureError(description: "not understood: \(line)")
         }
     }
 
@@ -130,14 +130,14 @@ enum FixtureScript {
                 let unit = try unescape(&rest, until: UInt8(ascii: "*"))
                 let digits = rest.prefix { $0 != UInt8(ascii: "}") }
                 guard let count = Int(String(decoding: digits, as: UTF8.self)) else {
-                    throw FixtureProblem(description: "{text*count} is what repetition looks like")
+                    throw FixtureError(description: "{text*count} is what repetition looks like")
                 }
                 rest = rest.dropFirst(digits.count + 1)
                 for _ in 0..<count { bytes += unit }
             default: bytes.append(byte)
             }
         }
-        guard end == nil else { throw FixtureProblem(description: "{ without *") }
+        guard end == nil else { throw FixtureError(description: "{ without *") }
         return bytes
     }
 
@@ -155,7 +155,7 @@ enum FixtureScript {
             return value
         default: break
         }
-        throw FixtureProblem(description: "an escape that is none of \\r \\n \\t \\0 \\\\ \\xHH")
+        throw FixtureError(description: "an escape that is none of \\r \\n \\t \\0 \\\\ \\xHH")
     }
 }
 

@@ -15,7 +15,7 @@ import Testing
         socket = try #require(try Listener.open(frontend, count: 2, port: 0, besideOurs: false).last)
     }
 
-    private func inspect(_ watch: inout ListenerWatch, listens: Bool = true, acceptAttempts: Int) -> [DeafFrontend
+    private func inspect(_ watch: inout ListenerWatch, listens: Bool = true, acceptAttempts: Int) -> [StalledFrontend
         .Cause]
     {
         watch.inspect(at: [("web", 0, [socket])]) { _, _ in .init(listens: listens, acceptAttempts: acceptAttempts) }

@@ -38,7 +38,9 @@ import Testing
     }
 
     @Test func aMistakeHasItsOwnOffset() {
-        let problem = #expect(throws: RegularExpression.Problem.self) { try RegularExpression("a|b|*|\(Self.words)") }
+        let problem = #expect(throws: RegularExpression.CompileError.self) {
+            try RegularExpression("a|b|*|\(Self.words)")
+        }
         guard case .syntax(_, let offset) = problem else { return }
         #expect(4...5 ~= offset)
     }

@@ -29,7 +29,7 @@ import Testing
     private func reasons(_ plane: TestPlane) -> [String] {
         var notices: [ProxyNotice] = []
         _ = eventually {
-            notices += plane.plane.takeNotices()
+            notices += plane.plane.drainNotices()
             return !notices.isEmpty
         }
         return notices.map(\.reason)

@@ -31,7 +31,7 @@ import Testing
         let most = 4 + 2 * avoidanceEnds(since: begun)
         #expect((3...most).contains(bad.requests.count), "\(bad.requests.count) of at most \(most)")
         let id = bad.route.id
-        #expect(plane.plane.takeSuspicions().contains { $0.id == id && $0.isOutlier })
+        #expect(plane.plane.drainSuspicions().contains { $0.id == id && $0.isOutlier })
         #expect(plane.plane.metrics.servers[id]?[.outlier] ?? 0 > 0)
         #expect(plane.plane.metrics.servers[good.route.id]?[.outlier] == 0)
         status.withLock { $0 = 200 }
@@ -42,7 +42,7 @@ import Testing
             return try wires[0].readMessage().status == 200 && bad.requests.count > before + 10
         }
         #expect(isBack)
-        #expect(!plane.plane.takeSuspicions().contains { $0.isOutlier })
+        #expect(!plane.plane.drainSuspicions().contains { $0.isOutlier })
     }
 
     @Test("statuses are no errors unless it is said so, and without outlier nobody counts") func off() throws {
@@ -54,7 +54,7 @@ import Testing
                 try wire.send(Self.get)
                 _ = try wire.readMessage()
             }
-            #expect(bad.requests.count == 10 && plane.plane.takeSuspicions().isEmpty)
+            #expect(bad.requests.count == 10 && plane.plane.drainSuspicions().isEmpty)
         }
     }
 
@@ -70,7 +70,7 @@ import Testing
         let isReported = try eventually {
             try wire.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
             _ = try wire.readMessage()
-            return plane.plane.takeSuspicions().contains { $0.id == bad.route.id && $0.isOutlier }
+            return plane.plane.drainSuspicions().contains { $0.id == bad.route.id && $0.isOutlier }
         }
         let metrics = plane.plane.metrics.servers[bad.route.id]
         #expect(isReported && metrics?[.errors] == 3 && metrics?[.outlier] == 1)

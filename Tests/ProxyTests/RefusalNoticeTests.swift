@@ -9,7 +9,7 @@ import Testing
     private func firstNotice(_ plane: TestPlane) -> ProxyNotice? {
         var taken: [ProxyNotice] = []
         _ = eventually {
-            taken += plane.plane.takeNotices()
+            taken += plane.plane.drainNotices()
             return !taken.isEmpty
         }
         return taken.first
@@ -26,7 +26,7 @@ import Testing
         let notice = try #require(firstNotice(plane))
         #expect(notice.kind == .requestRefused && notice.reason == Refusal.hostCount.text)
         #expect(notice.request == "GET /a" && notice.frontend == "http" && notice.client.host == "127.0.0.1")
-        #expect(plane.plane.takeNotices().count < 3)
+        #expect(plane.plane.drainNotices().count < 3)
     }
 
     @Test("a refused response names its server") func response() throws {

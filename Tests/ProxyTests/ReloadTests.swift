@@ -159,7 +159,7 @@ import Testing
         let (one, two) = (try TestServer.saying("one"), try TestServer.saying("two"))
         let (plane, port) = try Self.start(Self.table(1, [("api", one)]))
         defer { plane.stop() }
-        let problem = #expect(throws: ProxyProblem.self) {
+        let problem = #expect(throws: ProxyError.self) {
             try plane.apply(
                 Self.settings([("http", port, 0), ("second", two.port, 1)], backends: ["second", "api"]),
                 Self.table(2, [("second", two)]))

@@ -61,12 +61,12 @@ import Testing
         #expect(try plane.get(target).status == status)
     }
 
-    @Test("a whole path is closed with a slash behind it, too") func wholePaths() throws {
+    @Test("a whole path is closed with a slash behind it, too") func exactPaths() throws {
         let server = try TestServer.saying("served")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [
-                Self.rule([Self.path("/Admin", .whole)]) { $0.answer = .status(403) },
-                Self.rule([Self.path("/old", .whole)]) { $0.answer = .status(404) },
+                Self.rule([Self.path("/Admin", .exact)]) { $0.answer = .status(403) },
+                Self.rule([Self.path("/old", .exact)]) { $0.answer = .status(404) },
             ]
         }
         for (target, status) in [
@@ -174,8 +174,8 @@ import Testing
         Case(agent, "GET / HTTP/1.1\r\nHost: a", false),
         Case(admin, "GET http://admin.x/ HTTP/1.1\r\nHost: y", true),
         Case(admin, "GET http://y/ HTTP/1.1\r\nHost: admin.x", false),
-        Case([path("/", .whole)], "GET /?x HTTP/1.1\r\nHost: a", true),
-        Case([path("/", .whole)], "GET /x HTTP/1.1\r\nHost: a", false),
+        Case([path("/", .exact)], "GET /?x HTTP/1.1\r\nHost: a", true),
+        Case([path("/", .exact)], "GET /x HTTP/1.1\r\nHost: a", false),
         Case([path(".css", .end)], "GET /a/b.css?v=1 HTTP/1.1\r\nHost: a", true),
         Case([path(".css", .end)], "GET /a?b.css HTTP/1.1\r\nHost: a", false),
         Case(anyDebug, "GET /?a=1&debug HTTP/1.1\r\nHost: a", true),

@@ -51,9 +51,9 @@ import Testing
         let last = ProxyLimits.frontendsMax - 1
         let usage = SlotUsage(
             generation: .max, frontends: { slot in slot == last ? client.count() : 1 }, backends: { _ in 0 })
-        #expect(throws: ProxyProblem.self) { try registry.adopt(settings, workers: 1, usage: usage) }
+        #expect(throws: ProxyError.self) { try registry.adopt(settings, workers: 1, usage: usage) }
         client.acceptAndLetGo()
-        #expect(throws: ProxyProblem.self) { try registry.adopt(settings, workers: 1, usage: usage) }
+        #expect(throws: ProxyError.self) { try registry.adopt(settings, workers: 1, usage: usage) }
         client.end()
         try registry.adopt(settings, workers: 1, usage: usage)
     }

@@ -244,7 +244,7 @@ extension Wire {
 
     @Test("a connection on which nothing moves is reset on both sides") func idle() throws {
         // Until a word got through before: on a busy machine it may come too late.
-        let hasSpoken = try eventually {
+        let hasReported = try eventually {
             let sight = Sight()
             let server = try TestServer { wire, _, _ in sight.set(wire.rest()) }
             let plane = try plane([server.route]) { $0.timeouts.tunnelMs = 100 }
@@ -254,7 +254,7 @@ extension Wire {
             #expect(seen == "a|reset" || seen == "|reset")
             return seen == "a|reset"
         }
-        #expect(hasSpoken)
+        #expect(hasReported)
     }
 
     @Test("half-closed ones have a time of their own") func halfClosedTime() throws {

@@ -58,7 +58,7 @@ extension ChangeSimulation {
 
     func start(_ node: ModelNode) {
         if node.isUp { return }
-        note("\(node.name) starts")
+        record("\(node.name) starts")
         var view = blankView
         (node.isUp, node.boot, node.machine, node.wakeAtMs) = (true, node.boot + 1, ChangeMachine(), nil)
         (view.node, view.boot, view.undoneAlone) = (node.name, node.boot, node.view.undoneAlone)
@@ -76,7 +76,7 @@ extension ChangeSimulation {
 
     func crash(_ node: ModelNode, forMs downMs: Int) {
         guard node.isUp else { return }
-        note("\(node.name) stops")
+        record("\(node.name) stops")
         (node.isUp, node.candidate) = (false, nil)
         for request in requests where request.node === node && request.endedAtMs == nil { request.endedAtMs = nowMs }
         topologyChanged()
@@ -156,12 +156,12 @@ extension ChangeSimulation {
 
     private func propose(
         _ order: ChangeOrder, _ log: RevisionLog, on node: ModelNode, for id: UInt64
-    ) -> Result<Proposal, ChangeProblem> {
+    ) -> Result<Proposal, ChangeError> {
         var proposal = Proposal(
             text: order.name, coordinator: node.name, name: "", known: [log.last?.text ?? node.loaded])
         guard order.isRollback else { return .success(proposal) }
         guard let target = log.former else {
-            return .failure(ChangeProblem(description: "there is no earlier revision"))
+            return .failure(ChangeError(description: "there is no earlier revision"))
         }
         (proposal.text, proposal.rollbackTarget) = (target.text, target.number)
         return .success(proposal)
@@ -170,9 +170,9 @@ extension ChangeSimulation {
     private func draft(
         _ order: ChangeOrder, _ proposal: Proposal, _ findings: [String: Examination], _ log: RevisionLog,
         on node: ModelNode
-    ) -> Result<ChangeDraft, ChangeProblem> {
+    ) -> Result<ChangeDraft, ChangeError> {
         let hasEdits = findings.values.contains { !$0.ownText.isEmpty }
-        if hasEdits, !order.overwrites { return .failure(ChangeProblem(description: "manual edits would be lost")) }
+        if hasEdits, !order.overwrites { return .failure(ChangeError(description: "manual edits would be lost")) }
         if log.last?.text == proposal.text, !hasEdits, findings.values.allSatisfy({ $0.running == proposal.text }) {
             return .success(ChangeDraft())
         }
@@ -221,7 +221,7 @@ extension ChangeSimulation {
     func follow(_ node: ModelNode) {
         guard let last = node.view.log?.last else { return }
         guard last.number > node.taken || node.view.undoneAlone == last.number && last.isConfirmed else { return }
-        note("\(node.name) takes revision \(last.number)")
+        record("\(node.name) takes revision \(last.number)")
         (node.taken, node.view.undoneAlone) = (last.number, nil)
         replaceFile(of: node, with: last.text)
     }
@@ -231,7 +231,7 @@ extension ChangeSimulation {
         guard let log = node.view.log, node.view.unconfirmed?.number == number,
             let target = fallback(of: number, in: log)
         else { return }
-        note("\(node.name) undoes revision \(number) alone")
+        record("\(node.name) undoes revision \(number) alone")
         count("a node undoes a revision alone")
         checkReturn(from: number, to: target.text, isAutomatic: true)
         node.view.undoneAlone = number
@@ -272,7 +272,7 @@ extension ChangeSimulation {
             case (.off, .failsToLoad): progress.loading = .refused("a port is in use")
             case (.off, .crashesNode): return crash(node, forMs: number(100...6_000))
             case (.off, _):
-                note("\(node.name) loads the candidate \(text)")
+                record("\(node.name) loads the candidate \(text)")
                 (node.candidate, progress.loading) = ((text, session.id), .checking)
                 after(number(10...400), on: node) { [self] in control(node) }
             case (.checking, _): progress.loading = .ready

@@ -80,7 +80,7 @@ extension ChangeSimulation {
         case .handovers: elect(replacing: leader)
         case .reloads: reload(node)
         case .edits:
-            note("an operator edits the file on \(node.name)")
+            record("an operator edits the file on \(node.name)")
             (node.file, node.isEdited) = ("edit at \(nowMs)", true)
             for change in openRequests where change.examiners.contains(node.index) {
                 change.overtakenAtMs = change.overtakenAtMs ?? nowMs
@@ -89,7 +89,7 @@ extension ChangeSimulation {
         case .cancels: cancel(on: pick(nodes))
         case .interrupts:
             guard let request = openRequests.first(where: { $0.node === node }) else { return }
-            note("#\(request.id) is interrupted")
+            record("#\(request.id) is interrupted")
             if request.decidedAtMs == nil { request.isInterrupted = true }
             if shellBreakage != .interruptIgnored { step(node, .procedure(request.id, .cancel(reason: "Ctrl-C"))) }
         case .secondOperator: sendRequest(to: pick(nodes))
@@ -99,7 +99,7 @@ extension ChangeSimulation {
     }
 
     private func reload(_ node: ModelNode) {
-        note("an operator reloads \(node.name)")
+        record("an operator reloads \(node.name)")
         if let change = node.view.pending.flatMap({ request($0.id) }) {
             change.overtakenAtMs = change.overtakenAtMs ?? nowMs
         }
@@ -134,7 +134,7 @@ extension ChangeSimulation {
         request.text = order.isRollback ? nil : order.name
         (order.overwrites, order.isAtOnce) = (chance(80), order.isRollback || chance(25))
         order.confirmSeconds = chance(35) ? number(2...8) : 0
-        note(
+        record(
             "#\(request.id): \(order.name), flaw \(flaws[order.name].map { "\($0)" } ?? "none"), confirm \(order.confirmSeconds) s"
         )
         step(node, .start(request.id, OperatorRequest.apply(order).procedure(id: request.id, drain: .zero)))
@@ -178,12 +178,12 @@ extension ChangeSimulation {
     private func begin(_ kind: ModelRequest.Kind, on node: ModelNode) -> ModelRequest {
         let request = ModelRequest(id: UInt64(requests.count + 1), kind, on: node, atMs: nowMs)
         requests.append(request)
-        note("#\(request.id) on \(node.name): \(kind)")
+        record("#\(request.id) on \(node.name): \(kind)")
         return request
     }
 
     func finish(_ id: UInt64, with outcome: ChangeOutcome, on node: ModelNode) {
-        note("#\(id) on \(node.name) ends as \(outcome.result): \(outcome.text)")
+        record("#\(id) on \(node.name) ends as \(outcome.result): \(outcome.text)")
         guard let request = request(id) else { return }
         require(request.outcome == nil, "#\(id) got a second outcome")
         (request.outcome, request.endedAtMs) = (outcome, nowMs)

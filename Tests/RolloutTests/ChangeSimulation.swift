@@ -72,7 +72,7 @@ final class ChangeSimulation {
         after(100) { [self] in operate() }
         advance(toMs: Timing.faultsMs)
 
-        note("all faults end")
+        record("all faults end")
         faults = []
         heal()
         for node in nodes where !node.isUp { start(node) }
@@ -148,7 +148,7 @@ final class ChangeSimulation {
         return true
     }
 
-    func note(_ text: @autoclosure () -> String) { trace?.append("\(nowMs) ms: \(text())") }
+    func record(_ text: @autoclosure () -> String) { trace?.append("\(nowMs) ms: \(text())") }
 
     func count(_ name: String) { counts[name, default: 0] += 1 }
 
@@ -164,7 +164,7 @@ final class ChangeSimulation {
 
     /// Cuts the links between two groups. Nodes in neither group still reach both.
     func cut(_ group: [ModelNode], from others: [ModelNode]) {
-        note("\(group.map(\.name)) are cut off from \(others.map(\.name))")
+        record("\(group.map(\.name)) are cut off from \(others.map(\.name))")
         for one in group {
             for other in others { cutLinks.formUnion([[one.index, other.index], [other.index, one.index]]) }
         }
@@ -173,7 +173,7 @@ final class ChangeSimulation {
 
     func heal() {
         if cutLinks.isEmpty { return }
-        note("the network heals")
+        record("the network heals")
         cutLinks = []
         topologyChanged()
     }
@@ -191,7 +191,7 @@ final class ChangeSimulation {
         let candidates = nodes.filter { reachesMajority($0) && $0 !== former }
         guard leader === former, !candidates.isEmpty else { return }
         let winner = pick(candidates)
-        note("\(winner.name) becomes the leader")
+        record("\(winner.name) becomes the leader")
         if winner.candidate != nil { count("the canary node takes the VIP") }
         if shellBreakage != .ownerKeepsCandidate { leaveCanary(winner, because: "it became the leader") }
         leader = winner
@@ -209,7 +209,7 @@ final class ChangeSimulation {
         node.openRequests += 1
         // The shell needs a thread for each.
         require(node.openRequests <= 50, "\(node.name) floods its peers with requests")
-        func deliver(_ result: Result<PeerResponse, NodeProblem>, afterMs: Int) {
+        func deliver(_ result: Result<PeerResponse, PeerRequestError>, afterMs: Int) {
             guard node.boot == boot else { return }
             after(afterMs, on: node) { [self] in
                 node.openRequests -= 1
@@ -218,7 +218,8 @@ final class ChangeSimulation {
         }
         func isLost() -> Bool {
             if node === peer || areLinked(node, peer) && !strikes(.lostMessages, percent: 2) { return false }
-            deliver(.failure(NodeProblem(description: "no response", isUnreachable: true)), afterMs: number(1...5_000))
+            deliver(
+                .failure(PeerRequestError(description: "no response", isUnreachable: true)), afterMs: number(1...5_000))
             return true
         }
         after(node === peer ? 1 : messageDelayMs) { [self] in
@@ -243,7 +244,7 @@ final class ChangeSimulation {
             guard leader != nil, version == expected || shellBreakage == .writeIgnoresVersion else { return false }
             checkWrite(next, from: node, for: id)
             (log, version) = (next, version + UInt64(number(1...3)))
-            note(
+            record(
                 "the log has revision \(log.last?.number ?? 0), pending: \(log.pending.map { "#\($0.id) \($0.stopReason)" } ?? "none")"
             )
             for node in nodes { after(number(1...60), on: node) { [self] in readLog(node) } }

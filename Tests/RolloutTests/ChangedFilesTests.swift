@@ -184,7 +184,7 @@ private struct Bench {
         let bench = try Bench(["a": "1", "folder/x": "1"])
         for path in ["folder", "a/below"] {
             let changes = FileChanges(before: Bench.files([:]), after: Bench.files([path: "2"]))
-            #expect(throws: ChangeProblem.self) { try changes.rehearse(in: bench.scratch.path) }
+            #expect(throws: ChangeError.self) { try changes.rehearse(in: bench.scratch.path) }
         }
         let names = bench.scratch.names
         #expect(throws: DiskError.self) {
@@ -199,7 +199,7 @@ private struct Bench {
         let changes = FileChanges(
             before: Bench.files(["sites/removed.pem": "x"]), after: Bench.files(["sites/new.pem": "x"]))
         _ = try bench.keep([:])
-        let problem = #expect(throws: ChangeProblem.self) {
+        let problem = #expect(throws: ChangeError.self) {
             try changes.preview(Array(text.utf8), of: bench.file) { try $0.get() }
         }
         let read = ["kept", "new", "removed"].filter {

@@ -176,12 +176,12 @@ import Testing
     }
 
     @Test func anOrderSaysWhatIsWrongWithIt() throws {
-        func parse(_ body: String, client: String = "") throws(AdminRequest.Problem) -> ChangeOrder {
+        func parse(_ body: String, client: String = "") throws(AdminRequest.ParseError) -> ChangeOrder {
             var fields = try AdminFields(Array(body.utf8))
             return try ChangeOrder(&fields, .apply, AdminClient(address: client))
         }
         func problem(_ body: String) -> String? {
-            do throws(AdminRequest.Problem) {
+            do throws(AdminRequest.ParseError) {
                 _ = try parse(body)
                 return nil
             } catch { return error.text }
@@ -232,7 +232,7 @@ import Testing
         #expect(record.standsFor != nil && file.history.record == record)
         #expect(try file.read().text == Self.text("workers: 2,"))
         guard case .success(let configuration) = file.load() else { throw NoConfiguration() }
-        #expect(configuration.workers == 2 && configuration.source.place?.hasPrefix(data.path) == true)
+        #expect(configuration.workers == 2 && configuration.source.readPath?.hasPrefix(data.path) == true)
     }
 
     @Test func aTextThatIsOnlyTriedIsNotForOthers() throws {
@@ -240,7 +240,7 @@ import Testing
         scratch.write("triad.json5", Self.text())
         let file = NodeFile(scratch.file("triad.json5"), data: scratch.file("data"))
         try file.requireUnedited(Self.text(), on: "n1")
-        #expect(throws: ChangeProblem.self) { try file.requireUnedited(Self.text("workers: 2,"), on: "n1") }
+        #expect(throws: ChangeError.self) { try file.requireUnedited(Self.text("workers: 2,"), on: "n1") }
     }
 
     @Test func whoEditsTheUsualFileHasTheLastWord() throws {

@@ -163,7 +163,7 @@ import Testing
         let newcomer = Newcomer(id: "n2", address: "10.0.0.12", interface: "\"ens3\"")
         try folder.write([1], node: "n2", newcomer: newcomer)
         #expect(folder.node == "n2" && folder.newcomer == newcomer)
-        #expect(throws: ChangeProblem.self) { try folder.requireFree() }
+        #expect(throws: ChangeError.self) { try folder.requireFree() }
         // Its file can't be written: it goes on waiting.
         #expect(unlink(folder.file) == 0 && mkdir(folder.file, 0o700) == 0)
         #expect(throws: DiskError.self) { try folder.write([2], node: "n2", newcomer: nil) }
@@ -176,7 +176,7 @@ import Testing
             try NodeFolder(other.path).requireFree()
         }
         other.write("triad.json5", Array((FirstFile.example.text + "// mine\n").utf8))
-        #expect(throws: ChangeProblem.self) { try NodeFolder(other.path).requireFree() }
+        #expect(throws: ChangeError.self) { try NodeFolder(other.path).requireFree() }
     }
 
     // MARK: Addresses
@@ -193,15 +193,15 @@ import Testing
         func found(_ machine: MachineAddresses, _ vip: SocketAddress, _ interface: String?, _ own: String?) throws
             -> String
         {
-            let place = try machine.place(for: vip, interface: interface, own: own)
+            let place = try machine.placement(for: vip, interface: interface, own: own)
             return "\(place.interface) \(place.address)"
         }
         #expect(try found(one, vip, nil, nil) == "eth0 10.0.0.11")
         #expect(try found(one, vip, nil, "192.168.0.11") == "eth0 192.168.0.11")
         #expect(try found(one, far, "eth1", nil) == "eth1 192.168.0.11")
         #expect(try found(two, vip, nil, "10.0.0.12") == "eth0 10.0.0.12")
-        #expect(throws: ChangeProblem.self) { try found(one, far, nil, nil) }
-        #expect(throws: ChangeProblem.self) { try found(one, vip, nil, "10.0.0.12") }
-        #expect(throws: ChangeProblem.self) { try found(two, vip, nil, nil) }
+        #expect(throws: ChangeError.self) { try found(one, far, nil, nil) }
+        #expect(throws: ChangeError.self) { try found(one, vip, nil, "10.0.0.12") }
+        #expect(throws: ChangeError.self) { try found(two, vip, nil, nil) }
     }
 }

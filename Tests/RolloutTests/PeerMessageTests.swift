@@ -67,10 +67,10 @@ import Testing
     }
 
     @Test func refusalsAndMalformedResponsesAreErrors() {
-        let problem = NodeProblem(description: "its binary can't be run")
+        let problem = PeerRequestError(description: "its binary can't be run")
         #expect(throws: problem) { try PeerResponse(PeerResponse.encode(.failure(problem), to: .binary), to: .binary) }
         for request in [PeerRequest.progress, .standing, .canaryOffer, .canary(.end(Self.session))] {
-            #expect(throws: NodeProblem.self) { try PeerResponse([0], to: request) }
+            #expect(throws: PeerRequestError.self) { try PeerResponse([0], to: request) }
         }
     }
 

@@ -205,7 +205,8 @@ import Testing
         writer.object { plan.write(to: &$0) }
         let json = JSONValue(JSON5.parse(writer.bytes).value)
         let change = try #require(json["changes"].elements.first)
-        #expect(json["needsConsent"].flag && json["sample"]["requests"].whole == 100 && change["share"].number == 0.31)
+        #expect(
+            json["needsConsent"].flag && json["sample"]["requests"].integer == 100 && change["share"].number == 0.31)
         #expect(
             change["kind"].text == "refused" && change["disruptive"].flag && change["example"]["path"].text == "/cart")
     }
@@ -346,7 +347,7 @@ import Testing
             #expect(text.contains(part), "\(text)")
         }
         for url in ["shop.example", "http://a:0/", "http://u:p@a/", "tcp://a", "http://a/ b"] {
-            #expect(throws: UsageProblem.self) { try explain(url) }
+            #expect(throws: UsageError.self) { try explain(url) }
         }
     }
 }

@@ -9,7 +9,7 @@ import Testing
     private let now = Instant(nanoseconds: 0)
 
     /// Runs a rollback beside a pending change. Every write succeeds, and every request to a node fails.
-    private func rollBack(to revision: Int?, _ proposed: Result<Proposal, ChangeProblem>) -> (
+    private func rollBack(to revision: Int?, _ proposed: Result<Proposal, ChangeError>) -> (
         ChangeOutcome?, ChangeView
     ) {
         var view = ChangeView(node: "n1", hasQuorum: true)
@@ -21,7 +21,7 @@ import Testing
             case .propose: procedure.step(.proposed(proposed), view, now: now)
             case .write(let log, let version): (view.log, view.version) = (log, version + 1)
             case .request(let node, let request):
-                let failure = NodeProblem(description: "its disk is full")
+                let failure = PeerRequestError(description: "its disk is full")
                 procedure.step(.response(node: node, to: request, .failure(failure)), view, now: now)
             case .finish(let outcome): return (outcome, view)
             default: break
@@ -33,7 +33,7 @@ import Testing
 
     @Test(arguments: [(nil, 200), (7, 404)] as [(Int?, Int)])
     func withoutATarget(revision: Int?, status: Int) {
-        let (outcome, view) = rollBack(to: revision, .failure(ChangeProblem(status: 404, description: "no revision")))
+        let (outcome, view) = rollBack(to: revision, .failure(ChangeError(status: 404, description: "no revision")))
         #expect(view.pending == nil && outcome?.result == .cancelled && outcome?.status == status)
         #expect(outcome?.text == "cancelled the change by anna on n1; nothing changed: no revision")
     }

@@ -34,13 +34,13 @@ private final class EchoBench {
 
     deinit { System.close(space) }
 
-    func inside<Value>(_ body: () throws(LabProblem) -> Value) throws -> Value { try LabSystem.inside(space, body) }
+    func inside<Value>(_ body: () throws(LabError) -> Value) throws -> Value { try LabSystem.inside(space, body) }
 
     func run(_ script: String) throws {
-        let code = try inside { () throws(LabProblem) in
+        let code = try inside { () throws(LabError) in
             LabSystem.exitCode(try LabSystem.spawn(.init(command: ["sh", "-c", script])), wait: true)
         }
-        if code != 0 { throw LabProblem("exit code \(code.map { "\($0)" } ?? "none") of: \(script)") }
+        if code != 0 { throw LabError("exit code \(code.map { "\($0)" } ?? "none") of: \(script)") }
     }
 
     /// - Parameter timeout: ms.
@@ -56,7 +56,7 @@ private final class EchoBench {
 
     /// Lets the prober work until the condition holds; false when it didn't within the limit of a wait.
     func turn(until condition: (EchoBench) -> Bool) throws -> Bool {
-        try inside { () throws(LabProblem) in
+        try inside { () throws(LabError) in
             let end = System.bootNanoseconds() + UInt64(waitMsMax) * 1_000_000
             while !condition(self) {
                 let now = System.bootNanoseconds()
@@ -66,7 +66,7 @@ private final class EchoBench {
                     let (token, readiness) = reactor.event(at: index)
                     prober.handle(token, readiness, now: System.bootNanoseconds(), reactor: reactor)
                 }
-                changes += prober.takeChanges()
+                changes += prober.drainChanges()
             }
             return true
         }
@@ -109,10 +109,10 @@ struct EchoCheckTests {
     @Test(arguments: [nobody, everybody]) func aForgedAnswerIsNoAnswer(_ groups: String) throws {
         let bench = try EchoBench(groups: groups)
         try bench.run("ip addr add 10.9.0.1/32 dev lo && echo 1 > /proc/sys/net/ipv4/icmp_echo_ignore_all")
-        let (machine, address) = try bench.inside { () throws(LabProblem) in
+        let (machine, address) = try bench.inside { () throws(LabError) in
             guard let address = SocketAddress(address: "10.9.0.1", port: 0),
                 let machine = try? System.socket(AF_INET, SOCK_RAW.rawValue, Int32(IPPROTO_ICMP))
-            else { throw LabProblem(call: "socket") }
+            else { throw LabError(call: "socket") }
             try? System.bind(machine, address)
             return (machine, address)
         }

@@ -62,13 +62,13 @@ import Testing
     @Test("without an answer the last addresses stay; one that is left out stays for a while") func memory() throws {
         let all = try (1...3).map { try Self.address($0) }
         var memory = NameMemory()
-        memory.record(.failure(LookupProblem(description: "no such name")), nowMs: 0)
+        memory.record(.failure(LookupError(description: "no such name")), nowMs: 0)
         #expect(memory.answer == NameAnswer(problem: "no such name"))
         let shares = [all[0]: ServerShare(weight: 5)]
         memory.record(.success(FoundServers(addresses: [all[0], all[1]], shares: shares)), nowMs: 1_000)
         memory.record(.success(FoundServers(addresses: [all[2]])), nowMs: 4_000)
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2], all[0], all[1]], shares: shares))
-        memory.record(.failure(LookupProblem(description: "timed out")), nowMs: 100_000)
+        memory.record(.failure(LookupError(description: "timed out")), nowMs: 100_000)
         #expect(memory.answer.recent.count == 3 && memory.answer.problem == "timed out")
         memory.record(.success(FoundServers(addresses: [all[2]])), nowMs: 101_000)
         #expect(memory.answer == NameAnswer(latest: [all[2]], recent: [all[2]]))
@@ -80,7 +80,7 @@ import Testing
         return try responses.enumerated().map { turn, lasts in
             let found = FoundServers(addresses: try lasts.map { try Self.address($0) }, isPartial: isPartial)
             memory.record(
-                lasts.isEmpty ? .failure(LookupProblem(description: "", isNegative: true)) : .success(found),
+                lasts.isEmpty ? .failure(LookupError(description: "", isNegative: true)) : .success(found),
                 nowMs: UInt64(turn) * LookupPlan.intervalMs)
             #expect(memory.answer.isGone == memory.answer.recent.isEmpty)
             return memory.answer.recent.map { Int($0.high >> 32 & 255) }.sorted()
@@ -101,7 +101,7 @@ import Testing
 
     @Test func aFallbackResolverCannotRemoveAddresses() throws {
         let (own, other) = (try Self.address(53), try Self.address(54))
-        var (memory, negative) = (NameMemory(), LookupProblem(description: "unknown", isNegative: true))
+        var (memory, negative) = (NameMemory(), LookupError(description: "unknown", isNegative: true))
         memory.record(.success(FoundServers(addresses: [try Self.address(1)], resolver: own)), nowMs: 0)
         for (failed, isGone) in [(own, false), (other, true)] {
             negative.failedResolvers = [failed]
@@ -121,7 +121,7 @@ import Testing
             _ = table.apply(Entry(index: index, term: 1, request: nil, command: command))
         }
         func next(_ nowMs: UInt64, isDownHere: Bool = true) -> String? {
-            let places = turns.places(of: configuration, by: answers, table, nowMs: nowMs) { _ in isDownHere }
+            let places = turns.relocations(of: configuration, by: answers, table, nowMs: nowMs) { _ in isDownHere }
             if let place = places.first { agree(.locate(place.server, address: place.address)) }
             return places.first?.address
         }
@@ -253,6 +253,6 @@ import Testing
     @Test func thisMachineHasAName() throws {
         let found = try NameLookup.servers(of: HostName(name: "localhost", port: 80))
         #expect(found.contains { $0.isLoopback && $0.port == 80 })
-        #expect(throws: LookupProblem.self) { try NameLookup.servers(of: HostName(name: "nobody.invalid", port: 80)) }
+        #expect(throws: LookupError.self) { try NameLookup.servers(of: HostName(name: "nobody.invalid", port: 80)) }
     }
 }

@@ -22,7 +22,7 @@ import Testing
     private static func settings() throws -> [ProbeSettings] {
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         var tls = TLSClientSettings(name: "a.example")
-        tls.trust = .authorities(try CABundle("a", pem: Array(certificate.pem.utf8)))
+        tls.trust = .bundle(try CABundle("a", pem: Array(certificate.pem.utf8)))
         tls.certificate = certificate
         tls.versionMin = .v13
         tls.protocols = ["h2"]
@@ -69,7 +69,7 @@ import Testing
             .lookUp([], asking: [], known: [:]), .order(try Self.duty()), .order(CertificateOrders.Duty()),
             .documents([Document(name: "a", revision: 3, bytes: [1, 2])], gone: ["b"], gossipKeys: [[3], []]),
             .written(5, .success(WrittenDocument(revision: 6, isEverywhere: true))),
-            .written(6, .failure(DocumentProblem(description: "no", isOvertaken: true))),
+            .written(6, .failure(DocumentError(description: "no", isOvertaken: true))),
             .check(try Self.targets(), known: views), .check([], known: []), .suspect("api/a"),
         ]
         for command in commands {
@@ -81,7 +81,7 @@ import Testing
             #expect(ScoutCommand.decoded(bytes + [0]) == nil)
         }
         let answers: [ScoutAnswer] = [
-            .checked(views), .found(Self.names), .ordered(CertificateOrders.News(text: "a", isGood: true)),
+            .checked(views), .found(Self.names), .ordered(CertificateOrders.Outcome(text: "a", isGood: true)),
             .change(DocumentChange(number: 1, name: "a", bytes: nil, replaced: 2)),
             .change(DocumentChange(number: 1, name: "a", bytes: [3], replaced: 0)),
         ]
@@ -104,11 +104,11 @@ import Testing
     private static func duty() throws -> CertificateOrders.Duty {
         var duty = CertificateOrders.Duty(
             leads: true, sites: [OrderedSite(names: ["a.example"], email: "a@a.example"), OrderedSite(names: [])],
-            challengeTypes: [.dns, .tls], leftOut: ["b.example"])
+            challengeTypes: [.dns, .tls], quarantined: ["b.example"])
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         duty.acme.directory = "https://a.example/"
         (duty.acme.isStaging, duty.acme.profile) = (true, "shortlived")
-        duty.acme.authorities = try CABundle("a", pem: Array(certificate.pem.utf8))
+        duty.acme.caBundle = try CABundle("a", pem: Array(certificate.pem.utf8))
         duty.acme.account = Configuration.ExternalAccount(id: "i", key: [1])
         duty.acme.dns = Configuration.DNSCommand(command: ["/bin/dns", "x"], wait: .seconds(5))
         return duty
@@ -158,16 +158,21 @@ import Testing
     // MARK: what is left out
 
     @Test func theSecondEndLeavesItOut() {
-        var leftOut = Quarantine()
-        #expect(!leftOut.note("check api/b") && !leftOut.note("check api/a") && leftOut.works.isEmpty)
-        #expect(leftOut.note("check api/b") && !leftOut.note("check api/b") && leftOut.note("check api/a"))
-        #expect(leftOut.works == ["check api/a", "check api/b"])
-        #expect(leftOut.contains(.check, "api/a") && !leftOut.contains(.name, "api/a"))
-        #expect(leftOut.names(.check) == ["api/a", "api/b"] && leftOut.names(.order) == [])
-        #expect(leftOut.retry("api/c") == [] && leftOut.retry("check") == [])
-        #expect(leftOut.retry("api/a") == ["check api/a"] && leftOut.retry("check api/b") == ["check api/b"])
+        var quarantine = Quarantine()
+        #expect(
+            !quarantine.recordCrash("check api/b") && !quarantine.recordCrash("check api/a") && quarantine.works.isEmpty
+        )
+        #expect(
+            quarantine.recordCrash("check api/b") && !quarantine.recordCrash("check api/b")
+                && quarantine.recordCrash("check api/a"))
+        #expect(quarantine.works == ["check api/a", "check api/b"])
+        #expect(quarantine.contains(.check, "api/a") && !quarantine.contains(.name, "api/a"))
+        #expect(quarantine.names(.check) == ["api/a", "api/b"] && quarantine.names(.order) == [])
+        #expect(quarantine.retry("api/c") == [] && quarantine.retry("check") == [])
+        #expect(quarantine.retry("api/a") == ["check api/a"] && quarantine.retry("check api/b") == ["check api/b"])
         // It has two new tries.
-        #expect(leftOut.works.isEmpty && !leftOut.note("check api/a") && leftOut.note("check api/a"))
+        #expect(
+            quarantine.works.isEmpty && !quarantine.recordCrash("check api/a") && quarantine.recordCrash("check api/a"))
     }
 
     // MARK: a real scout
@@ -198,9 +203,9 @@ import Testing
             eventually {
                 let now = System.bootNanoseconds()
                 if let deadline = link.deadline, now >= deadline { link.tick(now: now, reactor: reactor) }
-                for _ in 0..<reactor.wait(timeoutMs: 5) { link.hear(now: System.bootNanoseconds()) }
-                ends += link.takeEnds()
-                changes += link.takeChanges()
+                for _ in 0..<reactor.wait(timeoutMs: 5) { link.receive(now: System.bootNanoseconds()) }
+                ends += link.drainCrashes()
+                changes += link.drainChanges()
                 return condition(self)
             }
         }

@@ -56,7 +56,7 @@ struct FenceModel {
     fileprivate(set) var isDead = true
     fileprivate(set) var isOrphaned = false
     /// The main process has heard whether it has a gate.
-    fileprivate var hasSpoken = false
+    fileprivate var hasReported = false
     /// Grows with each start and end of a fence; what was planned for an earlier one is stale.
     fileprivate(set) var generation = 0
     fileprivate var backlog: [FenceCommand] = []
@@ -86,7 +86,7 @@ extension ClusterWorld {
     func startFence(_ node: Int) {
         nodes[node].fence.generation += 1
         nodes[node].fence.isDead = false
-        nodes[node].fence.hasSpoken = !settings.fencing.allowsGate
+        nodes[node].fence.hasReported = !settings.fencing.allowsGate
         nodes[node].fence.isFrozen = false
         nodes[node].fence.isOrphaned = false
         nodes[node].fence.isYielding = false
@@ -110,7 +110,7 @@ extension ClusterWorld {
         plan(.fence(node: node, generation: nodes[node].fence.generation, command), at: time)
     }
 
-    func recordFenceMessage(_ node: Int) { nodes[node].fence.hasSpoken = true }
+    func recordFenceMessage(_ node: Int) { nodes[node].fence.hasReported = true }
 
     /// What the main process says to its fence.
     func commandFence(_ node: Int, _ command: FenceCommand) {
@@ -126,7 +126,7 @@ extension ClusterWorld {
             nodes[node].fence.lastOrder = order
             if nodes[node].fence.isDead { nodes[node].fence.lostOrder = order }
             // What a lease behind a gate allows is no fence's that may have none.
-            if !nodes[node].fence.hasSpoken { return }
+            if !nodes[node].fence.hasReported { return }
         case .drop(let order), .yield(let order):
             nodes[node].fence.lastOrder = order
             if nodes[node].fence.isDead { nodes[node].fence.lostOrder = order }
@@ -329,7 +329,7 @@ extension ClusterWorld {
         nodes[node].fence.isOrphaned = true
         if settings.sealed, nodes[node].fence.boot > 0, let me = member(node, of: node) {
             var envelope = Envelope(
-                clusterTag: 1, me: me, memberCount: settings.spares > 0 ? Limits.seatsMax : settings.members,
+                clusterTag: 1, me: me, memberCount: settings.spares > 0 ? Limits.memberSlotsMax : settings.members,
                 boot: nodes[node].fence.boot, keys: Self.keys, sequenceStart: Envelope.fenceSequenceBit | now,
                 knownBoots: nodes[node].fence.boots)
             name(&envelope, of: node)

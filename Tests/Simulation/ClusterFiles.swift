@@ -113,13 +113,13 @@ extension ClusterWorld {
     /// The same packets' ways, by nodes.
     func route(_ route: FlowRoute?, of node: Int) -> FlowRoute? {
         guard let route, let next = self.node(route.next, of: node) else { return nil }
-        let detours = route.detours.compactMap { detour in
-            self.node(detour.from, of: node).map { from in
-                FlowRoute.Detour(
-                    from: MemberID(from), to: detour.to.flatMap { self.node($0, of: node) }.map { MemberID($0) })
+        let overrides = route.overrides.compactMap { hop in
+            self.node(hop.from, of: node).map { from in
+                FlowRoute.NextHopOverride(
+                    from: MemberID(from), to: hop.to.flatMap { self.node($0, of: node) }.map { MemberID($0) })
             }
         }
-        return FlowRoute(MemberID(next), detours: detours)
+        return FlowRoute(MemberID(next), overrides: overrides)
     }
 
     /// Who says something to that node; nil: it doesn't listen to such a one.

@@ -208,7 +208,7 @@ extension ClusterWorld {
     /// life) only until summaries tell.
     func checkForwarding(_ node: Int) {
         if let route = nodes[node].fence.route,
-            route.next.index == node || route.detours.contains(where: { $0.to?.index == node })
+            route.next.index == node || route.overrides.contains(where: { $0.to?.index == node })
         {
             return checks.fail("n\(node) forwards to itself")
         }

@@ -69,7 +69,7 @@ final class ClusterNode {
     var lastRequest: UInt64 = 0
     /// Requests that wait for their answer, with the time of asking.
     var asked: [(request: RequestID, at: UInt64)] = []
-    var notes: [Note] = []
+    var notes: [LogEvent] = []
     /// What the binary on it speaks.
     var wireVersion = WireVersion.current
     var probes: [ServerID] = []
@@ -322,7 +322,7 @@ final class ClusterWorld {
                 for server in world.settings.servers { world.observe(server, .up, at: node) }
             }
         case .answer(let request, let outcome): answered(request, outcome, node)
-        case .note(let note):
+        case .log(let note):
             if note.kind == .termStarted { campaigns += 1 }
             nodes[node].notes.append(note)
             logEvent("n\(node): \(note.kind.rawValue): \(note.text)")
@@ -410,7 +410,7 @@ final class ClusterWorld {
         if settings.sealed {
             nodes[node].envelope = Envelope(
                 clusterTag: formerTag(configuration.roster, configuration.timing), me: configuration.me,
-                memberCount: settings.spares > 0 ? Limits.seatsMax : settings.members, boot: nodes[node].boot,
+                memberCount: settings.spares > 0 ? Limits.memberSlotsMax : settings.members, boot: nodes[node].boot,
                 keys: Self.keys)
         }
         logEvent("n\(node) starts, boot \(nodes[node].boot)")

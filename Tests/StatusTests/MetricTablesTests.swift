@@ -45,13 +45,13 @@ import Testing
     }
 
     @Test func placesOfRowsAreTakenOnce() {
-        let node = MetricTables.traffic.compactMap(\.place)
+        let node = MetricTables.traffic.compactMap(\.rowIndex)
         #expect(Set(node).count == node.count)
-        let server = MetricTables.server.compactMap(\.place)
+        let server = MetricTables.server.compactMap(\.rowIndex)
         #expect(Set(server).count == server.count)
         // Between the first of the times and what follows them is room for all.
-        #expect(ServerPlace.errorsInRow.rawValue == ServerPlace.latency.rawValue + LatencyMetrics.bucketCount)
-        #expect(ServerPlace.count <= Bulletin.Limit.values && NodePlace.count <= Bulletin.Limit.values)
+        #expect(ServerField.errorsInRow.rawValue == ServerField.latency.rawValue + LatencyMetrics.bucketCount)
+        #expect(ServerField.count <= Bulletin.Limit.values && NodeField.count <= Bulletin.Limit.values)
     }
 
     @Test func columnsAreThoseOfHaproxy() {

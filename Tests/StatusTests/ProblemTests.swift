@@ -115,7 +115,7 @@ import Testing
     }
 
     @Test func aLeaderThatCannotGetTheVIPIsAnOutageEverywhere() throws {
-        let stuck = vip { ($0.isVacant, $0.hindrance) = (true, "n1: ip: no such device") }
+        let stuck = vip { ($0.isVacant, $0.failureReason) = (true, "n1: ip: no such device") }
         #expect(
             stuck.problems.map(\.text) == [
                 "clients aren't served: no node owns the VIP 10.0.0.100: the leader n1 can't acquire it (n1: ip: no such device)"
@@ -161,10 +161,10 @@ import Testing
 
     /// Clients come to one node, and the others say what it knows.
     @Test func whatKeepsClientsFromANodeIsSaidOnTheOthers() {
-        let heard = HeardFact(
+        let peerProblems = PeerProblemsFact(
             node: "n2", reported: [Problem(.outage, "clients refuse the certificate for a.example: it expired")],
             shutOut: "https")
-        var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], heard: [heard])
+        var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], peerProblems: [peerProblems])
         #expect(
             situation.problems([], CertificateFact()).map(\.text).first
                 == "clients refuse the certificate for a.example: it expired; reported by node n2")
@@ -176,7 +176,7 @@ import Testing
         #expect(situation.shared(CertificateFact(served: [expired])).map(\.level) == [.outage, .notice])
         #expect(situation.shared(CertificateFact()).count == 1, "the others see for themselves who is silent")
         // An earlier version tells less.
-        situation.heard[0].reported = []
+        situation.peerProblems[0].reported = []
         #expect(situation.problems([], CertificateFact()).first?.what == "most clients of frontend https can't connect")
     }
 
@@ -187,7 +187,8 @@ import Testing
         var own = NodeFact()
         own.nameProblems = node.nameProblems
         let situation = Situation(
-            facts: [own, DiskFact(data: "/d", others: ["n2"])], heard: [HeardFact(node: "n2", reported: reported)])
+            facts: [own, DiskFact(data: "/d", others: ["n2"])],
+            peerProblems: [PeerProblemsFact(node: "n2", reported: reported)])
         let problems = situation.problems([], CertificateFact())
         #expect(
             problems.map(\.what) == [
@@ -199,12 +200,12 @@ import Testing
 
     @Test func aLongListOfProblemsIsSentInParts() {
         let many = (0..<40).map { Problem(.warning, "name \($0) is lost: " + String(repeating: "x", count: 400)) }
-        var heard: [Problem] = []
+        var peerProblems: [Problem] = []
         for bulletin in Bulletin.parts(of: many) {
             #expect(bulletin.encode().count <= Envelope.payloadBytesMax)
-            if case .problems(let problems, _, 8)? = Bulletin.decode(bulletin.encode()) { heard += problems }
+            if case .problems(let problems, _, 8)? = Bulletin.decode(bulletin.encode()) { peerProblems += problems }
         }
-        #expect(Array(heard.dropLast()) == Array(many.prefix(14)) && heard.last?.level == .notice)
+        #expect(Array(peerProblems.dropLast()) == Array(many.prefix(14)) && peerProblems.last?.level == .notice)
         #expect(Bulletin.parts(of: []) == [.problems([], part: 0, count: 1)])
     }
 
@@ -228,7 +229,7 @@ import Testing
                 counted[.responses4] += refused
                 counted[.ruleResponses4] += refused
                 second += 1
-                watch.take(["http": counted], [:], now: Instant(nanoseconds: second * 1_000_000_000))
+                watch.record(["http": counted], [:], now: Instant(nanoseconds: second * 1_000_000_000))
             }
             return Problem.all(watch.facts).map(\.what)
         }
@@ -285,8 +286,8 @@ import Testing
     @Test func theJournalHasBeginningAndEnd() {
         var watch = ProblemWatch()
         func at(_ seconds: Double) -> Instant { Instant(nanoseconds: UInt64((100 + seconds) * 1e9)) }
-        func look(_ texts: [String], _ seconds: Double) -> [ProblemWatch.News] {
-            watch.news(texts.map { Problem(.outage, $0) }, now: at(seconds))
+        func look(_ texts: [String], _ seconds: Double) -> [ProblemWatch.LogLine] {
+            watch.logLines(texts.map { Problem(.outage, $0) }, now: at(seconds))
         }
         // What passes by itself isn't told.
         #expect(look(["a is lost: 1 of 3"], 0) == [] && look([], 1) == [])
@@ -297,15 +298,15 @@ import Testing
         #expect(look([], 9) == [] && look([], 12) == [])
         #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost")])
         #expect(look([], 14) == [])
-        #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(20)) == [])
-        #expect(watch.news([Problem(.outage, "b", hasEvent: true)], now: at(30)) == [])
+        #expect(watch.logLines([Problem(.outage, "b", hasEvent: true)], now: at(20)) == [])
+        #expect(watch.logLines([Problem(.outage, "b", hasEvent: true)], now: at(30)) == [])
     }
 
     @Test func aThousandProblemsComeInPieces() {
         var watch = ProblemWatch()
         let many = (0..<50).map { Problem(.warning, "name \($0) is lost") }
-        _ = watch.news(many, now: Instant(nanoseconds: 1_000_000_000))
-        let counts = (3...6).map { watch.news(many, now: Instant(nanoseconds: $0 * 1_000_000_000)).count }
+        _ = watch.logLines(many, now: Instant(nanoseconds: 1_000_000_000))
+        let counts = (3...6).map { watch.logLines(many, now: Instant(nanoseconds: $0 * 1_000_000_000)).count }
         #expect(counts == [20, 20, 10, 0])
     }
 }

@@ -25,7 +25,7 @@ import Testing
         // Asked for the same again, it has one.
         storage.raiseBoot(above: known)
         storage.submit([.vote(term: 3, votedFor: "n1")], ticket: 1)
-        #expect(eventually { storage.takeCompletions().contains(.persisted(ticket: 1)) })
+        #expect(eventually { storage.drainCompletions().contains(.persisted(ticket: 1)) })
         #expect(storage.durableBoot == raised)
         storage.close()
         let again = try Storage(directory: scratch.file("data"))
@@ -38,7 +38,7 @@ import Testing
     @Test func aForgottenLifeLeavesNoVote() throws {
         let storage = try Storage(directory: scratch.file("data"))
         storage.submit([.vote(term: 3, votedFor: "n1"), .joined(votesFromTerm: 0)], ticket: 1)
-        #expect(eventually { storage.takeCompletions().contains(.persisted(ticket: 1)) })
+        #expect(eventually { storage.drainCompletions().contains(.persisted(ticket: 1)) })
         storage.raiseBoot(above: storage.boot + 1)
         #expect(eventually { storage.durableBoot > storage.boot })
         storage.close()
@@ -55,7 +55,7 @@ import Testing
         storage.submit([.vote(term: 1, votedFor: nil)], ticket: 1)
         #expect(eventually { storage.slowestWrite(now: System.bootNanoseconds()) > .milliseconds(50) })
         faults.hang(at: nil)
-        #expect(eventually { storage.takeCompletions() == [.persisted(ticket: 1)] })
+        #expect(eventually { storage.drainCompletions() == [.persisted(ticket: 1)] })
         let now = System.bootNanoseconds()
         #expect(storage.slowestWrite(now: now) > .milliseconds(50))
         #expect(storage.slowestWrite(now: now + 60_000_000_000) == .zero)

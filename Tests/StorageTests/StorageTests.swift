@@ -438,7 +438,7 @@ final class Faults: FileLayer {
         let clock = ContinuousClock()
         let end = clock.now + .milliseconds(waitMsMax)
         while clock.now < end {
-            all += storage.takeCompletions()
+            all += storage.drainCompletions()
             if done(all) { break }
             var descriptor = pollfd(fd: storage.eventDescriptor, events: Int16(POLLIN), revents: 0)
             _ = poll(&descriptor, 1, 100)
@@ -497,7 +497,7 @@ final class Faults: FileLayer {
         let attempts = faults.calls.count
         storage.submit([.append(Stored.entries(3...3))], ticket: 3)
         while faults.calls.count < attempts + 6 { usleep(1000) }
-        #expect(storage.takeCompletions().isEmpty)
+        #expect(storage.drainCompletions().isEmpty)
         faults.fail(nil)
         #expect(completions(of: storage) { !$0.isEmpty } == [.persisted(ticket: 3)])
         storage.submit([.append(Stored.entries(4...4))], ticket: 4)
@@ -513,21 +513,21 @@ final class Faults: FileLayer {
         let faults = Faults()
         let storage = try Storage(directory: scratch.file("data"), disk: faults.disk)
         let later = { System.bootNanoseconds() + 5_100_000_000 }
-        storage.look(now: later())
-        #expect(storage.takeCompletions().isEmpty, "nothing waits")
+        storage.detectHang(now: later())
+        #expect(storage.drainCompletions().isEmpty, "nothing waits")
         faults.hang(at: "fdatasync")
         defer { faults.hang(at: nil) }
         storage.submit([.vote(term: 1, votedFor: "n1")], ticket: 1)
-        storage.look(now: System.bootNanoseconds())
-        #expect(storage.takeCompletions().isEmpty, "it has just begun")
-        for _ in 0..<3 { storage.look(now: later()) }
+        storage.detectHang(now: System.bootNanoseconds())
+        #expect(storage.drainCompletions().isEmpty, "it has just begun")
+        for _ in 0..<3 { storage.detectHang(now: later()) }
         let reason = "the disk of \(scratch.file("data")) has not responded for 5s"
         #expect(completions(of: storage) { !$0.isEmpty } == [.failed(reason: reason)])
         storage.submit([.append(Stored.entries(1...2))], ticket: 2)
         faults.hang(at: nil)
         #expect(completions(of: storage) { $0.last == .persisted(ticket: 2) }.last == .persisted(ticket: 2))
-        storage.look(now: later())
-        #expect(storage.takeCompletions().isEmpty, "nothing waits any more")
+        storage.detectHang(now: later())
+        #expect(storage.drainCompletions().isEmpty, "nothing waits any more")
         storage.close()
         let again = try Storage(directory: scratch.file("data"))
         defer { again.close() }
@@ -542,14 +542,14 @@ final class Faults: FileLayer {
         #expect(completions(of: storage) { !$0.isEmpty } == [.failed(reason: reason)])
         storage.submit([.append([Stored.entry(1)])], ticket: 2)
         usleep(20000)
-        #expect(storage.takeCompletions().isEmpty)
+        #expect(storage.drainCompletions().isEmpty)
     }
 
     @Test func aDirectoryThatCannotBeWrittenIsRefusedAtStart() throws {
         try StorageFile.open(scratch.file("data")).file.close()
         let faults = Faults()
         faults.fail("fdatasync", code: ENOSPC)
-        #expect(throws: StorageProblem.self) { try Storage(directory: scratch.file("data"), disk: faults.disk) }
+        #expect(throws: StorageError.self) { try Storage(directory: scratch.file("data"), disk: faults.disk) }
         let storage = try Storage(directory: scratch.file("data"))
         storage.close()
     }

@@ -65,7 +65,7 @@ enum Readers {
         "Node/Status/Metrics/Bulletin": "metrics of peers",
         "Node/Status/Metrics/CheckReport": "check results of other nodes",
         "Node/Status/Metrics/ClusterMetrics": "metrics of peers",
-        "Node/Status/Metrics/ClusterNews": "events of peers",
+        "Node/Status/Metrics/PeerEvents": "events of peers",
         "Node/Status/Metrics/MetricRows": "metrics of peers",
         "Node/Status/Metrics/OverviewReport": "metrics of peers",
         "Node/Status/Metrics/ProbeReport": "probe results of peers",

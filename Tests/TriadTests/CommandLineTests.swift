@@ -19,9 +19,9 @@ import Testing
         name: "run", summary: "runs",
         options: [.value("config", "FILE", "the file", variable: "TRIAD_CONFIG", required: true)], run: { _ in 0 })
 
-    private func parse(_ line: String, variables: [String: String] = [:]) -> Result<Arguments, UsageProblem> {
+    private func parse(_ line: String, variables: [String: String] = [:]) -> Result<Arguments, UsageError> {
         let words = line.split(separator: " ").map(String.init)
-        return Result { () throws(UsageProblem) in try Self.command.parse(words, variable: { variables[$0] }) }
+        return Result { () throws(UsageError) in try Self.command.parse(words, variable: { variables[$0] }) }
     }
 
     @Test(
@@ -44,13 +44,13 @@ import Testing
         ("a --json=1", "--json takes no value"), ("a --url x --url y", "--url is given twice"),
         ("a --json --json", "--json is given twice"),
     ])
-    func refuses(_ line: String, _ message: String) { #expect(parse(line) == .failure(UsageProblem(message))) }
+    func refuses(_ line: String, _ message: String) { #expect(parse(line) == .failure(UsageError(message))) }
 
     @Test func variablesStandIn() throws {
         let variables = ["TRIAD_TOKEN_FILE": "t"]
         #expect(try parse("a", variables: variables).get()["token-file"] == "t")
         #expect(try parse("a --token-file u", variables: variables).get()["token-file"] == "u")
-        #expect(throws: UsageProblem("--config FILE is missing (or set TRIAD_CONFIG)")) {
+        #expect(throws: UsageError("--config FILE is missing (or set TRIAD_CONFIG)")) {
             try Self.strict.parse([], variable: { _ in "" })
         }
         #expect(try Self.strict.parse([], variable: { _ in "f" }).required("config") == "f")
@@ -60,7 +60,7 @@ import Testing
         let arguments = Arguments(values: ["N": "257", "M": "12"])
         #expect(try arguments.integer("M", in: 0...256) == 12)
         #expect(try arguments.integer("none", in: 0...256) == nil)
-        #expect(throws: UsageProblem("N must be a whole number from 0 to 256, not \"257\"")) {
+        #expect(throws: UsageError("N must be a whole number from 0 to 256, not \"257\"")) {
             try arguments.integer("N", in: 0...256)
         }
     }
@@ -68,7 +68,7 @@ import Testing
     @Test func fractionsToo() throws {
         let arguments = Arguments(values: ["N": "0.5", "M": "nan"])
         #expect(try arguments.number("N", in: 0.1...100) == 0.5)
-        #expect(throws: UsageProblem("M must be a number from 0.1 to 100, not \"nan\"")) {
+        #expect(throws: UsageError("M must be a number from 0.1 to 100, not \"nan\"")) {
             try arguments.number("M", in: 0.1...100)
         }
     }
@@ -78,8 +78,8 @@ import Testing
             name: "print", summary: "prints", positionals: [.init(name: "SHELL", values: .words(["bash", "fish"]))],
             options: [.value("mode", "MODE", "how", .words(["auto", "gate"]))], run: { _ in 0 })
         #expect(throws: Never.self) { try command.parse(["fish", "--mode", "gate"]) }
-        #expect(throws: UsageProblem("SHELL \"bsah\": did you mean \"bash\"?")) { try command.parse(["bsah"]) }
-        #expect(throws: UsageProblem("--mode \"never\": known: auto, gate")) {
+        #expect(throws: UsageError("SHELL \"bsah\": did you mean \"bash\"?")) { try command.parse(["bsah"]) }
+        #expect(throws: UsageError("--mode \"never\": known: auto, gate")) {
             try command.parse(["fish", "--mode=never"])
         }
     }

@@ -54,7 +54,7 @@ import Testing
         let report = try #require(StatusReport(json: Self.report.json()))
         expectPlain(StatusTable().lines(report).joined(separator: "\n"), "triad status")
         expectPlain(StatusText.firstLine(Self.evil), "an answer's first line")
-        do throws(UsageProblem) {
+        do throws(UsageError) {
             _ = try StatusURL("ops:geheim@\u{9b}31m:x", lookUp: { _ in nil })
             Issue.record("accepted")
         } catch { expectPlain("\(error)", "a refused --url") }

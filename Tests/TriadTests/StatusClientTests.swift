@@ -80,10 +80,10 @@ private final class Port: Sendable {
                 server.handle(token, readiness, now: now, reactor: reactor)
             }
             server.tick(now: now, reactor: reactor)
-            for view in server.takeViews(where: { _ in true }) {
+            for view in server.drainViews(where: { _ in true }) {
                 server.respond(view, view.response(.sample()), now: now)
             }
-            for (ticket, request) in server.takeAdminRequests() {
+            for (ticket, request) in server.drainAdminRequests() {
                 if case .remove(let id) = request {
                     server.answer(ticket, status: 404, text: "there is no server \(id)", now: now)
                 } else {
@@ -152,7 +152,7 @@ private final class Count: Sendable {
         "http://10.0.0.11:99999",
         "http://localhost:x", "http://::1:80", "http://10.0.0.11/a b",
     ])
-    func wrongURLs(_ text: String) { #expect(throws: UsageProblem.self) { try StatusURL(text) } }
+    func wrongURLs(_ text: String) { #expect(throws: UsageError.self) { try StatusURL(text) } }
 
     @Test func aStatusIsFetched() throws {
         let port = try Port()
@@ -236,7 +236,7 @@ private final class Count: Sendable {
 
     @Test func aPasswordTravelsInTheURL() throws {
         let port = try Port(StatusAccess(user: "u", password: "pass"))
-        #expect(throws: HTTPProblem.self) { try StatusCommand.fetch(try port.client()) }
+        #expect(throws: HTTPError.self) { try StatusCommand.fetch(try port.client()) }
         let url = port.url.replacing("http://", with: "http://u:pass@")
         #expect(try StatusCommand.fetch(HTTPClient(url: StatusURL(url))).0.node == "n1")
         port.stop()
@@ -253,7 +253,7 @@ private final class Count: Sendable {
         for (raw, expected) in cases {
             let port = try Port(raw: raw)
             let client = try port.client(timeoutMs: raw.isEmpty ? 300 : 10_000)
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 _ = try StatusCommand.fetch(client)
                 Issue.record("\(raw.debugDescription) was taken for a status")
             } catch {

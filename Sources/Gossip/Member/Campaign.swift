@@ -63,9 +63,9 @@ struct Ballot: Sendable {
         openedAt = now
         self.ownTicket = ownTicket
         askAgainAt = now
-        granted = Array(repeating: false, count: Limits.seatsMax)
+        granted = Array(repeating: false, count: Limits.memberSlotsMax)
         refused = granted
-        statements = Array(repeating: nil, count: Limits.seatsMax)
+        statements = Array(repeating: nil, count: Limits.memberSlotsMax)
         granted[me.index] = true
     }
 

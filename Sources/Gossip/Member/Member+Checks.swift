@@ -58,7 +58,7 @@ struct CheckHistory: Sendable {
         // The failures of checks that were removed say nothing about later ones.
         if fresh == .noChecks { failures = CheckHistory().failures }
         guard fresh.isPassing != result.isPassing else { return false }
-        if fresh == .failing { failures.note(now: now) }
+        if fresh == .failing { failures.record(now: now) }
         since = now
         return true
     }

@@ -139,7 +139,7 @@ extension Member {
     func preemptHold(for member: MemberID, now: Instant) -> Duration {
         let (hold, losses) = (configuration.leadership.preemptHold, peers[member.index].losses)
         if losses.count(now: now) < 2 { return hold }
-        return losses.trial(max(hold, .seconds(1)), atMost: Self.preemptHoldMax, now: now)
+        return losses.holdDown(max(hold, .seconds(1)), atMost: Self.preemptHoldMax, now: now)
     }
 
     /// As leader: the preferred followers whose preemption is delayed, with their outages in the last hour.

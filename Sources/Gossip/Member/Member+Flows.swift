@@ -101,8 +101,10 @@ extension Member {
             // If no other node is left, try one that has led since.
             return chain.first { $0 != sender && !hasRisen($0) } ?? (chain.contains(sender) ? sender : nil)
         }
-        let detours = configuration.peers.map { FlowRoute.Detour(from: $0, to: next($0)) }.filter { $0.to != first }
-        return FlowRoute(first, detours: detours)
+        let overrides = configuration.peers.map { FlowRoute.NextHopOverride(from: $0, to: next($0)) }.filter {
+            $0.to != first
+        }
+        return FlowRoute(first, overrides: overrides)
     }
 
     /// The peer may still serve connections. Its kernel and fence keep working while its main process is stalled.

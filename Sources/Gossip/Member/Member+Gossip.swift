@@ -9,7 +9,7 @@ extension Member {
     // MARK: Liveness
 
     mutating func recordContact(from peer: MemberID, boot: UInt64, now: Instant) {
-        peers[peer.index].heardAt = now
+        peers[peer.index].lastContactAt = now
         if boot > peers[peer.index].boot {
             // The peer restarted before it was reported unreachable.
             if peers[peer.index].wasAlive { recordLoss(of: peer, now: now) }
@@ -53,7 +53,7 @@ extension Member {
 
     /// A message came directly from the member recently.
     func hasRecentContact(_ member: MemberID, now: Instant) -> Bool {
-        member == me || isFresh(peers[member.index].heardAt, now: now)
+        member == me || isFresh(peers[member.index].lastContactAt, now: now)
     }
 
     /// The member was heard recently, directly or through a peer.
@@ -72,8 +72,8 @@ extension Member {
     /// The leader whose heartbeats this member receives directly.
     private func leaderInContact(now: Instant) -> MemberID? {
         if role == .leader { return me }
-        guard role == .follower, let termLeader, let heardAt = termLeader.heardAt else { return nil }
-        return heardAt.duration(to: now) < timing.electionTimeoutMax ? termLeader.member : nil
+        guard role == .follower, let termLeader, let lastContactAt = termLeader.lastContactAt else { return nil }
+        return lastContactAt.duration(to: now) < timing.electionTimeoutMax ? termLeader.member : nil
     }
 
     private mutating func updateLiveness(now: Instant) {
@@ -93,7 +93,7 @@ extension Member {
     /// Counts each outage once. Delayed gossip from other peers can make the peer look alive again for a moment.
     private mutating func recordLoss(of peer: MemberID, now: Instant) {
         guard peers[peer.index].losses.count(within: timing.silence * 2, now: now) == 0 else { return }
-        peers[peer.index].losses.note(now: now)
+        peers[peer.index].losses.record(now: now)
     }
 
     // MARK: Summaries

@@ -59,7 +59,7 @@ extension Member {
         let since = now.advanced(by: .zero - Self.lostAfter)
         let isAlone =
             role != .leader && startedAt < since
-            && roster.members.allSatisfy { $0 == me || peers[$0.index].heardAt.map { $0 < since } ?? true }
+            && roster.members.allSatisfy { $0 == me || peers[$0.index].lastContactAt.map { $0 < since } ?? true }
         guard isAlone != isLost else { return }
         isLost = isAlone
         adoptRoster()

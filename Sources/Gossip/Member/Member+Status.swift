@@ -5,7 +5,7 @@ public struct PeerStatus: Equatable, Sendable {
     public let member: MemberID
     public let isAlive: Bool
     /// Time since the last message directly from the peer.
-    public let lastHeard: Duration?
+    public let sinceLastContact: Duration?
     /// Time since the last sign of life, which may have come through another member.
     public let lastAlive: Duration?
     public let roundTrip: Duration?
@@ -43,7 +43,7 @@ extension Member {
             let peer = peers[member.index]
             return PeerStatus(
                 member: member, isAlive: isAlive(member, now: now),
-                lastHeard: peer.heardAt?.duration(to: now), lastAlive: peer.aliveAt?.duration(to: now),
+                sinceLastContact: peer.lastContactAt?.duration(to: now), lastAlive: peer.aliveAt?.duration(to: now),
                 roundTrip: peer.roundTrip, role: peer.summary?.role,
                 applied: peer.summary?.applied, configuration: peer.summary?.configuration,
                 sections: peer.summary?.sections ?? [], condition: shownCondition(of: member),
@@ -70,7 +70,7 @@ extension Member {
     }
 
     /// When the last message came directly from the member; nil if none has.
-    public func heardAt(_ member: MemberID) -> Instant? { peers[member.index].heardAt }
+    public func lastContactAt(_ member: MemberID) -> Instant? { peers[member.index].lastContactAt }
 
     /// Why a handover to `target` (nil: any member) can't start now; nil if it can.
     public func handoverProblem(to target: MemberID?, now: Instant) -> String? {

@@ -29,7 +29,7 @@
 /// This member's state for one peer.
 struct Peer: Sendable {
     /// When the last message came directly from the peer.
-    var heardAt: Instant?
+    var lastContactAt: Instant?
     /// When the peer was last known to be alive, directly or through another member.
     var aliveAt: Instant?
     var boot: UInt64 = 0
@@ -59,14 +59,14 @@ struct Peer: Sendable {
 struct TermLeader: Sendable {
     let member: MemberID
     /// When the last heartbeat arrived.
-    private(set) var heardAt: Instant?
+    private(set) var lastContactAt: Instant?
     /// The leader reports that it has the VIP.
     private(set) var ownsVIP = false
 
     init(_ member: MemberID) { self.member = member }
 
     mutating func recordContact(ownsVIP: Bool, now: Instant) {
-        heardAt = now
+        lastContactAt = now
         self.ownsVIP = ownsVIP
     }
 }
@@ -195,8 +195,8 @@ public struct Member: Sendable {
         electionTimer = ElectionTimer(seed: seed, timing: configuration.timing, now: now)
         released = kept?.released ?? ReleasedTerms()
         lastLedTerm = kept?.lastLedTerm ?? 0
-        peers = Array(repeating: Peer(), count: Limits.seatsMax)
-        views = (0..<Limits.seatsMax).map { View(boot: $0 == configuration.me.index ? boot : 0) }
+        peers = Array(repeating: Peer(), count: Limits.memberSlotsMax)
+        views = (0..<Limits.memberSlotsMax).map { View(boot: $0 == configuration.me.index ? boot : 0) }
         let leaseTerms = configuration.timing.leaseTerms
         startLeaseTerms = configuration.roster.leaseTerms.joined(with: leaseTerms)
         answers = AnswerRecord(start: now, leaseTerms: startLeaseTerms, kept: kept?.answers)
@@ -317,8 +317,8 @@ public struct Member: Sendable {
     }
 
     /// - Parameter atMs: the wall-clock time of the event in milliseconds since 1970; 0 means now.
-    mutating func logEvent(_ kind: Note.Kind, _ text: String, atMs: Int64 = 0) {
-        emit(.note(Note(kind: kind, text: text, atMs: atMs)))
+    mutating func logEvent(_ kind: LogEvent.Kind, _ text: String, atMs: Int64 = 0) {
+        emit(.log(LogEvent(kind: kind, text: text, atMs: atMs)))
     }
 
     /// Requests durable writes, and returns the ticket that `.persisted` will report.

@@ -89,7 +89,7 @@ struct ReleasedTerms: Equatable, Sendable {
     private(set) var terms: [UInt64]
 
     init(_ terms: [UInt64] = []) {
-        self.terms = terms + Array(repeating: 0, count: max(0, Limits.seatsMax - terms.count))
+        self.terms = terms + Array(repeating: 0, count: max(0, Limits.memberSlotsMax - terms.count))
     }
 
     func covers(_ answer: AnswerRecord.Answer) -> Bool {
@@ -158,7 +158,7 @@ struct LeaderLease: Sendable {
     private var graceUntil: Instant
 
     init(me: MemberID, now: Instant) {
-        answered = Array(repeating: nil, count: Limits.seatsMax)
+        answered = Array(repeating: nil, count: Limits.memberSlotsMax)
         self.me = me
         begunAt = now
         graceUntil = now

@@ -57,7 +57,8 @@ public struct Promises: Equatable, Sendable {
     /// Returns nil if the bytes are malformed.
     public init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        members = (0..<reader.count(limit: Limits.seatsMax)).map { _ in reader.string(limit: Limits.nameBytesMax) }
+        members = (0..<reader.count(limit: Limits.memberSlotsMax)).map { _ in reader.string(limit: Limits.nameBytesMax)
+        }
         me = MemberID(from: &reader)
         answers = (0..<reader.count(limit: Self.answersMax)).map { _ in
             AnswerRecord.Answer(
@@ -67,7 +68,7 @@ public struct Promises: Equatable, Sendable {
         }
         released = ReleasedTerms(reader.list { $0.ordinal() })
         lastLedTerm = reader.ordinal()
-        if !reader.finished || released.terms.count != Limits.seatsMax { return nil }
+        if !reader.finished || released.terms.count != Limits.memberSlotsMax { return nil }
     }
 
     private static let answersMax = 4096

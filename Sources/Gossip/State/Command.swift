@@ -184,7 +184,7 @@ extension RequestID {
 }
 
 extension MemberID {
-    init(from reader: inout ByteReader) { self.init(reader.count(limit: Limits.seatsMax - 1)) }
+    init(from reader: inout ByteReader) { self.init(reader.count(limit: Limits.memberSlotsMax - 1)) }
 }
 
 extension ServerID {

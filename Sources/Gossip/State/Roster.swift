@@ -136,7 +136,7 @@ public struct Roster: Equatable, Sendable {
                 slots[member.index].node = node
             } else if let free = slots.firstIndex(where: \.node.name.isEmpty) {
                 slots[free] = Slot(node: node)
-            } else if slots.count < Limits.seatsMax - 1 {
+            } else if slots.count < Limits.memberSlotsMax - 1 {
                 slots.append(Slot(node: node))
             }
             sort()
@@ -191,7 +191,7 @@ public struct Roster: Equatable, Sendable {
         }
         var roster = self
         if self.name(slot).isEmpty { roster.host(Node(name: name), at: slot.index) }
-        for guest in guests where roster.member(named: guest.name) == nil && roster.freeSlot < Limits.seatsMax {
+        for guest in guests where roster.member(named: guest.name) == nil && roster.freeSlot < Limits.memberSlotsMax {
             roster.host(guest, at: roster.freeSlot)
         }
         return roster
@@ -248,7 +248,7 @@ extension Roster {
             return Slot(node: Node(name: name, address: address), votes: standing & 1 != 0, willVote: standing & 2 != 0)
         }
         sort()
-        guard reader.finished, slots.count < Limits.seatsMax, !present.isEmpty, !coming.isEmpty,
+        guard reader.finished, slots.count < Limits.memberSlotsMax, !present.isEmpty, !coming.isEmpty,
             members.allSatisfy({ Limits.isName(name($0)) && member(named: name($0)) == $0 })
         else { return nil }
     }

@@ -176,7 +176,7 @@ extension ByteReader {
     }
 
     public mutating func member() -> MemberID? {
-        let number = count(limit: Limits.seatsMax)
+        let number = count(limit: Limits.memberSlotsMax)
         return number == 0 ? nil : MemberID(number - 1)
     }
 

@@ -7,38 +7,38 @@ package struct AdminFields {
     private var members: [JSON5.Member]
 
     /// An empty body counts as `{}`.
-    package init(_ body: [UInt8]) throws(AdminRequest.Problem) {
+    package init(_ body: [UInt8]) throws(AdminRequest.ParseError) {
         let parsed = JSON5.parse(body.isEmpty ? Array("{}".utf8) : body, bytesMax: ChangeRequest.bytesMax)
-        if let problem = parsed.problems.first { throw AdminRequest.Problem(text: "body: \(problem.text)") }
+        if let problem = parsed.problems.first { throw AdminRequest.ParseError(text: "body: \(problem.text)") }
         try self.init(object: parsed.value, "the body")
     }
 
-    package init(object: JSON5?, _ name: String) throws(AdminRequest.Problem) {
+    package init(object: JSON5?, _ name: String) throws(AdminRequest.ParseError) {
         guard case .object(let members) = object?.content else {
-            throw AdminRequest.Problem(text: "\(name) must be a JSON object")
+            throw AdminRequest.ParseError(text: "\(name) must be a JSON object")
         }
         self.members = members
     }
 
-    package mutating func text(_ key: String) throws(AdminRequest.Problem) -> String? {
+    package mutating func text(_ key: String) throws(AdminRequest.ParseError) -> String? {
         guard let value = remove(key) else { return nil }
         guard case .string(let text) = value else { throw Self.mistyped(key, "a string") }
         return text
     }
 
-    package mutating func requiredText(_ key: String) throws(AdminRequest.Problem) -> String {
-        guard let text = try text(key) else { throw AdminRequest.Problem(text: "\"\(key)\" is missing") }
+    package mutating func requiredText(_ key: String) throws(AdminRequest.ParseError) -> String {
+        guard let text = try text(key) else { throw AdminRequest.ParseError(text: "\"\(key)\" is missing") }
         return text
     }
 
-    package mutating func flag(_ key: String) throws(AdminRequest.Problem) -> Bool {
+    package mutating func flag(_ key: String) throws(AdminRequest.ParseError) -> Bool {
         guard case .boolean(let flag) = remove(key) ?? .boolean(false) else {
             throw Self.mistyped(key, "true or false")
         }
         return flag
     }
 
-    package mutating func integer(_ key: String, in range: ClosedRange<Int>) throws(AdminRequest.Problem) -> Int? {
+    package mutating func integer(_ key: String, in range: ClosedRange<Int>) throws(AdminRequest.ParseError) -> Int? {
         switch remove(key) {
         case nil: return nil
         case .integer(let number) where range.contains(number): return number
@@ -48,14 +48,14 @@ package struct AdminFields {
         throw Self.mistyped(key, "a whole number from \(range.lowerBound) to \(range.upperBound)")
     }
 
-    package mutating func list(_ key: String) throws(AdminRequest.Problem) -> [JSON5] {
+    package mutating func list(_ key: String) throws(AdminRequest.ParseError) -> [JSON5] {
         guard case .array(let elements) = remove(key) ?? .array([]) else { throw Self.mistyped(key, "a list") }
         return elements
     }
 
     /// - Throws: if the body has a field that nobody has read.
-    package func finish() throws(AdminRequest.Problem) {
-        if let extra = members.first { throw AdminRequest.Problem(text: "unknown key \"\(extra.key.printable)\"") }
+    package func finish() throws(AdminRequest.ParseError) {
+        if let extra = members.first { throw AdminRequest.ParseError(text: "unknown key \"\(extra.key.printable)\"") }
     }
 
     private mutating func remove(_ key: String) -> JSON5.Content? {
@@ -64,7 +64,7 @@ package struct AdminFields {
         return content == .null ? nil : content
     }
 
-    private static func mistyped(_ key: String, _ expected: String) -> AdminRequest.Problem {
-        AdminRequest.Problem(text: "\"\(key)\" must be \(expected)")
+    private static func mistyped(_ key: String, _ expected: String) -> AdminRequest.ParseError {
+        AdminRequest.ParseError(text: "\"\(key)\" must be \(expected)")
     }
 }

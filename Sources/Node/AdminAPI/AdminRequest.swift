@@ -40,14 +40,14 @@ package enum AdminRequest: Sendable, Equatable {
         + "or the node stops"
 
     /// What is wrong with a request's body.
-    package struct Problem: Error, Equatable {
+    package struct ParseError: Error, Equatable {
         package var text: String
 
         package init(text: String) { self.text = text }
     }
 
     /// Reads the body of `POST /admin/VERB`; an empty one counts as `{}`.
-    package init(verb: String, body: [UInt8]) throws(Problem) {
+    package init(verb: String, body: [UInt8]) throws(ParseError) {
         if ChangeRequest.Verb.admin.contains(verb), let verb = ChangeRequest.Verb(rawValue: verb) {
             self = .configuration(ChangeRequest(verb: verb, body: body))
             return
@@ -64,16 +64,16 @@ package enum AdminRequest: Sendable, Equatable {
         case "reload": self = .reload
         case "ban", "unban": self = .bans(try BanRequest(&fields, isBan: verb == "ban"))
         case "force-leader":
-            guard let node = try fields.node("node") else { throw Problem(text: "\"node\" is missing") }
+            guard let node = try fields.node("node") else { throw ParseError(text: "\"node\" is missing") }
             guard try fields.flag("acceptTwoOwners") else {
-                throw Problem(text: "\"acceptTwoOwners\" must be true: \(Self.forceMeaning)")
+                throw ParseError(text: "\"acceptTwoOwners\" must be true: \(Self.forceMeaning)")
             }
             self = .forceLeader(node: node)
         case "retry": self = .retry(try fields.requiredText("what"))
         case "certificate-add": self = .certificate(.add(pem: try fields.requiredText("pem")))
         case "certificate-remove": self = .certificate(.remove(name: try fields.requiredText("name").lowercased()))
         case "certificate-renew": self = .certificate(.renew(name: try fields.requiredText("name").lowercased()))
-        default: throw Problem(text: "unknown change \"\(verb)\"; known: \(Self.verbs.joined(separator: ", "))")
+        default: throw ParseError(text: "unknown change \"\(verb)\"; known: \(Self.verbs.joined(separator: ", "))")
         }
         try fields.finish()
     }
@@ -127,30 +127,30 @@ package enum AdminRequest: Sendable, Equatable {
 }
 
 extension AdminFields {
-    fileprivate mutating func server() throws(AdminRequest.Problem) -> ServerID {
+    fileprivate mutating func server() throws(AdminRequest.ParseError) -> ServerID {
         guard let id = ServerID(try requiredText("server")) else {
-            throw AdminRequest.Problem(text: "\"server\" must be BACKEND/SERVER, as in \"api/api_1\"")
+            throw AdminRequest.ParseError(text: "\"server\" must be BACKEND/SERVER, as in \"api/api_1\"")
         }
         return id
     }
 
-    fileprivate mutating func weight() throws(AdminRequest.Problem) -> Int {
+    fileprivate mutating func weight() throws(AdminRequest.ParseError) -> Int {
         guard let weight = try integer("weight", in: 0...Limits.weightMax) else {
-            throw AdminRequest.Problem(text: "\"weight\" must be a whole number from 0 to \(Limits.weightMax)")
+            throw AdminRequest.ParseError(text: "\"weight\" must be a whole number from 0 to \(Limits.weightMax)")
         }
         return weight
     }
 
-    fileprivate mutating func address() throws(AdminRequest.Problem) -> SocketAddress {
+    fileprivate mutating func address() throws(AdminRequest.ParseError) -> SocketAddress {
         guard let text = try text("address"), let address = SocketAddress(text), address.port != 0 else {
-            throw AdminRequest.Problem(text: "\"address\" must be ADDRESS:PORT, as in \"10.0.0.21:8080\"")
+            throw AdminRequest.ParseError(text: "\"address\" must be ADDRESS:PORT, as in \"10.0.0.21:8080\"")
         }
         return address
     }
 
-    fileprivate mutating func node(_ key: String) throws(AdminRequest.Problem) -> String? {
+    fileprivate mutating func node(_ key: String) throws(AdminRequest.ParseError) -> String? {
         guard let text = try text(key) else { return nil }
-        guard Limits.isName(text) else { throw AdminRequest.Problem(text: "\"\(key)\" must be a node's id") }
+        guard Limits.isName(text) else { throw AdminRequest.ParseError(text: "\"\(key)\" must be a node's id") }
         return text
     }
 }

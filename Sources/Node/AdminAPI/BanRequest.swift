@@ -11,11 +11,11 @@ package struct BanRequest: Sendable, Equatable {
     package let owner: String
 
     /// Reads the body of `/admin/ban` or `/admin/unban`.
-    package init(_ fields: inout AdminFields, isBan: Bool) throws(AdminRequest.Problem) {
+    package init(_ fields: inout AdminFields, isBan: Bool) throws(AdminRequest.ParseError) {
         var texts = try fields.list("addresses").map { JSONValue($0).text ?? "" }
         if let text = try fields.text("address") { texts.append(text) }
         guard (1...Limits.bansPerChangeMax).contains(texts.count) else {
-            throw AdminRequest.Problem(
+            throw AdminRequest.ParseError(
                 text: "send \"address\", or \"addresses\" with at most \(Limits.bansPerChangeMax)")
         }
         action = try isBan ? Self.ban(for: fields.text("for"), note: fields.text("note")) : .unban
@@ -28,20 +28,20 @@ package struct BanRequest: Sendable, Equatable {
     }
 
     /// An empty name is an error: from a script with an unset variable, it would lift everybody's bans.
-    package static func owner(_ name: String?) throws(AdminRequest.Problem) -> String {
+    package static func owner(_ name: String?) throws(AdminRequest.ParseError) -> String {
         guard let name, !Limits.isName(name) else { return name ?? "" }
-        throw AdminRequest.Problem(
+        throw AdminRequest.ParseError(
             text:
                 "\"\(name.prefix(80).printable)\" isn't a valid owner; use 1 to \(Limits.nameBytesMax) letters, digits, -, _ and ."
         )
     }
 
     /// - Parameter duration: nil for a ban that doesn't expire.
-    package static func ban(for duration: String?, note: String?) throws(AdminRequest.Problem) -> BanChange.Action {
+    package static func ban(for duration: String?, note: String?) throws(AdminRequest.ParseError) -> BanChange.Action {
         let note = Limits.cut((note ?? "").prefix(Limits.reasonBytesMax).printable)
         guard let duration else { return .ban(durationMs: 0, note: note) }
         guard let span = Quantity.duration(duration), span >= .seconds(1) else {
-            throw AdminRequest.Problem(
+            throw AdminRequest.ParseError(
                 text:
                     "\"\(duration.prefix(40).printable)\" isn't a valid duration; write one unit, from 1s: 90m, 12h or 7d"
             )
@@ -49,16 +49,16 @@ package struct BanRequest: Sendable, Equatable {
         return .ban(durationMs: UInt64(clamping: span.nanoseconds / 1_000_000), note: note)
     }
 
-    package static func network(_ text: String) throws(AdminRequest.Problem) -> Network {
+    package static func network(_ text: String) throws(AdminRequest.ParseError) -> Network {
         guard let network = Network(text) else {
-            throw AdminRequest.Problem(
+            throw AdminRequest.ParseError(
                 text:
                     "\"\(text.prefix(60).printable)\" isn't an address or a network, such as 192.0.2.7 or 2001:db8::/64"
             )
         }
         // A mistyped prefix length would ban far more than was meant.
         guard Network(String(text.prefix { $0 != "/" }))?.address == network.address else {
-            throw AdminRequest.Problem(text: "\(text) isn't the start of a network; did you mean \(network)?")
+            throw AdminRequest.ParseError(text: "\(text) isn't the start of a network; did you mean \(network)?")
         }
         return network
     }

@@ -20,7 +20,7 @@ package struct ChangeRequest: Sendable, Equatable {
     /// The size limit for a configuration with its attached files. Only authorized clients may send this much.
     package static let bytesMax = 24 << 20
     /// The timeout of a change: all nodes validate it, a canary runs for up to a minute, and all nodes apply it.
-    package static let patienceNs: UInt64 = 180_000_000_000
+    package static let timeoutNs: UInt64 = 180_000_000_000
 
     package var verb: Verb
     package var body: [UInt8]

@@ -72,7 +72,7 @@ package final class Reporter: Sendable {
     package func start(_ metrics: @escaping @Sendable () -> Metrics) throws(SystemError) {
         // WHY the thread is never joined: it has normal priority, and a long report would delay the shutdown.
         _ = try BackgroundThread(name: "reporter") { [self] in
-            var ledger = ServerLedger(nodeCount: Limits.seatsMax)
+            var ledger = ServerLedger(nodeCount: Limits.memberSlotsMax)
             while runPending(&ledger, metrics) { work.wait() }
         }
     }
@@ -80,7 +80,7 @@ package final class Reporter: Sendable {
     // MARK: - Control thread. Nothing here blocks.
 
     /// Queues the server rows that another node sent.
-    package func note(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
+    package func record(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
         let isNew = state.withLock { state in
             guard state.received.count < Limit.queuedBulletins else { return false }
             state.received.append(PeerRows(rows: rows, node: node, boot: boot, at: instant))
@@ -106,7 +106,7 @@ package final class Reporter: Sendable {
     }
 
     /// The results since the last call.
-    package func take() -> Results {
+    package func drainResults() -> Results {
         state.take { state in
             if state.isRoundDone { (state.isBusy, state.isRoundDone) = (false, false) }
             defer { state.results = Results() }
@@ -136,7 +136,7 @@ package final class Reporter: Sendable {
             }
             if isStopping { return false }
             for bulletin in received {
-                ledger.take(bulletin.rows, from: bulletin.node, boot: bulletin.boot, at: bulletin.at)
+                ledger.record(bulletin.rows, from: bulletin.node, boot: bulletin.boot, at: bulletin.at)
             }
             if let second {
                 let bulletins = ledger.close(second, metrics())
@@ -149,7 +149,7 @@ package final class Reporter: Sendable {
             if let round {
                 var draft = round.draft
                 draft.situation.facts += ledger.lastMinute.facts
-                let certificates = ledger.judge(
+                let certificates = ledger.evaluate(
                     draft.configuration, draft.agreed, late: draft.situation.late, wallMs: draft.wallMs, now: draft.now)
                 open = (round, draft.complete(metrics(), ledger.metrics, certificates))
             }

@@ -69,7 +69,7 @@ struct StatusConnection {
     var omitsBody = false
     /// For an event stream: events include clients' paths and addresses.
     var seesClients = false
-    var toldToContinue = false
+    var sentContinue = false
     /// The digest of an upload so far. Hashing it at the end would delay the heartbeats.
     var uploadDigest = SHA256()
     var refused = false
@@ -117,7 +117,7 @@ struct StatusConnection {
 
 extension [StatusConnection] {
     /// The slot in `pool` to evict for a new client when all are taken; nil if none may be evicted.
-    func whoGivesWay(to source: SocketAddress, in pool: StatusConnection.Pool) -> Int? {
+    func slotToEvict(to source: SocketAddress, in pool: StatusConnection.Pool) -> Int? {
         var places: [SocketAddress: Int] = [:]
         for client in self where client.isOpen { places[client.source, default: 0] += 1 }
         let own = places[source, default: 0] + 1

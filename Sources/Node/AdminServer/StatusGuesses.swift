@@ -21,26 +21,26 @@ struct StatusGuesses {
 
     private struct Source {
         var wrong: UInt64 = 0
-        var untold = 0
+        var unreported = 0
         var lastNs: UInt64 = 0
         var turnNs: UInt64 = 0
     }
 
     private var sources: [SocketAddress: Source] = [:]
-    private var nextNewsNs: UInt64 = 0
+    private var nextLogNs: UInt64 = 0
     /// Failures since the process started.
     private(set) var count: UInt64 = 0
 
     /// The earliest time at which the source's next attempt is checked; 0 or a past time: immediately.
     func turnNs(of source: SocketAddress) -> UInt64 { sources[source]?.turnNs ?? 0 }
 
-    mutating func note(wrongOneFrom address: SocketAddress, now: UInt64) {
+    mutating func record(wrongOneFrom address: SocketAddress, now: UInt64) {
         if sources[address] == nil, sources.count >= Limit.sources { forget(now: now) }
         count += 1
         var source = sources[address] ?? Source()
         if source.lastNs +| Limit.memoryNs < now { source.wrong = 0 }
         source.wrong += 1
-        source.untold += 1
+        source.unreported += 1
         source.lastNs = now
         source.turnNs = now + min(source.wrong *| Limit.stepNs, Limit.pauseNsMax)
         sources[address] = source
@@ -55,14 +55,14 @@ struct StatusGuesses {
 
     /// The message to log: for the first failure immediately, then a summary at most once a minute. StatusPrivacy cuts
     /// it at " from ", so the address must come after that word.
-    mutating func takeNews(now: UInt64) -> String? {
-        guard now >= nextNewsNs else { return nil }
-        let untold = sources.filter { $0.value.untold > 0 }
-        guard let worst = untold.max(by: { $0.value.untold < $1.value.untold }) else { return nil }
-        nextNewsNs = now + Limit.silenceNs
-        for address in untold.keys { sources[address]?.untold = 0 }
-        let sum = untold.values.reduce(0) { $0 + $1.untold }
-        let others = untold.count > 1 ? " and \(untold.count - 1) more" : ""
+    mutating func pollLogLine(now: UInt64) -> String? {
+        guard now >= nextLogNs else { return nil }
+        let unreported = sources.filter { $0.value.unreported > 0 }
+        guard let worst = unreported.max(by: { $0.value.unreported < $1.value.unreported }) else { return nil }
+        nextLogNs = now + Limit.silenceNs
+        for address in unreported.keys { sources[address]?.unreported = 0 }
+        let sum = unreported.values.reduce(0) { $0 + $1.unreported }
+        let others = unreported.count > 1 ? " and \(unreported.count - 1) more" : ""
         return
             "the status port received \(sum == 1 ? "a wrong admin token or password" : "\(sum) wrong admin tokens or passwords") "
             + "from \(worst.key.host)\(others): someone is guessing, or a client there uses outdated credentials"

@@ -29,17 +29,17 @@ package struct StatusListeners: ~Copyable {
 
     /// Listens on exactly these addresses. Accepted connections aren't affected. Port 0 picks any free port.
     /// - Returns: a problem for each address that can't be bound.
-    package mutating func listen(at wanted: [SocketAddress], reactor: borrowing Reactor) -> [StatusProblem] {
+    package mutating func listen(at wanted: [SocketAddress], reactor: borrowing Reactor) -> [StatusPortError] {
         for listener in open where !wanted.contains(listener.address) {
             reactor.unregister(listener.descriptor)
             System.close(listener.descriptor)
         }
         open.removeAll { !wanted.contains($0.address) }
-        var (tried, problems) = (addresses, [StatusProblem]())
+        var (tried, problems) = (addresses, [StatusPortError]())
         for address in wanted where !tried.contains(address) {
             tried.append(address)
             do throws(SystemError) { try add(address, reactor: reactor) } catch {
-                problems.append(StatusProblem(error, address))
+                problems.append(StatusPortError(error, address))
             }
         }
         return problems

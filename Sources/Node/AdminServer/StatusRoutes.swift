@@ -112,7 +112,7 @@ extension StatusRoute {
         if request.hasQuery {
             return .reply(.admin(400, "send the parameters as a JSON object in the body, not in the URL"))
         }
-        do throws(AdminRequest.Problem) {
+        do throws(AdminRequest.ParseError) {
             return .change(try AdminRequest(verb: verb, body: request.body))
         } catch {
             return .reply(.admin(400, error.text))

@@ -1,8 +1,8 @@
 // StatusServer: the small HTTP/1.1 server of the status port, on the control thread's reactor.
 //
 // It never blocks, never reads a file, makes no view, and holds no more than its limits say. What it can't know it asks for:
-// views come out of `takeViews` and wait for `respond`, changes come out of `takeAdminRequests` and wait for `answer`. Owned
-// by the control thread, which sends a large answer piece by piece.
+// views come out of `drainViews` and wait for `respond`, changes come out of `drainAdminRequests` and wait for
+// `answer`. Owned by the control thread, which sends a large answer piece by piece.
 //
 //   connection     goes to        when
 //   reading        waiting        a whole request needs a view or the runtime's answer
@@ -93,7 +93,7 @@ package final class StatusServer {
             reply(
                 slot, isChange ? .admin(504, text) : StatusResponse(504, "the answer took too long; try again"),
                 now: now)
-        case .waitingForTurn: takeTurn(slot, now: now)
+        case .waitingForTurn: checkNextCredential(slot, now: now)
         case .waitingToUpload:
             refuse(slot, .admin(503, "other uploads are in progress, and nothing changed; try again"), now: now)
             pump(slot, now: now)
@@ -123,7 +123,7 @@ package final class StatusServer {
 
     /// Views that connections wait for, each once; to be made from what is known now, for `respond`. Who asks for one later
     /// gets a later one.
-    package func takeViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
+    package func drainViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
         var views: [StatusView] = []
         for slot in connections.indices {
             guard case .waitingForView(let view) = connections[slot].phase, isWanted(view) else { continue }
@@ -163,7 +163,7 @@ package final class StatusServer {
     }
 
     /// Authorized changes since the last call; each wants an `answer`.
-    package func takeAdminRequests() -> [(AdminTicket, AdminRequest)] { exchange(&adminRequests, with: []) }
+    package func drainAdminRequests() -> [(AdminTicket, AdminRequest)] { exchange(&adminRequests, with: []) }
 
     /// What became of a change. A ticket whose client has gone is ignored.
     /// - Parameters:
@@ -187,7 +187,7 @@ package final class StatusServer {
         connections[ticket.slot].generation != ticket.generation || connections[ticket.slot].isPeerClosed
     }
 
-    /// Where a request that `takeAdminRequests` has returned came from; nil if its connection is closed.
+    /// Where a request that `drainAdminRequests` has returned came from; nil if its connection is closed.
     package func origin(of ticket: AdminTicket) -> RequestOrigin? {
         connections[ticket.slot].generation == ticket.generation ? connections[ticket.slot].origin : nil
     }
@@ -261,7 +261,7 @@ package final class StatusServer {
         let isPeer = !isMachine && access.peers.contains(where: origin.client.hasSameHost)
         for pool in StatusConnection.Pool.allCases where (pool != .machine || isMachine) && (pool != .peers || isPeer) {
             if connections.count(where: { $0.isOpen && $0.pool == pool }) >= pool.count {
-                guard let slot = connections.whoGivesWay(to: source, in: pool) else { continue }
+                guard let slot = connections.slotToEvict(to: source, in: pool) else { continue }
                 close(slot)
             }
             let slot = connections.firstIndex { !$0.isOpen } ?? connections.count
@@ -374,7 +374,7 @@ package final class StatusServer {
             connections[slot].deadlineNs = now + Limit.lingerNs
         } else if connections[slot].keepsAlive {
             connections[slot].phase = .reading
-            connections[slot].toldToContinue = false
+            connections[slot].sentContinue = false
             connections[slot].deadlineNs = now + (connections[slot].input.isEmpty ? Limit.idleNs : Limit.requestNs)
         } else {
             connections[slot].channel.announceEnd()
@@ -421,7 +421,7 @@ package final class StatusServer {
     }
 
     /// Looks at one of the tokens and passwords that wait from a connection's address: the one that came first.
-    private func takeTurn(_ slot: Int, now: UInt64) {
+    private func checkNextCredential(_ slot: Int, now: UInt64) {
         let source = connections[slot].source
         var waiting: [(slot: Int, since: UInt64, request: StatusRequest)] = []
         for slot in connections.indices where connections[slot].source == source {
@@ -438,7 +438,7 @@ package final class StatusServer {
 
     private func answer(_ slot: Int, _ request: StatusRequest, now: UInt64) {
         let caller = challenges.authenticate(request, access, now: now)
-        if caller == .wrong || caller == .replayed { guesses.note(wrongOneFrom: connections[slot].source, now: now) }
+        if caller == .wrong || caller == .replayed { guesses.record(wrongOneFrom: connections[slot].source, now: now) }
         if connections[slot].pool == .checks, !["/health", "/ready"].contains(request.path) {
             turnedAway += 1
             return refuse(slot, Self.full, now: now)
@@ -456,8 +456,8 @@ package final class StatusServer {
     }
 
     private func sendContinue(_ slot: Int, now: UInt64) {
-        if connections[slot].toldToContinue { return }
-        connections[slot].toldToContinue = true
+        if connections[slot].sentContinue { return }
+        connections[slot].sentContinue = true
         connections[slot].output = Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)
         _ = flush(slot, now: now)
     }
@@ -499,7 +499,7 @@ package final class StatusServer {
     // MARK: - Responses
 
     /// What to log of wrong tokens and passwords, if there is something new.
-    package func takeDenials(now: UInt64) -> String? { guesses.takeNews(now: now) }
+    package func pollDenials(now: UInt64) -> String? { guesses.pollLogLine(now: now) }
 
     private func route(
         _ slot: Int, _ request: StatusRequest, _ caller: StatusAccess.Caller, _ bodyDigest: [UInt8], now: UInt64
@@ -515,7 +515,7 @@ package final class StatusServer {
         case .change(let request):
             connections[slot].phase = .waitingForAnswer
             if case .handover = request { connections[slot].deadlineNs = now + AdminRequest.moveNs }
-            if case .configuration = request { connections[slot].deadlineNs = now + ChangeRequest.patienceNs }
+            if case .configuration = request { connections[slot].deadlineNs = now + ChangeRequest.timeoutNs }
             adminRequests.append((AdminTicket(slot: slot, generation: connections[slot].generation), request))
         }
     }

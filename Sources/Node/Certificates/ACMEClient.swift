@@ -19,7 +19,7 @@ struct ACMEClient {
 
     let directoryURL: String
     let key: SigningKey
-    private let authorities: CABundle?
+    private let caBundle: CABundle?
     private var directory = JSONValue(nil)
     private var account: String?
     /// The URL of the account's order list, if the CA provides one.
@@ -29,13 +29,13 @@ struct ACMEClient {
     private var connections: [String: TLSClient] = [:]
 
     /// Fetches the CA's directory.
-    init(directory url: String, authorities: CABundle?, key: SigningKey) throws(ACMEProblem) {
-        (directoryURL, self.authorities, self.key) = (url, authorities, key)
+    init(directory url: String, caBundle: CABundle?, key: SigningKey) throws(ACMEError) {
+        (directoryURL, self.caBundle, self.key) = (url, caBundle, key)
         let answer = try request(url, nil)
         guard answer.status == 200 else { throw ACMEResponse.problem(answer, at: url) }
         directory = JSONValue(JSON5.parse(answer.body).value)
         guard directory["newOrder"].text != nil else {
-            throw ACMEProblem(description: "\(url) isn't an ACME directory")
+            throw ACMEError(description: "\(url) isn't an ACME directory")
         }
     }
 
@@ -46,7 +46,7 @@ struct ACMEClient {
 
     /// Finds or creates the account for the key. Configuring a CA implies accepting its terms of service.
     /// - Parameter emails: the account's contact addresses.
-    mutating func signIn(emails: [String], external: Configuration.ExternalAccount?) throws(ACMEProblem) {
+    mutating func signIn(emails: [String], external: Configuration.ExternalAccount?) throws(ACMEError) {
         let url = directory["newAccount"].text ?? ""
         var answer: ACMEResponse
         do {
@@ -58,7 +58,7 @@ struct ACMEClient {
             if error.isPassing || error.kind == "rateLimited" { throw error }
             answer = try register(url, emails, external)
         }
-        guard let found = answer.url else { throw ACMEProblem(description: "\(url) returned no account URL") }
+        guard let found = answer.url else { throw ACMEError(description: "\(url) returned no account URL") }
         account = found
         orders = answer.json["orders"].text
         let known = answer.json["contact"]
@@ -79,9 +79,9 @@ struct ACMEClient {
     /// reject a binding for an existing account.
     private mutating func register(
         _ url: String, _ emails: [String], _ external: Configuration.ExternalAccount?
-    ) throws(ACMEProblem) -> ACMEResponse {
+    ) throws(ACMEError) -> ACMEResponse {
         if external == nil, directory["meta"]["externalAccountRequired"].flag {
-            throw ACMEProblem(
+            throw ACMEError(
                 description:
                     "\(directoryURL) requires external account binding (EAB): add acme: { account: { id, keyFile } }")
         }
@@ -127,11 +127,11 @@ struct ACMEClient {
     // MARK: requests
 
     /// Fetches a resource with POST-as-GET.
-    mutating func get(_ url: String) throws(ACMEProblem) -> ACMEResponse { try post(url, nil) }
+    mutating func get(_ url: String) throws(ACMEError) -> ACMEResponse { try post(url, nil) }
 
     /// - Parameter payload: JSON; nil for POST-as-GET.
-    mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> ACMEResponse {
-        var last = ACMEProblem(description: "\(url) rejected every nonce")
+    mutating func post(_ url: String, _ payload: [UInt8]?) throws(ACMEError) -> ACMEResponse {
+        var last = ACMEError(description: "\(url) rejected every nonce")
         for _ in 0..<Limit.nonceAttempts {
             let answer = try request(url, try signed(url, payload))
             if (200..<300).contains(answer.status) { return ACMEResponse(answer) }
@@ -142,19 +142,19 @@ struct ACMEClient {
     }
 
     /// Fetches a resource with an unauthenticated GET.
-    func read(_ url: String) throws(ACMEProblem) -> ACMEResponse {
+    func read(_ url: String) throws(ACMEError) -> ACMEResponse {
         var copy = self
         let answer = try copy.request(url, nil)
         guard answer.status == 200 else { throw ACMEResponse.problem(answer, at: url) }
         return ACMEResponse(answer)
     }
 
-    private mutating func signed(_ url: String, _ payload: [UInt8]?) throws(ACMEProblem) -> [UInt8] {
+    private mutating func signed(_ url: String, _ payload: [UInt8]?) throws(ACMEError) -> [UInt8] {
         if nonce == nil {
             _ = try request(directory["newNonce"].text ?? "", nil)
         }
         guard let nonce = nonce.take() else {
-            throw ACMEProblem(description: "\(directoryURL) returned no nonce")
+            throw ACMEError(description: "\(directoryURL) returned no nonce")
         }
         var head = JSONWriter()
         head.object { writer in
@@ -175,24 +175,24 @@ struct ACMEClient {
             writer.object { text.write(to: &$0) }
             return writer.bytes
         } catch {
-            throw ACMEProblem(description: error.description)
+            throw ACMEError(description: error.description)
         }
     }
 
     /// Sends one HTTP request, and keeps the response's nonce for the next one.
-    private mutating func request(_ text: String, _ body: [UInt8]?) throws(ACMEProblem) -> HTTPAnswer {
+    private mutating func request(_ text: String, _ body: [UInt8]?) throws(ACMEError) -> HTTPAnswer {
         guard let url = WebAddress(text) else {
-            throw ACMEProblem(
+            throw ACMEError(
                 description: "\(directoryURL) returned a URL that isn't a valid https URL: \(text.printable)")
         }
         let accepted = "application/json, application/pem-certificate-chain"
         let fields = [("User-Agent", "triad/\(Version.text)"), ("Accept", accepted)]
         let request = clientRequest(url.path, host: url.authority, fields, body: body, type: "application/jose+json")
         var last = "its name has no IP address"
-        do throws(LookupProblem) {
+        do throws(LookupError) {
             let client = try connection(to: url.host)
             for address in try NameLookup.servers(of: HostName(name: url.host, port: url.port)) {
-                do throws(HTTPProblem) {
+                do throws(HTTPError) {
                     // Each address gets its own timeout, because one may be unreachable.
                     let deadline = System.deadline(afterMs: Limit.timeoutMs)
                     let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
@@ -204,19 +204,19 @@ struct ACMEClient {
                 }
             }
         } catch { last = error.description }
-        throw ACMEProblem(description: "request to \(url.authority) failed: \(last)", isPassing: true)
+        throw ACMEError(description: "request to \(url.authority) failed: \(last)", isPassing: true)
     }
 
-    private mutating func connection(to host: String) throws(LookupProblem) -> TLSClient {
+    private mutating func connection(to host: String) throws(LookupError) -> TLSClient {
         if let known = connections[host] { return known }
         var settings = TLSClientSettings(name: host)
-        if let authorities { settings.trust = .authorities(authorities) }
+        if let caBundle { settings.trust = .bundle(caBundle) }
         do {
             let client = try TLSClient(settings)
             connections[host] = client
             return client
         } catch {
-            throw LookupProblem(description: error.description)
+            throw LookupError(description: error.description)
         }
     }
 }

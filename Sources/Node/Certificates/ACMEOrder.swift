@@ -60,7 +60,7 @@ struct ACMEOrder {
 
     /// Starts the order, or resumes one that an earlier leader started.
     /// - Returns: the certificate, once all live nodes have it.
-    mutating func run() throws(ACMEProblem) -> TLSCertificate {
+    mutating func run() throws(ACMEError) -> TLSCertificate {
         let isNew = order.key.isEmpty
         if isNew {
             order.key = try Self.own { () throws(TLSError) -> [UInt8] in try SigningKey().bytes }
@@ -68,7 +68,7 @@ struct ACMEOrder {
             // After that write, this node has seen all earlier commits. Abort if one of them changed the certificate.
             guard store.state.certificate(plan.id)?.revision == plan.certificate?.revision else {
                 revision = try Self.write(store, AgreedOrder.name(of: plan.id), nil, replacing: revision)
-                throw ACMEProblem.overtaken
+                throw ACMEError.overtaken
             }
         }
         var client = try client()
@@ -80,7 +80,7 @@ struct ACMEOrder {
         return try finish(order.url ?? "", by: &client)
     }
 
-    private mutating func finish(_ url: String, by client: inout ACMEClient) throws(ACMEProblem) -> TLSCertificate {
+    private mutating func finish(_ url: String, by client: inout ACMEClient) throws(ACMEError) -> TLSCertificate {
         var answer = try client.get(url)
         if answer.json["status"].text == "pending" {
             try prove(answer.json["authorizations"].elements.compactMap(\.text), by: &client)
@@ -89,14 +89,14 @@ struct ACMEOrder {
         if answer.json["status"].text == "ready" { try finalize(answer.json["finalize"].text ?? "", by: &client) }
         answer = try wait(url, by: &client) { !["ready", "processing"].contains($0["status"].text) }
         guard answer.json["status"].text == "valid", let location = answer.json["certificate"].text else {
-            throw ACMEProblem(description: ACMEResponse.text(answer.json["error"]) ?? "the CA rejected the order")
+            throw ACMEError(description: ACMEResponse.text(answer.json["error"]) ?? "the CA rejected the order")
         }
         return try install(try client.get(location).body)
     }
 
     /// Records the failure and the time of the next attempt.
     /// - Returns: the backoff until that attempt.
-    mutating func recordFailure(_ problem: ACMEProblem) throws(ACMEProblem) -> Duration {
+    mutating func recordFailure(_ problem: ACMEError) throws(ACMEError) -> Duration {
         if problem.isPassing {
             order.silences += 1
         } else {
@@ -113,7 +113,7 @@ struct ACMEOrder {
     // MARK: the order
 
     /// Signs in at the CA. A new account key is replicated before the CA sees it.
-    private func client() throws(ACMEProblem) -> ACMEClient {
+    private func client() throws(ACMEError) -> ACMEClient {
         let id = DocumentID.make([plan.directory, acme.account?.id ?? ""])
         let key: SigningKey
         if let known = store.state.accounts[id] {
@@ -122,14 +122,14 @@ struct ACMEOrder {
             key = try Self.own { () throws(TLSError) in try SigningKey() }
             _ = try Self.write(store, AgreedAccount.name(of: id), AgreedAccount.bytes(key))
         }
-        var client = try ACMEClient(directory: plan.directory, authorities: acme.authorities, key: key)
+        var client = try ACMEClient(directory: plan.directory, caBundle: acme.caBundle, key: key)
         try client.signIn(emails: emails, external: acme.account)
         return client
     }
 
     /// Places the order.
     /// - Returns: the order's URL.
-    private func place(by client: inout ACMEClient) throws(ACMEProblem) -> String {
+    private func place(by client: inout ACMEClient) throws(ACMEError) -> String {
         try goOn()
         let replaced = client.resource("renewalInfo") == nil ? nil : plan.certificate?.certificate.renewalID
         do {
@@ -141,7 +141,7 @@ struct ACMEOrder {
         }
     }
 
-    private func place(replacing replaced: String?, by client: inout ACMEClient) throws(ACMEProblem) -> String {
+    private func place(replacing replaced: String?, by client: inout ACMEClient) throws(ACMEError) -> String {
         var writer = JSONWriter()
         writer.object { writer in
             writer.array("identifiers") { writer in
@@ -157,14 +157,14 @@ struct ACMEOrder {
         }
         let url = client.resource("newOrder") ?? ""
         guard let location = try client.post(url, writer.bytes).url else {
-            throw ACMEProblem(description: "\(url) returned no order URL")
+            throw ACMEError(description: "\(url) returned no order URL")
         }
         return location
     }
 
     /// Searches the account's orders for one that the previous leader placed. A CA without an order list (Let's
     /// Encrypt) returns the existing order when the same names are ordered again.
-    private func find(by client: inout ACMEClient) throws(ACMEProblem) -> String? {
+    private func find(by client: inout ACMEClient) throws(ACMEError) -> String? {
         usleep(Limit.doubtMicroseconds)
         guard var page = client.orders else { return nil }
         var urls: [String] = []
@@ -187,9 +187,9 @@ struct ACMEOrder {
 
     // MARK: the challenges
 
-    private mutating func prove(_ authorizations: [String], by client: inout ACMEClient) throws(ACMEProblem) {
+    private mutating func prove(_ authorizations: [String], by client: inout ACMEClient) throws(ACMEError) {
         guard authorizations.count <= Limit.proofs else {
-            throw ACMEProblem(
+            throw ACMEError(
                 description:
                     "the CA requires \(authorizations.count) authorizations; the limit per order is \(Limit.proofs)")
         }
@@ -217,7 +217,7 @@ struct ACMEOrder {
         for url in authorizations {
             let answer = try verdict(on: url, open, by: &client)
             guard answer.json["status"].text == "valid" else {
-                throw ACMEProblem(
+                throw ACMEError(
                     description: "validation of \(answer.json["identifier"]["value"].text ?? "the name") failed: "
                         + (Self.error(of: answer.json) ?? "the CA gave no reason"))
             }
@@ -229,7 +229,7 @@ struct ACMEOrder {
     /// - Parameter asked: the URLs of the challenges that were posted.
     private func verdict(
         on url: String, _ asked: [String], by client: inout ACMEClient
-    ) throws(ACMEProblem) -> ACMEResponse {
+    ) throws(ACMEError) -> ACMEResponse {
         var retries = 0
         while true {
             let answer = try wait(url, by: &client) { $0["status"].text != "pending" || Self.error(of: $0) != nil }
@@ -256,7 +256,7 @@ struct ACMEOrder {
     /// 443.
     private func choose(
         _ authorization: JSONValue, _ client: ACMEClient
-    ) throws(ACMEProblem) -> (ACMEProof, JSONValue) {
+    ) throws(ACMEError) -> (ACMEProof, JSONValue) {
         let name = authorization["identifier"]["value"].text ?? ""
         let offered = authorization["challenges"].elements
         // An IP address can't be validated through DNS.
@@ -273,7 +273,7 @@ struct ACMEOrder {
             )
         }
         let types = offered.compactMap { $0["type"].text }.joined(separator: ", ")
-        throw ACMEProblem(
+        throw ACMEError(
             description: "no usable ACME challenge for \(name): the CA offers \(types.printable); "
                 + (challengeTypes.isEmpty
                     ? "add a frontend with TLS or one on port 80" : "add acme: { dns: { command: [\"…\"] } }"))
@@ -288,7 +288,7 @@ struct ACMEOrder {
     }
 
     /// Runs the `acme.dns` command to add or remove the TXT records.
-    private func writeRecords(_ verb: String) throws(ACMEProblem) {
+    private func writeRecords(_ verb: String) throws(ACMEError) {
         guard let dns = acme.dns else { return }
         for proof in order.proofs where proof.type == .dns {
             let job = EventJob(
@@ -296,24 +296,24 @@ struct ACMEOrder {
                 timeoutMs: Limit.dnsTimeoutMs, environment: ["PATH=\(Subprocess.searchPath)"], input: [])
             switch job.run() {
             case .done: break
-            case .failed(let problem): throw ACMEProblem(description: "acme.dns: \(problem)")
+            case .failed(let problem): throw ACMEError(description: "acme.dns: \(problem)")
             case .killed(let path):
                 let limit = Quantity.text(.milliseconds(Limit.dnsTimeoutMs))
-                throw ACMEProblem(description: "acme.dns: \(path) timed out after \(limit) and was killed")
+                throw ACMEError(description: "acme.dns: \(path) timed out after \(limit) and was killed")
             }
         }
     }
 
     // MARK: the certificate
 
-    private func key() throws(ACMEProblem) -> SigningKey {
+    private func key() throws(ACMEError) -> SigningKey {
         guard let key = SigningKey(order.key) else {
-            throw ACMEProblem(description: "the order's private key is corrupt")
+            throw ACMEError(description: "the order's private key is corrupt")
         }
         return key
     }
 
-    private func finalize(_ url: String, by client: inout ACMEClient) throws(ACMEProblem) {
+    private func finalize(_ url: String, by client: inout ACMEClient) throws(ACMEError) {
         try goOn()
         let (key, names) = (try key(), order.names)
         let request = try Self.own { () throws(TLSError) in try key.request(for: names) }
@@ -322,7 +322,7 @@ struct ACMEOrder {
         _ = try client.post(url, writer.bytes)
     }
 
-    private mutating func install(_ chain: [UInt8]) throws(ACMEProblem) -> TLSCertificate {
+    private mutating func install(_ chain: [UInt8]) throws(ACMEError) -> TLSCertificate {
         let pem = String(decoding: chain, as: UTF8.self).trimmed + "\n" + (try key().pem)
         let certificate = try Self.own { () throws(TLSError) in
             try TLSCertificate("the CA's response", pem: Array(pem.utf8))
@@ -341,14 +341,14 @@ struct ACMEOrder {
     /// Polls the URL until `isOver` returns true.
     private func wait(
         _ url: String, by client: inout ACMEClient, until isOver: (JSONValue) -> Bool
-    ) throws(ACMEProblem) -> ACMEResponse {
+    ) throws(ACMEError) -> ACMEResponse {
         let deadline = System.bootNanoseconds() +| Limit.timeoutNanoseconds
         var pause = Limit.pollMicroseconds.lowerBound
         while true {
             let answer = try client.get(url)
             if isOver(answer.json) { return answer }
             guard System.bootNanoseconds() < deadline else {
-                throw ACMEProblem(
+                throw ACMEError(
                     description:
                         "the CA did not finish within \(Quantity.text(.nanoseconds(Limit.timeoutNanoseconds)))",
                     isPassing: true)
@@ -360,26 +360,26 @@ struct ACMEOrder {
         }
     }
 
-    private func goOn() throws(ACMEProblem) {
-        if !mayGoOn() { throw ACMEProblem.overtaken }
+    private func goOn() throws(ACMEError) {
+        if !mayGoOn() { throw ACMEError.overtaken }
     }
 
-    private mutating func save() throws(ACMEProblem) {
+    private mutating func save() throws(ACMEError) {
         revision = try Self.write(store, AgreedOrder.name(of: plan.id), order.bytes, replacing: revision)
     }
 
     private static func write(
         _ store: CertificateStore, _ name: String, _ bytes: [UInt8]?, replacing revision: UInt64? = nil
-    ) throws(ACMEProblem) -> UInt64 {
-        do throws(DocumentProblem) {
+    ) throws(ACMEError) -> UInt64 {
+        do throws(DocumentError) {
             return try store.write(name, bytes, replacing: revision).revision
         } catch {
             throw error.isOvertaken
-                ? ACMEProblem.overtaken : ACMEProblem(description: error.description, isPassing: true)
+                ? ACMEError.overtaken : ACMEError(description: error.description, isPassing: true)
         }
     }
 
-    private static func own<Value>(_ make: () throws(TLSError) -> Value) throws(ACMEProblem) -> Value {
-        do throws(TLSError) { return try make() } catch { throw ACMEProblem(description: error.description) }
+    private static func own<Value>(_ make: () throws(TLSError) -> Value) throws(ACMEError) -> Value {
+        do throws(TLSError) { return try make() } catch { throw ACMEError(description: error.description) }
     }
 }

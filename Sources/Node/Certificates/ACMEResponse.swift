@@ -7,7 +7,7 @@ import NodeSupport
 import Proxy
 
 /// An error returned by the CA, or a failure to reach it.
-struct ACMEProblem: Error, Equatable, CustomStringConvertible {
+struct ACMEError: Error, Equatable, CustomStringConvertible {
     var description: String
     /// The last component of the problem type (RFC 8555, 6.7), such as `rateLimited`.
     var kind = ""
@@ -17,7 +17,7 @@ struct ACMEProblem: Error, Equatable, CustomStringConvertible {
     var isPassing = false
 
     /// Another node has become the leader and continues the order.
-    static let overtaken = ACMEProblem(
+    static let overtaken = ACMEError(
         description: "another node continues the order", kind: "overtaken", isPassing: true)
 }
 
@@ -49,10 +49,10 @@ struct ACMEResponse {
     }
 
     /// Parses an error response (RFC 7807).
-    static func problem(_ answer: HTTPAnswer, at url: String) -> ACMEProblem {
+    static func problem(_ answer: HTTPAnswer, at url: String) -> ACMEError {
         let json = JSONValue(JSON5.parse(answer.body).value)
         let kind = json["type"].text?.split(separator: ":").last.map(String.init) ?? ""
-        return ACMEProblem(
+        return ACMEError(
             description: text(json) ?? "\(url) returned status \(answer.status)", kind: kind,
             retryAfter: parseRetryAfter(answer),
             isPassing: answer.status >= 500)

@@ -26,7 +26,7 @@ package enum CertificateOperation: Sendable, Equatable {
         -> Edit
     {
         var plans: [SitePlan] { sites.map { SitePlan($0, directory: directory, state) } }
-        do throws(DocumentProblem) {
+        do throws(DocumentError) {
             switch self {
             case .add(let pem): return try Self.add(pem, state, vault, wallMs: wallMs)
             case .remove(let name): return Self.remove(name, state, plans)
@@ -35,7 +35,7 @@ package enum CertificateOperation: Sendable, Equatable {
         } catch { return Edit(status: 503, text: error.description) }
     }
 
-    private static func add(_ pem: String, _ state: AgreedState, _ vault: Vault, wallMs: Int64) throws(DocumentProblem)
+    private static func add(_ pem: String, _ state: AgreedState, _ vault: Vault, wallMs: Int64) throws(DocumentError)
         -> Edit
     {
         let certificate: TLSCertificate
@@ -81,7 +81,7 @@ package enum CertificateOperation: Sendable, Equatable {
             text: "done: the certificate was removed from the cluster")
     }
 
-    private static func renew(_ name: String, _ vault: Vault, _ plans: [SitePlan]) throws(DocumentProblem) -> Edit {
+    private static func renew(_ name: String, _ vault: Vault, _ plans: [SitePlan]) throws(DocumentError) -> Edit {
         guard let plan = plans.first(where: { $0.site.names.contains(name) }) else {
             return Edit(status: 404, text: "the configuration has no ACME certificate for \(name)")
         }

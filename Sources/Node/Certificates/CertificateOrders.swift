@@ -22,22 +22,22 @@ package final class CertificateOrders: Sendable {
         package var acme: Configuration.ACMESection
         package var challengeTypes: [ACMEProof.ChallengeType]
         /// The first name of each certificate whose order is quarantined.
-        package var leftOut: [String]
+        package var quarantined: [String]
 
         package init(
             leads: Bool = false, sites: [OrderedSite] = [],
             acme: Configuration.ACMESection = Configuration.ACMESection(),
             challengeTypes: [ACMEProof.ChallengeType] = [],
-            leftOut: [String] = []
+            quarantined: [String] = []
         ) {
-            (self.leads, self.sites, self.acme, self.challengeTypes, self.leftOut) = (
-                leads, sites, acme, challengeTypes, leftOut
+            (self.leads, self.sites, self.acme, self.challengeTypes, self.quarantined) = (
+                leads, sites, acme, challengeTypes, quarantined
             )
         }
     }
 
     /// The outcome of an order.
-    package struct News: Sendable, Equatable {
+    package struct Outcome: Sendable, Equatable {
         package var text: String
         package var isGood: Bool
 
@@ -46,7 +46,7 @@ package final class CertificateOrders: Sendable {
 
     let store: CertificateStore
     private let duty: SignaledState<(current: Duty, hasThread: Bool)>
-    private let news = Mutex<[News]>([])
+    private let outcomes = Mutex<[Outcome]>([])
 
     package init(_ store: CertificateStore) throws(SystemError) {
         self.store = store
@@ -72,10 +72,10 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    package func takeNews() -> [News] {
-        news.withLock { news in
-            defer { news = [] }
-            return news
+    package func drainOutcomes() -> [Outcome] {
+        outcomes.withLock { outcomes in
+            defer { outcomes = [] }
+            return outcomes
         }
     }
 
@@ -96,7 +96,7 @@ package final class CertificateOrders: Sendable {
         while self.duty.withLock({ $0.current == duty }) {
             let nowMs = System.wallMilliseconds()
             let plan = CertificatePlan(
-                duty.sites, directory: duty.acme.url, store.state, nowMs: nowMs, leftOut: duty.leftOut)
+                duty.sites, directory: duty.acme.url, store.state, nowMs: nowMs, quarantined: duty.quarantined)
             for name in plan.superfluous { _ = try? store.write(name, nil) }
             guard let next = plan.next(nowMs: nowMs) else { return advice.refresh(plan, duty.acme, store) }
             order(next, duty)
@@ -123,7 +123,7 @@ package final class CertificateOrders: Sendable {
             report(
                 "\(name): \(certificate.issuer) issued a certificate, valid until \(certificate.lastDay)", isGood: true)
         } catch {
-            guard error.kind != ACMEProblem.overtaken.kind, leads else {
+            guard error.kind != ACMEError.overtaken.kind, leads else {
                 // Give the new leader's changes time to arrive.
                 usleep(Limit.pauseForOthers)
                 return
@@ -132,7 +132,7 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    private func recordFailure(_ problem: ACMEProblem, _ name: String, _ order: inout ACMEOrder) {
+    private func recordFailure(_ problem: ACMEError, _ name: String, _ order: inout ACMEOrder) {
         do {
             let pause = StatusText.span(try order.recordFailure(problem).milliseconds / 1_000)
             report("\(name): no certificate yet: \(problem); next attempt in \(pause)", isGood: false)
@@ -142,5 +142,7 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    private func report(_ text: String, isGood: Bool) { news.withLock { $0.append(News(text: text, isGood: isGood)) } }
+    private func report(_ text: String, isGood: Bool) {
+        outcomes.withLock { $0.append(Outcome(text: text, isGood: isGood)) }
+    }
 }

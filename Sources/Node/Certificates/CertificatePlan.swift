@@ -61,10 +61,10 @@ struct CertificatePlan: Sendable {
 
     /// - Parameter leftOut: the first name of each quarantined certificate. These are neither ordered nor deleted.
     init(
-        _ sites: [OrderedSite], directory: String, _ state: AgreedState, nowMs: Int64, leftOut: [String] = []
+        _ sites: [OrderedSite], directory: String, _ state: AgreedState, nowMs: Int64, quarantined: [String] = []
     ) {
         let all = sites.map { SitePlan($0, directory: directory, state) }
-        self.sites = all.filter { plan in !leftOut.contains { $0 == plan.site.names.first } }
+        self.sites = all.filter { plan in !quarantined.contains { $0 == plan.site.names.first } }
         let ids = Set(all.map(\.id))
         let orders = state.orders.filter { !ids.contains($0.id) }.map { AgreedOrder.name(of: $0.id) }
         // A certificate that is no longer configured is kept until it expires or newer ones cover its names, so that an
@@ -95,7 +95,7 @@ enum OrderBackoff {
     /// - Parameters:
     ///   - refusals: consecutive rejections, including this failure if it is one.
     ///   - silences: consecutive transient failures, counted the same way.
-    static func after(_ problem: ACMEProblem, refusals: Int, silences: Int) -> Duration {
+    static func after(_ problem: ACMEError, refusals: Int, silences: Int) -> Duration {
         func pause(_ steps: [Int], _ count: Int) -> Duration { .seconds(steps[min(max(1, count), steps.count) - 1]) }
         let own = problem.isPassing ? pause(seconds, silences) : pause(minutes, refusals) * 60
         let limited = problem.kind == "rateLimited" && problem.retryAfter == nil ? Duration.seconds(3_600) : .zero

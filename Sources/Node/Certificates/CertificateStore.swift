@@ -50,7 +50,7 @@ package final class CertificateStore: Sendable {
     @discardableResult
     func write(
         _ name: String, _ bytes: [UInt8]?, replacing replaced: UInt64? = nil
-    ) throws(DocumentProblem) -> WrittenDocument {
+    ) throws(DocumentError) -> WrittenDocument {
         let (vault, known) = shared.withLock { ($0.vault, $0.state.revisions[name] ?? 0) }
         var change = try DocumentChange(name, bytes, replacing: replaced ?? known, sealedBy: vault)
         shared.withLock { shared in
@@ -60,7 +60,7 @@ package final class CertificateStore: Sendable {
         }
         loop.signal()
         guard let written = try wait(Self.commitTimeout, for: \.result)?.get() else {
-            throw DocumentProblem(description: "timed out waiting for the cluster to commit the change")
+            throw DocumentError(description: "timed out waiting for the cluster to commit the change")
         }
         let applied = wait(DocumentChange.applyTimeout) { change.isApplied(written, in: $0.state) ? written : nil }
         guard let applied else { throw change.notApplied }

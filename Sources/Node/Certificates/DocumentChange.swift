@@ -1,9 +1,9 @@
 // DocumentChange: a write of a replicated document, and its result. The daemon's `Documents` proposes it to the cluster.
 
-package typealias DocumentResult = Result<WrittenDocument, DocumentProblem>
+package typealias DocumentResult = Result<WrittenDocument, DocumentError>
 
 /// Why a write failed.
-package struct DocumentProblem: Error, Equatable, CustomStringConvertible {
+package struct DocumentError: Error, Equatable, CustomStringConvertible {
     package var description: String
     /// Another writer changed the document first.
     package var isOvertaken: Bool
@@ -44,10 +44,10 @@ extension DocumentChange {
     /// For this node to decode a write that the cluster has committed.
     package static let applyTimeout = Duration.seconds(5)
 
-    init(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64, sealedBy vault: Vault) throws(DocumentProblem) {
+    init(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64, sealedBy vault: Vault) throws(DocumentError) {
         let sealed = bytes.flatMap { vault.seal($0, as: name) }
         if bytes != nil, sealed == nil {
-            throw DocumentProblem(
+            throw DocumentError(
                 description: "shared certificates are encrypted with the gossip key, but none is configured")
         }
         self.init(name: name, bytes: sealed, replaced: revision)
@@ -57,7 +57,7 @@ extension DocumentChange {
         bytes == nil ? state.revisions[name] == nil : state.revisions[name] ?? 0 >= written.revision
     }
 
-    package var notApplied: DocumentProblem {
-        DocumentProblem(description: "timed out waiting for this node to apply its change to \(name)")
+    package var notApplied: DocumentError {
+        DocumentError(description: "timed out waiting for this node to apply its change to \(name)")
     }
 }

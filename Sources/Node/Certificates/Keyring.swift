@@ -29,7 +29,7 @@ package final class Keyring: Sendable {
     }
 
     /// Returns once why the file couldn't be updated.
-    package func takeProblem() -> String? { problem.withLock { $0.take() } }
+    package func pollError() -> String? { problem.withLock { $0.take() } }
 
     /// Call it before the node uses these keys, from one thread at a time. It blocks until the file is durable. A disk
     /// error is only reported, because it must not keep a leaked key in use.

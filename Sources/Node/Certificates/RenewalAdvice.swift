@@ -28,7 +28,7 @@ struct RenewalAdvice {
         do {
             let key: SigningKey
             do { key = try SigningKey() } catch { return }
-            let client = try ACMEClient(directory: acme.url, authorities: acme.authorities, key: key)
+            let client = try ACMEClient(directory: acme.url, caBundle: acme.caBundle, key: key)
             for site in asked {
                 Work.order.begin(site.site.names.first ?? "")
                 try ask(client, site, store, nowMs)
@@ -41,7 +41,7 @@ struct RenewalAdvice {
 
     private mutating func ask(
         _ client: ACMEClient, _ site: SitePlan, _ store: CertificateStore, _ nowMs: Int64
-    ) throws(ACMEProblem) {
+    ) throws(ACMEError) {
         guard let certificate = site.certificate?.certificate, let id = certificate.renewalID else { return }
         dueMs[certificate.fingerprint] = nowMs +| Self.intervalMs
         guard let url = client.resource("renewalInfo") else { return }

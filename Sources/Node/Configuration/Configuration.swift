@@ -46,16 +46,16 @@ package struct Configuration: Sendable, Equatable {
     /// A digest of each section, in the order of `Section`. Nodes use them to find the sections that differ.
     package var sectionDigests: [UInt32] = []
     /// Settings that are valid but probably mistakes.
-    package var warnings: [ConfigurationProblem] = []
+    package var warnings: [ConfigurationError] = []
     /// Warnings that only `triad check` prints. These settings are right in some networks, so nodes don't log them.
-    package var advice: [ConfigurationProblem] = []
+    package var advice: [ConfigurationError] = []
 
     /// The `MemberID.index` of the node with this id.
     package func index(of id: String) -> Int? { nodes.firstIndex { $0.id == id } }
 
     /// A problem at the key that names a file.
-    package func problem(with named: NamedFile, _ text: String) -> ConfigurationProblem {
-        ConfigurationProblem(file: file, position: named.position, path: named.key, text: text)
+    package func problem(with named: NamedFile, _ text: String) -> ConfigurationError {
+        ConfigurationError(file: file, position: named.position, path: named.key, text: text)
     }
 }
 
@@ -130,7 +130,7 @@ extension Configuration {
 }
 
 /// One error or warning in a configuration, with its position and a remedy.
-package struct ConfigurationProblem: Error, Sendable, Equatable, CustomStringConvertible {
+package struct ConfigurationError: Error, Sendable, Equatable, CustomStringConvertible {
     package var file: String
     /// nil when the file itself is the problem.
     var position: JSON5.Position?
@@ -157,10 +157,10 @@ package struct ConfigurationProblem: Error, Sendable, Equatable, CustomStringCon
 /// The errors in a configuration, in file order. Never empty.
 package struct ConfigurationProblems: Error, Sendable, Equatable, CustomStringConvertible {
     /// The first hundred at most.
-    package var all: [ConfigurationProblem]
+    package var all: [ConfigurationError]
     /// The number of errors beyond those in `all`.
     var more = 0
-    package var warnings: [ConfigurationProblem] = []
+    package var warnings: [ConfigurationError] = []
 
     package var description: String {
         let rest =
@@ -177,7 +177,7 @@ package struct ConfigurationSource: Sendable, Equatable {
     /// The SHA-256 of `text`, in hexadecimal.
     package var hash = ""
     /// The path that `text` was read from, if it isn't the configuration file.
-    package var place: String?
+    package var readPath: String?
     /// The files and directories that contain certificates, keys and CAs.
     package var files: [FileState] = []
     /// Every file that a key names.

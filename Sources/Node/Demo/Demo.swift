@@ -41,7 +41,7 @@ package enum Demo {
             "the clients at each step. Exits with 0 if every promise (failover guarantee) held, otherwise 1.",
             "Requires iproute2, and either root or user namespaces.",
         ],
-        run: { given throws(UsageProblem) in
+        run: { given throws(UsageError) in
             var options = Options()
             options.seconds = try given.number("seconds", in: 1...3600) ?? options.seconds
             options.stays = given.has("stay")
@@ -85,7 +85,7 @@ package enum Demo {
     /// Returns nil without `--scenario`.
     private static func scenarioOptions(
         _ given: Arguments, fencing: String
-    ) throws(UsageProblem) -> DemoScenarios.Options? {
+    ) throws(UsageError) -> DemoScenarios.Options? {
         guard let name = given["scenario"] else { return nil }
         var options = DemoScenarios.Options(scenarios: LabScenario.allCases)
         if let scenario = LabScenario(rawValue: name) { options.scenarios = [scenario] }
@@ -95,7 +95,7 @@ package enum Demo {
         for name in ["binary", "upgrade-to"] {
             guard let file = given[name] else { continue }
             guard file.hasPrefix("/"), access(file, X_OK) == 0 else {
-                throw UsageProblem("--\(name) \(file): expected the absolute path of an executable file")
+                throw UsageError("--\(name) \(file): expected the absolute path of an executable file")
             }
         }
         options.cluster.binary = given["binary"] ?? options.cluster.binary
@@ -113,14 +113,14 @@ package enum Demo {
 
     /// Gains the right to create network namespaces; returns true if that required a user namespace. The process also
     /// leaves its original network namespace, because it couldn't return there after entering a lab host.
-    private static func becomeAbleToMakeNetworks() throws(LabProblem) -> Bool {
+    private static func becomeAbleToMakeNetworks() throws(LabError) -> Bool {
         if (try? LabSystem.leaveNetwork()) != nil { return false }
-        do throws(LabProblem) {
+        do throws(LabError) {
             try LabSystem.becomeRootOfOwn()
             try LabSystem.leaveNetwork()
             return true
         } catch {
-            throw LabProblem(
+            throw LabError(
                 """
                 cannot create network namespaces: this requires root or a user namespace, which this system denies
                 (\(error)). Run `sudo triad demo`; in a container, also use --privileged.

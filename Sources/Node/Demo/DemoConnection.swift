@@ -34,7 +34,7 @@ struct DemoConnection {
     func describe(from: UInt64, to: UInt64) -> String {
         let echoes = client.results().filter { $0.end > from && $0.start < to }
         if let failure = echoes.first(where: { !$0.outcome.isSuccess }) {
-            return "the connection broke (\(failure.outcome.word))"
+            return "the connection broke (\(failure.outcome.name))"
         }
         let longest = echoes.map { Double($0.end - $0.start) / 1e6 }.max() ?? 0
         return
@@ -45,6 +45,6 @@ struct DemoConnection {
     func close(_ cluster: LabCluster) throws -> [String] {
         let results = try cluster.stop(client)
         if results.isEmpty { return ["it carried no message"] }
-        return results.filter { !$0.outcome.isSuccess }.prefix(1).map { "it broke (\($0.outcome.word))" }
+        return results.filter { !$0.outcome.isSuccess }.prefix(1).map { "it broke (\($0.outcome.name))" }
     }
 }

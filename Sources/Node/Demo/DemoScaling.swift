@@ -78,7 +78,7 @@ enum DemoScaling {
                 LabSystem.say(LabSystem.readText(executor.errors) ?? "")
             }
             if let picture { try LabSystem.write(picture, ScalingPicture(samples).svg, mode: 0o666) }
-            return judge(samples, requests: requests, failed: failed)
+            return evaluate(samples, requests: requests, failed: failed)
         } catch {
             if !interruption() { LabSystem.say("\(cluster.logTails())\n") }
             throw error
@@ -110,7 +110,7 @@ enum DemoScaling {
             """
         let path = "\(lab.directory)/instance"
         try LabSystem.write(path, text)
-        guard chmod(path, 0o755) == 0 else { throw LabProblem(call: "chmod \(path)") }
+        guard chmod(path, 0o755) == 0 else { throw LabError(call: "chmod \(path)") }
         return path
     }
 
@@ -167,7 +167,7 @@ enum DemoScaling {
         return (samples, results.count, results.count { !$0.outcome.isSuccess })
     }
 
-    private static func judge(_ samples: [Sample], requests: Int, failed: Int) -> Int32 {
+    private static func evaluate(_ samples: [Sample], requests: Int, failed: Int) -> Int32 {
         let most = samples.map(\.serving).max() ?? 0
         let last = samples.last?.serving ?? 0
         var broken: [String] = []

@@ -23,7 +23,7 @@ enum DemoScenarios {
     /// Returns the exit code: 1 if a promise was broken.
     static func run(_ options: Options, interruption: @escaping () -> Bool) throws -> Int32 {
         if options.isOwnUser, options.scenarios.count > 1 {
-            throw LabProblem("--scenario all requires root; use sudo, or run one scenario at a time")
+            throw LabError("--scenario all requires root; use sudo, or run one scenario at a time")
         }
         var rows: [Row] = []
         var isFirst = true

@@ -15,7 +15,7 @@ final class DemoSteps {
     private var stalledMs = 0.0
     /// The minimum duration of the whole demo.
     private let seconds: Double
-    private var secondsPerStep: Double { seconds / Double(story.count + 1) }
+    private var secondsPerStep: Double { seconds / Double(scenario.count + 1) }
     private let isColoured = isatty(STDOUT_FILENO) == 1
     private var number = 0
     /// Requests that failed in each step, by its number.
@@ -48,17 +48,17 @@ final class DemoSteps {
         /// The measurement window starts just before this runs.
         var act: () throws -> Void
         /// Waits for the cluster to recover, and returns a line that describes its state.
-        var settle: () throws -> String
+        var recover: () throws -> String
     }
 
     /// Steps are built lazily, because each depends on the current leader.
-    private var story: [() throws -> Step] {
+    private var scenario: [() throws -> Step] {
         [killLeader, crashLeader, crashedReturns, stopAPI, startAPI, handOver]
     }
 
     func run() throws {
         try begin()
-        for step in story { try tell(step()) }
+        for step in scenario { try perform(step()) }
         try end()
     }
 
@@ -118,7 +118,7 @@ final class DemoSteps {
             allowance: .init(outageMs: 50, keptMayFail: true)
         ) { [cluster] in
             try cluster.killMain(leader)
-        } settle: { [cluster] in
+        } recover: { [cluster] in
             try cluster.waitForOwner(besides: leader)
             try cluster.bringBack(leader)
             try cluster.waitUntilSettled()
@@ -139,7 +139,7 @@ final class DemoSteps {
             allowance: .init(outageMs: isSoon ? 350 : 1500, keptMayFail: true, overlapMs: trusts ? 1100 : 0)
         ) { [cluster] in
             try cluster.crash(leader)
-        } settle: { [cluster] in
+        } recover: { [cluster] in
             try cluster.waitForOwner(besides: leader)
             try cluster.waitForAgreement("without \(leader)", among: rest)
             return "\(rest.joined(separator: " and ")) are in sync"
@@ -148,11 +148,11 @@ final class DemoSteps {
 
     private func crashedReturns() throws -> Step {
         guard let crashed = lab.nodes.first(where: { cluster.status($0) == nil }) else {
-            throw LabProblem("the crashed node still responds")
+            throw LabError("the crashed node still responds")
         }
         return Step(title: "restart of \(crashed)") { [cluster] in
             try cluster.bringBack(crashed)
-        } settle: { [cluster] in
+        } recover: { [cluster] in
             try cluster.waitUntilSettled()
             return "\(crashed) has caught up and is in sync"
         }
@@ -165,7 +165,7 @@ final class DemoSteps {
         }
         return Step(title: "API 3 is killed") { [cluster] in
             try cluster.signalAPI(3, SIGKILL)
-        } settle: { [cluster] in
+        } recover: { [cluster] in
             let took = try cluster.waitForAgreement("API 3 down") { $0.health("api_3") == "down" }
             return "all nodes agree that API 3 is down after \(DemoWindow.ms(took))"
         }
@@ -174,7 +174,7 @@ final class DemoSteps {
     private func startAPI() -> Step {
         Step(title: "API 8 is started") { [cluster] in
             try cluster.startAPI(8)
-        } settle: { [cluster, fresh] in
+        } recover: { [cluster, fresh] in
             let took = try cluster.waitForAgreement("API 8 up") { $0.health("api_8") == "up" }
             try cluster.lab.wait("API 8 serves a client") {
                 fresh?.results().contains { $0.who == "API #8" } ?? false
@@ -194,8 +194,8 @@ final class DemoSteps {
         ) { [cluster] in
             let other = cluster.lab.nodes.first { $0 != leader } ?? leader
             let answer = try cluster.operate(["handover"], at: other)
-            guard answer.code == 0 else { throw LabProblem("triad handover: \(answer.errors)") }
-        } settle: { [cluster] in
+            guard answer.code == 0 else { throw LabError("triad handover: \(answer.errors)") }
+        } recover: { [cluster] in
             try cluster.waitForOwner(besides: leader)
             try cluster.waitForAgreement("a new leader") { $0.leader != leader }
             return "all nodes agree on the new leader"
@@ -226,7 +226,7 @@ final class DemoSteps {
             record.overlaps.isEmpty || cluster.options.fencing == "trust"
             ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
         promises.append(("two nodes never own the VIP at the same time", overlaps))
-        let causes = Set(outside.map(\.outcome.word)).sorted().listed
+        let causes = Set(outside.map(\.outcome.name)).sorted().listed
         let unexplained = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
         promises.append(("no request fails outside the steps", outside.isEmpty ? [] : [unexplained]))
         for (text, broken) in promises {
@@ -253,10 +253,10 @@ final class DemoSteps {
 
     // MARK: one step
 
-    private func tell(_ step: Step) throws {
+    private func perform(_ step: Step) throws {
         let from = System.bootNanoseconds()
         try step.act()
-        let state = try step.settle()
+        let state = try step.recover()
         // Keep the load running for the rest of the step, and for at least half a second.
         let end = max(from + UInt64(secondsPerStep * 1e9), System.bootNanoseconds() + 500_000_000)
         try lab.wait("the step's time is over", seconds: secondsPerStep + 5) { System.bootNanoseconds() >= end }

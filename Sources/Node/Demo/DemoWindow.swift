@@ -132,7 +132,7 @@ struct DemoWindow {
         var causes: [(name: String, count: Int)] = []
         let count = { (who: String, results: [LoadResult]) in
             for result in results where !result.outcome.isSuccess || result.outcome == .reconnected {
-                LoadMetrics.count("\(who) \(result.outcome.word)", in: &causes)
+                LoadMetrics.count("\(who) \(result.outcome.name)", in: &causes)
             }
         }
         count("new", fresh)
@@ -210,7 +210,7 @@ struct DemoWindow {
     /// `outage 14 ms, 3 of 412 requests failed (refused 2, reset 1)`.
     static func describe(_ results: [LoadResult], until: UInt64) -> String {
         var causes: [(name: String, count: Int)] = []
-        for result in results where !result.outcome.isSuccess { LoadMetrics.count(result.outcome.word, in: &causes) }
+        for result in results where !result.outcome.isSuccess { LoadMetrics.count(result.outcome.name, in: &causes) }
         let again = results.filter { $0.outcome == .reconnected }.count
         let suffix = again > 0 ? ", \(again) retried on a new connection" : ""
         let failed = causes.reduce(0) { $0 + $1.count }

@@ -105,7 +105,7 @@ enum FenceCommand: Sendable, Equatable {
     /// The membership, a member's address or the keys changed.
     case reconfigured(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]])
     /// The configured VIPs or their interfaces changed. Unchanged VIPs are held without interruption.
-    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `inquire`.
+    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `probeConflicts`.
     case vips([FenceAddress], new: [Int])
     /// Own the VIPs until this instant. A later one extends, an earlier one shortens; one in the past does nothing.
     /// - Parameter release: the payload that tells the peers, in a signed datagram, that `term`'s lease is released;
@@ -121,7 +121,7 @@ enum FenceCommand: Sendable, Equatable {
     case yield(order: UInt64)
     /// Indices of VIPs that the cluster has never owned. The fence probes for each before adding it, and doesn't add
     /// one that another machine uses.
-    case inquire([Int])
+    case probeConflicts([Int])
     /// Forward TCP packets for a VIP along this route unless their connection started here; nil stops forwarding. A
     /// closed gate doesn't open until such packets are forwarded, or dropped to await retransmission.
     case forward(to: FlowRoute?)
@@ -202,7 +202,7 @@ extension FenceCommand {
         case .yield(let order):
             writer.byte(6)
             writer.varint(order)
-        case .inquire(let vips):
+        case .probeConflicts(let vips):
             writer.byte(9)
             writer.list(vips) { $0.varint($1) }
         case .forward(let route):
@@ -222,7 +222,7 @@ extension FenceCommand {
         let command: FenceCommand
         switch reader.byte() {
         case 1: command = .hello(reader.settings())
-        case 2: command = .peers(boots: reader.list(limit: Limits.seatsMax) { $0.fixed64() })
+        case 2: command = .peers(boots: reader.list(limit: Limits.memberSlotsMax) { $0.fixed64() })
         case 3:
             command = .hold(
                 until: Instant(nanoseconds: reader.fixed64()), term: reader.varint(), order: reader.varint(),
@@ -232,7 +232,7 @@ extension FenceCommand {
         case 6: command = .yield(order: reader.varint())
         case 7: command = .forward(to: reader.flowRoute())
         case 8: command = .reconfigured(members: reader.members(), naming: reader.naming(), keys: reader.keys())
-        case 9: command = .inquire(reader.vipIndices())
+        case 9: command = .probeConflicts(reader.vipIndices())
         case 10: command = .vips(reader.vips(), new: reader.vipIndices())
         case 11: command = .split(reader.splitOrder(), until: Instant(nanoseconds: reader.fixed64()))
         default: return nil
@@ -281,7 +281,7 @@ extension ByteWriter {
     fileprivate mutating func flowRoute(_ route: FlowRoute?) {
         member(route?.next)
         guard let route else { return }
-        list(route.detours) { writer, hop in
+        list(route.overrides) { writer, hop in
             writer.varint(hop.from.index)
             writer.member(hop.to)
         }
@@ -339,19 +339,21 @@ extension ByteReader {
     fileprivate mutating func naming() -> Naming? {
         guard flag() else { return nil }
         let cluster = string(limit: Limits.nameBytesMax)
-        let members = list(limit: Limits.seatsMax) { $0.string(limit: Limits.nameBytesMax) }
+        let members = list(limit: Limits.memberSlotsMax) { $0.string(limit: Limits.nameBytesMax) }
         let (hasFormer, tag) = (flag(), fixed64())
         return Naming(cluster: cluster, members: members, formerTag: hasFormer ? tag : nil)
     }
 
     fileprivate mutating func flowRoute() -> FlowRoute? {
         guard let next = member() else { return nil }
-        let hops = list(limit: Limits.seatsMax) { FlowRoute.Detour(from: $0.memberByIndex(), to: $0.member()) }
-        return FlowRoute(next, detours: hops)
+        let hops = list(limit: Limits.memberSlotsMax) {
+            FlowRoute.NextHopOverride(from: $0.memberByIndex(), to: $0.member())
+        }
+        return FlowRoute(next, overrides: hops)
     }
 
     fileprivate mutating func splitOrder() -> SplitOrder {
-        let targets = list(limit: Limits.seatsMax) { $0.memberByIndex() }
+        let targets = list(limit: Limits.memberSlotsMax) { $0.memberByIndex() }
         guard let target = member() else { return SplitOrder(targets: targets) }
         let selection = SplitOrder.Selection(
             id: varint(), target: target,
@@ -368,9 +370,9 @@ extension ByteReader {
         list(limit: FenceLimits.keysMax) { $0.block(limit: FenceLimits.keyBytesMax) }
     }
 
-    fileprivate mutating func members() -> [SocketAddress] { list(limit: Limits.seatsMax) { $0.address() } }
+    fileprivate mutating func members() -> [SocketAddress] { list(limit: Limits.memberSlotsMax) { $0.address() } }
 
-    private mutating func memberByIndex() -> MemberID { MemberID(count(limit: Limits.seatsMax)) }
+    private mutating func memberByIndex() -> MemberID { MemberID(count(limit: Limits.memberSlotsMax)) }
 
     private mutating func address() -> SocketAddress {
         if let address = SocketAddress(string(limit: Limits.addressBytesMax)) { return address }

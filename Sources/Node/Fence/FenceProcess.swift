@@ -42,20 +42,20 @@ package struct FenceProcess: ~Copyable {
     private var routesAt: [Instant]
     private var hasClearedRoutes = false
     private var markers = Markers()
-    private var obstacles = Obstacles()
-    /// When to check for obstacles next.
-    private var obstaclesAt = Instant(nanoseconds: 0)
+    private var localFaults = LocalFaults()
+    /// When to check for faults next.
+    private var faultCheckAt = Instant(nanoseconds: 0)
     private var isObstructed = false
     /// Indices of the VIPs being probed, which the cluster has never owned.
     private var newVIPs: [Int] = []
     private var probe = AddressProbe()
     /// The address conflict that the last probe found.
-    private var taken: Obstacle?
+    private var taken: LocalFault?
     private var hardware = HardwareWatch()
     private var filterDrops = FilterDrops()
-    private var toldWarnings: [String] = []
+    private var reportedWarnings: [String] = []
     /// An address listing is pending until a killed `ip` has exited.
-    private var mustLook = false
+    private var mustList = false
     private var exiting = false
     private let inMemory = InMemory()
 
@@ -115,38 +115,38 @@ package struct FenceProcess: ~Copyable {
             }
             // Read the main process first: after a stall, a newer hold may be waiting, and must be seen before the old
             // one expires.
-            hearMain()
+            readMain()
             for index in 0..<count {
                 switch Source(rawValue: reactor.event(at: index).token.kind) {
-                case .watch: hearKernel()
-                case .tool: hearTool()
-                case .gate, .gateTool: hearGate()
+                case .watch: readKernel()
+                case .tool: readTool()
+                case .gate, .gateTool: readGate()
                 case .link, .doorbell, .split, nil: break
                 }
             }
             advanceProbe()
-            if mustLook { look() }
-            if gate.isWaiting { hearGate() }
-            if let complaint = localClients.takeComplaint() { warn(complaint) }
+            if mustList { listAddresses() }
+            if gate.isWaiting { readGate() }
+            if let warning = localClients.pollWarning() { warn(warning) }
             step(.tick)
             act()
-            if Self.now >= obstaclesAt { findObstacles() }
+            if Self.now >= faultCheckAt { findLocalFaults() }
             for news in splitter.run(on: reactor, keep: announcer?.socket ?? -1, now: Self.now) { report(.split(news)) }
         }
     }
 
     /// The wait may end up to a millisecond late, so FenceState starts releasing that much earlier.
     private var timeoutMs: Int32 {
-        if mustLook || gate.isWaiting { return 1 }
+        if mustList || gate.isWaiting { return 1 }
         let next = earlier(earlier(state.deadline, inbox.deadline), earlier(probe.deadline, splitter.deadline))
-        let deadline = min(earlier(next, markers.deadline) ?? obstaclesAt, obstaclesAt)
+        let deadline = min(earlier(next, markers.deadline) ?? faultCheckAt, faultCheckAt)
         let milliseconds = Self.now.duration(to: deadline).milliseconds.rounded(.up)
         return Int32(max(0, min(milliseconds, 60_000)))
     }
 
     private mutating func step(_ event: FenceState.Event) { state.step(event, now: Self.now) }
 
-    private mutating func hearMain() {
+    private mutating func readMain() {
         let (commands, isClosed) = inbox.read(on: reactor)
         for command in commands { obey(command) }
         if isClosed { step(.closed) }
@@ -171,7 +171,7 @@ package struct FenceProcess: ~Copyable {
             gate.unsettle()
             step(.forward(to: route))
         case .vips(let vips, let new): use(vips, new: new)
-        case .inquire(let vips): inquire(slots(of: vips).filter { !state.isSet($0) })
+        case .probeConflicts(let vips): probeConflicts(slots(of: vips).filter { !state.isSet($0) })
         case .split(let order, let until):
             let recipients = gate.recipients(among: order.targets, &watch)
             splitter.accept(order, until: until, settings, recipients: recipients, now: Self.now)
@@ -179,20 +179,20 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    private mutating func hearKernel() {
-        for change in watch.takeChanges() {
+    private mutating func readKernel() {
+        for change in watch.drainChanges() {
             switch change {
             case .overrun:
                 step(.overrun)
                 if gate.hasNewInterface() { step(.gate(.unsure)) }
-                tellNewHardware()
+                announceNewMAC()
             case .link:
                 if gate.hasNewInterface() { step(.gate(.unsure)) }
-                tellNewHardware()
-                findObstaclesSoon()
+                announceNewMAC()
+                findLocalFaultsSoon()
             case .appeared(let entry):
                 if gate.isNewLinkLocal(entry) { step(.gate(.unsure)) }
-                if isObstructed, entry.address.isIPv6 { findObstaclesSoon() }
+                if isObstructed, entry.address.isIPv6 { findLocalFaultsSoon() }
                 switch classify(entry) {
                 case .vip(let vip): step(.appeared(vip: vip))
                 case .stray(let stray): step(.strayAppeared(stray))
@@ -205,20 +205,20 @@ package struct FenceProcess: ~Copyable {
                 switch classify(entry) {
                 case .vip(let vip):
                     // IPv6 may have been switched off.
-                    if entry.address.isIPv6 { obstaclesAt = Self.now }
+                    if entry.address.isIPv6 { faultCheckAt = Self.now }
                     routesAt[vip] = Instant(nanoseconds: 0)
                     step(.vanished(vip: vip))
                 case .stray(let stray): step(.strayVanished(stray))
                 case .gone: step(.overrun)
                 case .other:
                     own.vanished(entry)
-                    if entry.address.isIPv6 { findObstaclesSoon() }
+                    if entry.address.isIPv6 { findLocalFaultsSoon() }
                 }
             }
         }
     }
 
-    private mutating func hearTool() {
+    private mutating func readTool() {
         for failure in tool.readFailures() {
             switch failure {
             case .refused(Self.routeLine, let reason): routeRefused(reason)
@@ -230,7 +230,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    private mutating func hearGate() {
+    private mutating func readGate() {
         for event in gate.readEvents() { step(.gate(event)) }
     }
 
@@ -262,13 +262,14 @@ package struct FenceProcess: ~Copyable {
             case .startTool: startTool()
             case .stopTool: tool.stop()
             case .write(let line, let id, let before): write(line, id, before)
-            case .look: look()
+            case .listAddresses: listAddresses()
             case .killAt(let time): killTimer.set(time?.nanoseconds ?? 0)
             case .announce(let vip, let isSettled): announce(vip, isSettled)
             case .report(let answer): report(answer)
-            case .endLocalClients(let vip, let hasLeft): localClients.look(settings.vips[vip].address, hasLeft: hasLeft)
+            case .endLocalClients(let vip, let hasLeft):
+                localClients.scheduleScan(settings.vips[vip].address, hasLeft: hasLeft)
             case .forget(let vips): forget(vips)
-            case .release: tellPeers()
+            case .release: notifyPeers()
             case .exit: exiting = true
             }
         }
@@ -314,10 +315,10 @@ package struct FenceProcess: ~Copyable {
         case .write(let line, let id):
             // Read pending notifications first, so that earlier changes aren't mistaken for changes after this command.
             // A direct message needs none: its result confirms it.
-            if !line.isMessage { hearGate() }
+            if !line.isMessage { readGate() }
             if let event = gate.write(line, id: id, addresses: &watch) { step(.gate(event)) }
             if case .forward = line, gate.seeks { step(.gate(.seeking)) }
-            for complaint in gate.takeComplaints() { warn(complaint) }
+            for warning in gate.drainWarnings() { warn(warning) }
         case .findFlows(let lastingOnly):
             if let parts = gate.findFlows(lastingOnly: lastingOnly) { step(.gate(.found(parts: parts))) }
         case .report(let answer): report(answer)
@@ -394,28 +395,28 @@ package struct FenceProcess: ~Copyable {
     }
 
     private func routeRefused(_ reason: String) {
-        // The route exists already, or the cause is already reported as an obstacle.
+        // The route exists already, or the cause is already reported as a local fault.
         if reason.hasSuffix("File exists") || isObstructed { return }
         report(.hindered("a route for replies from the VIP can't be added: \(reason)"))
     }
 
     /// Delays the check briefly, because other programs may change a thousand interfaces at once.
-    private mutating func findObstaclesSoon() {
-        obstaclesAt = min(obstaclesAt, Self.now.advanced(by: .milliseconds(20)))
+    private mutating func findLocalFaultsSoon() {
+        faultCheckAt = min(faultCheckAt, Self.now.advanced(by: .milliseconds(20)))
     }
 
-    private mutating func findObstacles() {
-        let obstacle = taken ?? obstacles.find(settings.vips, gateTable: settings.gateTable, own: own)
-        isObstructed = obstacle != nil
+    private mutating func findLocalFaults() {
+        let localFault = taken ?? localFaults.find(settings.vips, gateTable: settings.gateTable, own: own)
+        isObstructed = localFault != nil
         let isStrict = state.isOwner && settings.vips.contains { KernelSettings.isStrict($0.interface) }
-        obstaclesAt = Self.now.advanced(by: .seconds(isObstructed || isStrict ? 1 : 10))
-        step(.obstructed(obstacle))
+        faultCheckAt = Self.now.advanced(by: .seconds(isObstructed || isStrict ? 1 : 10))
+        step(.obstructed(localFault))
         act()
         if state.isOwner, let problem = gate.renewalProblem() { report(.hindered(problem)) }
-        let drops = filterDrops.look() && isStrict
+        let drops = filterDrops.poll() && isStrict
         for vip in settings.vips where state.isOwner {
             let isNameless = Subprocess.interface(vip.interface).map { !own.hasAddress(on: UInt32($0.index)) } ?? false
-            for text in KernelSettings.hindrances(of: vip, isNameless: isNameless, drops: drops) {
+            for text in KernelSettings.reachabilityWarnings(of: vip, isNameless: isNameless, drops: drops) {
                 report(.hindered(text))
             }
         }
@@ -438,7 +439,7 @@ package struct FenceProcess: ~Copyable {
         for old in before where !settings.vips.contains(old) { clearRoutes(of: old) }
         adoptVIPs()
         step(.named(names))
-        inquire(awaited)
+        probeConflicts(awaited)
     }
 
     /// - Parameter vips: in descending order.
@@ -477,24 +478,24 @@ package struct FenceProcess: ~Copyable {
 
     // MARK: address conflicts
 
-    private mutating func inquire(_ vips: [Int]) {
+    private mutating func probeConflicts(_ vips: [Int]) {
         taken = nil
         // Probing needs the packet socket.
         newVIPs = announcer == nil ? [] : vips
         if newVIPs.isEmpty { probe.end() } else { probe.begin(now: Self.now) }
-        for vip in newVIPs { _ = conflicts.takeClaim(vip) }
+        for vip in newVIPs { _ = conflicts.pollClaim(vip) }
         step(.inquiring(newVIPs))
-        if isObstructed { findObstacles() }
+        if isObstructed { findLocalFaults() }
     }
 
     private mutating func advanceProbe() {
         switch probe.next(now: Self.now) {
         case nil: break
-        case .ask: for vip in newVIPs { announcer?.inquire(settings.vips[vip]) }
-        case .judge:
+        case .ask: for vip in newVIPs { announcer?.probeConflicts(settings.vips[vip]) }
+        case .evaluate:
             let claims = newVIPs.compactMap { vip in foreignClaimant(vip).map { (vip, $0) } }
             taken = claims.first.map { vip, station in
-                Obstacle(
+                LocalFault(
                     reason: "\(settings.vips[vip].address.host) is the address of another machine on "
                         + "\(settings.vips[vip].interface), so it was not added: \(station.stationText) answers for it, and "
                         + "this cluster has never owned it. Choose a spare address as the VIP, or remove it from that machine",
@@ -502,14 +503,14 @@ package struct FenceProcess: ~Copyable {
             }
             if taken != nil { probe.beginAgain(now: Self.now) }
             // Block the conflicting VIPs before allowing the others.
-            findObstacles()
+            findLocalFaults()
             step(.inquiring([]))
         }
     }
 
     /// Returns the MAC address of a machine that claims the VIP and isn't a cluster node.
     private mutating func foreignClaimant(_ vip: Int) -> [UInt8]? {
-        guard let station = conflicts.takeClaim(vip),
+        guard let station = conflicts.pollClaim(vip),
             let index = Subprocess.interface(settings.vips[vip].interface)?.index
         else { return nil }
         let isNode = settings.members.contains { watch.hardware(of: $0, on: UInt32(index)) == station }
@@ -518,7 +519,7 @@ package struct FenceProcess: ~Copyable {
 
     /// Announces a changed MAC address, because neighbours would keep using the cached one. The node's own address is
     /// announced too, or its peers couldn't reach it.
-    private mutating func tellNewHardware() {
+    private mutating func announceNewMAC() {
         let me = settings.members[settings.me.index]
         let mine = own.interface(of: me).flatMap { Subprocess.interfaceName($0) }
         for name in hardware.changes(of: settings.vips.map(\.interface) + [mine].compactMap { $0 }) {
@@ -531,16 +532,16 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    private mutating func look() {
+    private mutating func listAddresses() {
         // A killed `ip` may still complete a command, and that must not happen after the listing.
-        mustLook = !tool.isGone()
-        if mustLook { return }
+        mustList = !tool.isGone()
+        if mustList { return }
         // Read pending notifications first, so that they aren't applied on top of the newer listing.
-        hearKernel()
+        readKernel()
         var present = Array(repeating: false, count: settings.vips.count)
         var strays: [FenceStray] = []
         do throws(SystemError) {
-            let entries = try watch.look()
+            let entries = try watch.listAddresses()
             own.replace(entries.filter { entry in !settings.vips.contains { $0.address == entry.address } })
             for entry in entries {
                 switch classify(entry) {
@@ -550,8 +551,8 @@ package struct FenceProcess: ~Copyable {
                 }
             }
             removePlaceholders()
-            tellNewHardware()
-            step(.looked(present: present, strays: strays))
+            announceNewMAC()
+            step(.listed(present: present, strays: strays))
         } catch {
             // Without the listing the fence can guarantee nothing. Exit, and rely on the address's lifetime.
             report(.failed("this machine's IP addresses can't be listed: \(error)"))
@@ -562,7 +563,7 @@ package struct FenceProcess: ~Copyable {
     private mutating func announce(_ index: Int, _ isSettled: Bool) {
         let vip = settings.vips[index]
         // Until the VIP has settled here, a claim may still come from its former owner.
-        if let other = conflicts.takeClaim(index), isSettled {
+        if let other = conflicts.pollClaim(index), isSettled {
             report(
                 .contested(
                     "\(vip.address.host) on \(vip.interface) is also in use by \(other.stationText)"))
@@ -573,8 +574,8 @@ package struct FenceProcess: ~Copyable {
 
     /// Reports each distinct warning once.
     private mutating func warn(_ text: String) {
-        if toldWarnings.contains(text) || toldWarnings.count >= FenceLimits.vipsMax { return }
-        toldWarnings.append(text)
+        if reportedWarnings.contains(text) || reportedWarnings.count >= FenceLimits.vipsMax { return }
+        reportedWarnings.append(text)
         report(.warning(text))
     }
 
@@ -582,7 +583,7 @@ package struct FenceProcess: ~Copyable {
         if let link = inbox.link { _ = Subprocess.write(link, answer.encoded()) }
     }
 
-    private mutating func tellPeers() {
+    private mutating func notifyPeers() {
         let own = settings.members[settings.me.index]
         guard !release.isEmpty, let udp = try? System.socket(own.family, SOCK_DGRAM.rawValue) else { return }
         defer { System.close(udp) }

@@ -21,7 +21,7 @@ struct FenceStray: Equatable, Sendable {
 }
 
 /// A local condition that makes this node unfit to own the VIPs.
-struct Obstacle: Equatable, Sendable {
+struct LocalFault: Equatable, Sendable {
     /// The cause and its remedy.
     var reason: String
     /// Indices of the VIPs that can't be added.
@@ -45,7 +45,7 @@ extension FenceState {
         var lost = false
         /// Tracks removals by other programs.
         var removals = Removals()
-        /// The VIP can't be added; see `Obstacle`.
+        /// The VIP can't be added; see `LocalFault`.
         var isImpossible = false
         /// A conflict probe for the VIP is in progress.
         var isAwaited = false
@@ -80,8 +80,8 @@ extension FenceState {
         case vanished(vip: Int)
         case strayAppeared(FenceStray)
         case strayVanished(FenceStray)
-        /// The result of `look`: the addresses that exist now.
-        case looked(present: [Bool], strays: [FenceStray])
+        /// The result of `listAddresses`: the addresses that exist now.
+        case listed(present: [Bool], strays: [FenceStray])
         /// Kernel notifications were lost.
         case overrun
         /// `ip` refused a line; all lines before it are done.
@@ -91,7 +91,7 @@ extension FenceState {
         /// `ip` ended or could not be started.
         case toolEnded(reason: String)
         /// A condition that `ip` can't fix keeps clients from a VIP; nil when it has cleared.
-        case obstructed(Obstacle?)
+        case obstructed(LocalFault?)
         /// These VIPs are being probed for conflicts, and must not be added meanwhile.
         case inquiring([Int])
         /// The configured VIPs or their interfaces changed.
@@ -109,8 +109,8 @@ extension FenceState {
         ///   - id: identifies the command in `refused` and `withheld`.
         ///   - before: the deadline for writing the command; nil if there is none.
         case write(FenceLine, id: UInt64, before: Instant?)
-        /// List all addresses. The result arrives as `looked`.
-        case look
+        /// List all addresses. The result arrives as `listed`.
+        case listAddresses
         /// Set the timer that kills this process; nil disarms it.
         case killAt(Instant?)
         /// - Parameter isSettled: the VIP has been announced for so long that a conflicting reply can't be from a

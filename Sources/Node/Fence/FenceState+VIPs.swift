@@ -29,9 +29,9 @@ extension FenceState {
             slots[vip].dueAt = now
         }
         // Report `held` again once all VIPs are present.
-        toldHeld = nil
+        reportedHeld = nil
         // An existing address may now be on the wrong interface.
-        look()
+        listAddresses()
     }
 
     /// Whether this node has added the VIP, so that a probe would find this machine.
@@ -40,7 +40,7 @@ extension FenceState {
     /// Removes the slots of unconfigured VIPs whose addresses are gone. Runs only at the end of a loop iteration, so
     /// that FenceProcess renumbers its VIPs before it handles another event.
     mutating func forget() {
-        guard isLastWord, inFlight.isEmpty, !looking else { return }
+        guard isCaughtUp, inFlight.isEmpty, !isListing else { return }
         let gone = slots.indices.reversed().filter { vip in
             !slots[vip].isNamed && !slots[vip].present && !strays.contains { $0.vip == vip }
         }
@@ -51,12 +51,12 @@ extension FenceState {
         if !gone.isEmpty { effects.append(.forget(vips: gone)) }
     }
 
-    /// Records an obstacle as a failure that persists while the node is idle. Otherwise the node would be elected again
-    /// at once. VIPs that the obstacle doesn't affect stay held.
-    mutating func obstruct(_ new: Obstacle?, _ now: Instant) {
-        if new == obstacle { return }
+    /// Records a local fault as a failure that persists while the node is idle. Otherwise the node would be elected
+    /// again at once. VIPs that the fault doesn't affect stay held.
+    mutating func obstruct(_ new: LocalFault?, _ now: Instant) {
+        if new == localFault { return }
         if let new, new.reason != failing { effects.append(.report(.failed(new.reason))) }
-        obstacle = new
+        localFault = new
         failing = new?.reason ?? failing
         proven = new == nil
         for index in slots.indices {

@@ -49,10 +49,10 @@ struct FenceState: Sendable {
     private var lastOrder: UInt64 = 0
     private var beganWith: UInt64 = 0
     private var everHeld = false
-    var toldHeld: UInt64?
+    var reportedHeld: UInt64?
     /// The cause of a release in progress, reported as `dropped` when it completes. No VIP is added meanwhile.
     private var owed: FenceDropCause?
-    private var toldReady = false
+    private var reportedReady = false
     private var leaving: Leaving?
     private var leaveBy = Instant(nanoseconds: .max)
     private var releaseAt: Instant?
@@ -64,17 +64,17 @@ struct FenceState: Sendable {
 
     var inFlight: [Sent] = []
     private var lineID: UInt64 = 0
-    private(set) var looking = false
+    private(set) var isListing = false
     /// When the kill timer must fire to guard the addresses. `killSet` is the time that it is armed for.
     private var killForAddress: Instant?
     private let killGrace: Duration
     private var killSet: Instant?
-    private(set) var isLastWord = false
+    private(set) var isCaughtUp = false
     private var toolRuns = false
     private var toolStartAt = Instant(nanoseconds: 0)
     private var toolBackoff = Timing.retry
     var failing: String?
-    var obstacle: Obstacle?
+    var localFault: LocalFault?
     /// The recent response time of `ip`.
     private var answerTime = Duration.zero
     /// A command has succeeded since the last failure.
@@ -90,7 +90,7 @@ struct FenceState: Sendable {
         slots = vips.map { Slot(text: $0) }
         gate = GateState(use, lineGrace: lineGrace, now: now)
         killGrace = min(Timing.killGrace, lineGrace)
-        look()
+        listAddresses()
         advance(now)
     }
 
@@ -99,7 +99,7 @@ struct FenceState: Sendable {
     mutating func step(_ event: Event, now: Instant) {
         if exited { return }
         // Timeouts are checked only on `tick`, which comes after all events that queued up during a stall.
-        isLastWord = event == .tick
+        isCaughtUp = event == .tick
         // Expire the lease before handling any event, except for a hold, which may extend it.
         if case .hold = event {} else { expire(now) }
         switch event {
@@ -120,12 +120,12 @@ struct FenceState: Sendable {
         case .vanished(let vip): vanished(vip, now)
         case .strayAppeared(let stray): if !strays.contains(stray) { strays.append(stray) }
         case .strayVanished(let stray): strayVanished(stray)
-        case .looked(let present, let strays): looked(present, strays, now)
-        case .overrun: look()
+        case .listed(let present, let strays): listed(present, strays, now)
+        case .overrun: listAddresses()
         case .refused(let line, let reason): refused(line, reason, now)
         case .withheld(let line): inFlight.removeAll { $0.id == line }
         case .toolEnded(let reason): toolEnded(reason, now)
-        case .obstructed(let obstacle): obstruct(obstacle, now)
+        case .obstructed(let localFault): obstruct(localFault, now)
         case .named(let names): name(names, now)
         case .inquiring(let vips): for vip in slots.indices { slots[vip].isAwaited = vips.contains(vip) }
         case .hardwareChanged(let vip) where slots[vip].announceAt != nil:
@@ -165,7 +165,7 @@ struct FenceState: Sendable {
                 consider(mayWait ? slot.dueAt.advanced(by: Timing.renewalSlack) : slot.dueAt)
             }
             if !strays.isEmpty { consider(clearAt) }
-            if failing != nil, obstacle == nil, !holding || (wasOpen && isComplete) {
+            if failing != nil, localFault == nil, !holding || (wasOpen && isComplete) {
                 consider(toolStartAt.advanced(by: Timing.provenAfter))
             }
         }
@@ -178,7 +178,7 @@ struct FenceState: Sendable {
 
     var holding: Bool { until != nil && owed == nil && leaving == nil }
     /// `held` has been reported, so clients should reach every VIP here.
-    var isOwner: Bool { toldHeld != nil }
+    var isOwner: Bool { reportedHeld != nil }
     /// The end of the hold, while the VIPs are owned behind an open gate.
     var gatedUntil: Instant? { isOwner && wasOpen && gate.isUsable ? until : nil }
     /// The addresses should be present.
@@ -215,7 +215,7 @@ struct FenceState: Sendable {
             }
         }
         until = nil
-        toldHeld = nil
+        reportedHeld = nil
         owed = owed ?? .commanded
         yielding = true
         for index in slots.indices { slots[index].announceAt = nil }
@@ -223,7 +223,7 @@ struct FenceState: Sendable {
 
     mutating func relinquish(_ cause: FenceDropCause, _ now: Instant) {
         until = nil
-        toldHeld = nil
+        reportedHeld = nil
         yielding = false
         owed = owed ?? cause
         for index in slots.indices {
@@ -309,8 +309,8 @@ struct FenceState: Sendable {
         effects.append(.report(.swept(stray.text(of: slots[stray.vip].text))))
     }
 
-    private mutating func looked(_ present: [Bool], _ found: [FenceStray], _ now: Instant) {
-        looking = false
+    private mutating func listed(_ present: [Bool], _ found: [FenceStray], _ now: Instant) {
+        isListing = false
         for stray in strays where !found.contains(stray) { strayVanished(stray) }
         strays = found
         for vip in slots.indices {
@@ -339,7 +339,7 @@ struct FenceState: Sendable {
             slots[vip].dueAt = now.advanced(by: toolBackoff)
         case .clear: clearAt = now.advanced(by: Timing.retryMax)
         }
-        look()
+        listAddresses()
     }
 
     private mutating func toolEnded(_ reason: String, _ now: Instant) {
@@ -347,7 +347,7 @@ struct FenceState: Sendable {
         toolRuns = false
         inFlight = []
         failed(reason, now)
-        look()
+        listAddresses()
     }
 
     /// Handles a failure of `ip` by restarting it: it may have cached the index of an interface that was replaced.
@@ -373,10 +373,10 @@ struct FenceState: Sendable {
         toolBackoff = Timing.retry
     }
 
-    mutating func look() {
-        if looking { return }
-        looking = true
-        effects.append(.look)
+    mutating func listAddresses() {
+        if isListing { return }
+        isListing = true
+        effects.append(.listAddresses)
     }
 
     // MARK: advancing the state
@@ -393,19 +393,19 @@ struct FenceState: Sendable {
 
     private mutating func advance(_ now: Instant) {
         expire(now)
-        if isLastWord, let oldest = inFlight.first, now >= oldest.at.advanced(by: stuckAfter) { unstick(now) }
+        if isCaughtUp, let oldest = inFlight.first, now >= oldest.at.advanced(by: stuckAfter) { unstick(now) }
         if !toolRuns, now >= toolStartAt {
             toolRuns = true
             effects.append(.startTool)
         }
         tendGate(now)
-        if toolRuns, !looking, !isEmptied {
+        if toolRuns, !isListing, !isEmptied {
             remove(now)
             if keeping, !isBare, mayPut { put(now) }
             clear(now)
         }
         announce(now)
-        settle(now)
+        flushReports(now)
         release(now)
         effects += localEffects
         localEffects = []
@@ -416,17 +416,17 @@ struct FenceState: Sendable {
     private mutating func tendGate(_ now: Instant) {
         if holding { yielding = false }
         if leaving != nil {
-            gate.wish = isEmptied ? .gone : .closed
+            gate.goal = isEmptied ? .gone : .closed
         } else if holding, let until {
-            gate.wish = .open(until: until)
+            gate.goal = .open(until: until)
         } else {
-            gate.wish = yielding ? .serving : .closed
+            gate.goal = yielding ? .serving : .closed
         }
-        gate.advance(now, isLastWord: isLastWord)
+        gate.advance(now, isCaughtUp: isCaughtUp)
         // Arm the timer before the guarded command is written, and relax it only after a stuck `nft` has been killed.
         let kill = killTime
         if let kill, killSet.map({ kill < $0 }) ?? true { armKill() }
-        for effect in gate.takeEffects() {
+        for effect in gate.drainEffects() {
             switch effect {
             case .report(.recovered) where failing != nil: break
             case .report(let answer): effects.append(.report(answer))
@@ -466,7 +466,7 @@ struct FenceState: Sendable {
         // Restart at once the first time, then back off.
         toolStartAt = toolBackoff == Timing.retry ? now : now.advanced(by: toolBackoff)
         toolBackoff = min(toolBackoff + toolBackoff, Timing.retryMax)
-        look()
+        listAddresses()
     }
 
     private mutating func write(_ line: FenceLine, before: Instant?, _ now: Instant) {
@@ -516,31 +516,31 @@ struct FenceState: Sendable {
     }
 
     /// Reports `held`, `ready` and `dropped` once their conditions are met.
-    private mutating func settle(_ now: Instant) {
+    private mutating func flushReports(_ now: Instant) {
         if holding {
             guard isComplete, wasOpen else { return }
             recovered(now)
-            if toldHeld != term {
-                toldHeld = term
+            if reportedHeld != term {
+                reportedHeld = term
                 localEffects = slots.indices.map { .endLocalClients(vip: $0, hasLeft: false) }
                 effects.append(.report(.held(term: term)))
             }
             return
         }
         let adding = inFlight.contains { if case .put = $0.line { true } else { false } }
-        let isEmpty = !looking && !adding && strays.isEmpty && slots.allSatisfy { !$0.present }
+        let isEmpty = !isListing && !adding && strays.isEmpty && slots.allSatisfy { !$0.present }
         guard isEmpty || (gate.isSilent && strays.isEmpty), !isEmptied else { return }
         if until == nil {
             killForAddress = nil
             armKill()
         }
         if isEmpty, gate.isDecided {
-            if !toldReady {
+            if !reportedReady {
                 effects.append(.report(.ready))
                 // A VIP may have left while no fence was running.
                 localEffects = slots.indices.map { .endLocalClients(vip: $0, hasLeft: true) }
             }
-            toldReady = true
+            reportedReady = true
             recovered(now)
         }
         if let cause = owed {
@@ -565,7 +565,7 @@ struct FenceState: Sendable {
 
     mutating func recovered(_ now: Instant) {
         let stands = toolRuns && now >= toolStartAt.advanced(by: Timing.provenAfter)
-        guard failing != nil, obstacle == nil, proven || stands else { return }
+        guard failing != nil, localFault == nil, proven || stands else { return }
         failing = nil
         if gate.failing == nil { effects.append(.report(.recovered)) }
     }

@@ -157,35 +157,35 @@ package struct FirewallRules {
         let families = ["inet ", endpoint.isIPv6 ? "ip6 " : "ip "]
         for (table, chains) in chains.sorted(by: { $0.key < $1.key }) where families.contains(where: table.hasPrefix) {
             for (name, chain) in chains.sorted(by: { $0.key < $1.key }) where chain.hook == hook {
-                let fate = self.fate(of: packet, in: name, table)
-                if fate.mayEnter || fate.mayPass && !chain.drops { continue }
-                return BlockingRule(table: table, chain: name, path: fate.path)
+                let outcome = self.evaluate(of: packet, in: name, table)
+                if outcome.mayEnter || outcome.mayPass && !chain.drops { continue }
+                return BlockingRule(table: table, chain: name, path: outcome.path)
             }
         }
         return nil
     }
 
-    private func fate(of packet: Packet, in name: String, _ table: String, depth: Int = 0) -> Verdict {
+    private func evaluate(of packet: Packet, in name: String, _ table: String, depth: Int = 0) -> Verdict {
         guard let chain = chains[table]?[name], depth < Self.depthMax else { return Verdict(mayEnter: true) }
-        var fate = Verdict()
+        var outcome = Verdict()
         for rule in chain.rules {
             for (isSure, verdict) in outcomes(of: rule, for: packet, table) {
                 switch verdict {
-                case .enter: fate.mayEnter = true
+                case .enter: outcome.mayEnter = true
                 case .block: break
-                case .leave: fate.mayPass = true
+                case .leave: outcome.mayPass = true
                 case .visit(let next), .move(let next):
-                    let inner = self.fate(of: packet, in: next, table, depth: depth + 1)
-                    fate.mayEnter = fate.mayEnter || inner.mayEnter
-                    if isSure { fate.path.append(contentsOf: [[next], inner.path].joined()) }
+                    let inner = self.evaluate(of: packet, in: next, table, depth: depth + 1)
+                    outcome.mayEnter = outcome.mayEnter || inner.mayEnter
+                    if isSure { outcome.path.append(contentsOf: [[next], inner.path].joined()) }
                     if case .visit = verdict, inner.mayPass { continue }
-                    fate.mayPass = fate.mayPass || inner.mayPass
+                    outcome.mayPass = outcome.mayPass || inner.mayPass
                 }
-                if isSure { return fate }
+                if isSure { return outcome }
             }
         }
-        fate.mayPass = true
-        return fate
+        outcome.mayPass = true
+        return outcome
     }
 
     // MARK: A rule

@@ -26,18 +26,18 @@ package enum LocalFirewall {
     /// - Parameter place: this machine's node index and the interface with its address; nil if it isn't a node.
     package static func problems(
         of configuration: Configuration, at place: (node: Int, interface: String)?
-    ) -> [ConfigurationProblem] {
+    ) -> [ConfigurationError] {
         guard let (node, interface) = place, let rules = rules() else { return [] }
         return warnings(about: ports(of: node, on: interface, configuration), FirewallRules(rules)).map {
-            ConfigurationProblem(file: configuration.file, path: "", text: $0)
+            ConfigurationError(file: configuration.file, path: "", text: $0)
         }
     }
 
     /// Which node this machine is, and the interface that has its address.
-    package static func place(in configuration: Configuration) -> (node: Int, interface: String)? {
+    package static func localNode(in configuration: Configuration) -> (node: Int, interface: String)? {
         do throws(SystemError) {
             var watch = try AddressWatch()
-            for entry in try watch.look() where !entry.address.isLoopback {
+            for entry in try watch.listAddresses() where !entry.address.isLoopback {
                 if let node = configuration.nodes.firstIndex(where: { $0.address == entry.address.host }),
                     let interface = Subprocess.interfaceName(entry.interfaceIndex)
                 {
@@ -50,7 +50,7 @@ package enum LocalFirewall {
 
     /// The output of `nft list ruleset`; nil if the command fails or times out.
     package static func rules(options: [String] = []) -> String? {
-        let said = Subprocess.output(of: "nft", options + ["list", "ruleset"], patienceMs: 2_000)
+        let said = Subprocess.output(of: "nft", options + ["list", "ruleset"], timeoutMs: 2_000)
         return said?.end == .exited(0) ? said?.text : nil
     }
 

@@ -44,7 +44,7 @@ package final class KernelForwarder: Sendable {
         package var peers: [MemberID: MirrorState] = [:]
         package var ranking = FlowRanking()
         /// Why this node can't forward, with the remedy.
-        package var obstacle: String?
+        package var failureReason: String?
         /// Problems that affect only some flows.
         package var warnings: [String] = []
         /// The owner's flows fail, or soon will, although their servers pass the checks.
@@ -58,7 +58,7 @@ package final class KernelForwarder: Sendable {
 
         package init() {}
 
-        package var isFit: Bool { own.isFit && obstacle == nil }
+        package var isFit: Bool { own.isFit && failureReason == nil }
     }
 
     struct Outbox: Sendable {
@@ -87,14 +87,14 @@ package final class KernelForwarder: Sendable {
     /// Readable when `take` has news.
     package var descriptor: Int32 { outbox.descriptor }
 
-    package func take() -> (report: Report, datagrams: [(payload: [UInt8], to: MemberID)]) {
+    package func drainOutput() -> (report: Report, datagrams: [(payload: [UInt8], to: MemberID)]) {
         outbox.take { ($0.report, exchange(&$0.datagrams, with: [])) }
     }
 
     package func use(_ plan: ForwardingPlan) { rules.post { $0.plan = plan } }
 
     /// Call it with this node as the owner before its gate opens, or its first flows would be taken for leftovers.
-    package func follow(owner: MemberID?, term: UInt64, members: [MemberID]) {
+    package func update(owner: MemberID?, term: UInt64, members: [MemberID]) {
         flows.post { $0.ownership = [.members(members), .owner(owner, term: term)] }
     }
 

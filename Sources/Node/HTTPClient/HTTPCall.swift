@@ -7,7 +7,7 @@ import NodeSupport
 package import Proxy
 
 /// Why a request got no response, as a message for users.
-package struct HTTPProblem: Error, Equatable, CustomStringConvertible {
+package struct HTTPError: Error, Equatable, CustomStringConvertible {
     package var description: String
     /// The connection was refused.
     package var isRefused: Bool
@@ -45,13 +45,13 @@ package struct HTTPCall {
     /// If false, the call returns after the response head.
     var readsBody: Bool
     /// Called once if no response has arrived after `afterMs`.
-    var onSilence: (afterMs: Int, tell: () -> Void)?
+    var onSilence: (afterMs: Int, notify: () -> Void)?
     /// Called with the socket once the request has been sent.
     package var onSent: ((Int32) -> Void)?
 
     package init(
         timeoutMs: Int = 5000, bodyBytesMax: Int = Self.bodyBytesMax, readsBody: Bool = true,
-        onSilence: (afterMs: Int, tell: () -> Void)? = nil
+        onSilence: (afterMs: Int, notify: () -> Void)? = nil
     ) {
         (self.timeoutMs, self.bodyBytesMax, self.readsBody) = (timeoutMs, bodyBytesMax, readsBody)
         self.onSilence = onSilence
@@ -64,7 +64,7 @@ package struct HTTPCall {
     package func send(
         _ request: [UInt8], to address: SocketAddress, over tls: TLSClient?, deadline: UInt64,
         accepts: (TLSPeer?) -> String? = { _ in nil }
-    ) throws(HTTPProblem) -> HTTPAnswer {
+    ) throws(HTTPError) -> HTTPAnswer {
         var channel = try connect(address, deadline)
         defer { channel.close() }
         if let tls { try secure(&channel, tls, address, deadline, accepts) }
@@ -77,23 +77,23 @@ package struct HTTPCall {
         }
     }
 
-    private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPProblem) -> Channel {
+    private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPError) -> Channel {
         let channel: Channel
         do { channel = Channel(try System.socket(address.family, SOCK_STREAM.rawValue)) } catch {
-            throw HTTPProblem(description: error.description)
+            throw HTTPError(description: error.description)
         }
         Self.watch(channel.descriptor)
         var code = System.connect(channel.descriptor, address)
         if code == 0 {
             guard wait(channel, POLLOUT, deadline) else {
                 channel.close()
-                throw HTTPProblem(description: "no connection within \(Quantity.text(.milliseconds(timeoutMs)))")
+                throw HTTPError(description: "no connection within \(Quantity.text(.milliseconds(timeoutMs)))")
             }
             code = channel.pendingError
         }
         if code != 0 {
             channel.close()
-            throw HTTPProblem(description: System.explain(code).lowercased(), isRefused: code == ECONNREFUSED)
+            throw HTTPError(description: System.explain(code).lowercased(), isRefused: code == ECONNREFUSED)
         }
         return channel
     }
@@ -101,17 +101,17 @@ package struct HTTPCall {
     private func secure(
         _ channel: inout Channel, _ client: TLSClient, _ address: SocketAddress, _ deadline: UInt64,
         _ accepts: (TLSPeer?) -> String?
-    ) throws(HTTPProblem) {
+    ) throws(HTTPError) {
         guard let session = client.open(channel.descriptor, address: address) else {
-            throw HTTPProblem(description: "no memory for TLS")
+            throw HTTPError(description: "no memory for TLS")
         }
         channel.secure(by: session)
         while true {
             switch channel.shakeHands() {
             case .pending: guard wait(channel, POLLIN, deadline) else { throw late }
-            case .failed(let failure): throw HTTPProblem(description: "\(failure)", isTrust: true)
+            case .failed(let failure): throw HTTPError(description: "\(failure)", isTrust: true)
             case .complete:
-                if let problem = accepts(session.peer) { throw HTTPProblem(description: problem, isTrust: true) }
+                if let problem = accepts(session.peer) { throw HTTPError(description: problem, isTrust: true) }
                 return
             }
         }
@@ -127,7 +127,7 @@ package struct HTTPCall {
         for (level, name, value) in options { try? System.setOption(descriptor, level, name, value) }
     }
 
-    private func write(_ channel: inout Channel, _ bytes: [UInt8], _ deadline: UInt64) throws(HTTPProblem) {
+    private func write(_ channel: inout Channel, _ bytes: [UInt8], _ deadline: UInt64) throws(HTTPError) {
         var sent = 0
         while sent < bytes.count {
             switch channel.send(bytes, from: sent) {
@@ -140,10 +140,10 @@ package struct HTTPCall {
         }
     }
 
-    private func read(_ channel: inout Channel, _ deadline: UInt64) throws(HTTPProblem) -> HTTPAnswer {
+    private func read(_ channel: inout Channel, _ deadline: UInt64) throws(HTTPError) -> HTTPAnswer {
         if let onSilence {
-            let patience = min(System.deadline(afterMs: onSilence.afterMs), deadline)
-            if !wait(channel, POLLIN, patience) { onSilence.tell() }
+            let notifyAt = min(System.deadline(afterMs: onSilence.afterMs), deadline)
+            if !wait(channel, POLLIN, notifyAt) { onSilence.notify() }
         }
         var response = ResponseReader(
             readsBodyOf: readsBody ? StatusRanges([200...599]) : nil, bodyBytesMax: bodyBytesMax)
@@ -156,22 +156,22 @@ package struct HTTPCall {
                 guard wait(channel, POLLIN, deadline) else { throw late }
                 continue
             case .ended: outcome = response.end()
-            case .failed(let code): throw HTTPProblem(description: System.explain(code).lowercased())
+            case .failed(let code): throw HTTPError(description: System.explain(code).lowercased())
             }
             switch outcome {
             case .needMore: continue
-            case .refused(let why): throw HTTPProblem(description: why)
+            case .refused(let why): throw HTTPError(description: why)
             case .status(let status):
                 if response.isCut {
-                    throw HTTPProblem(description: "the response is larger than \(Quantity.text(bytes: bodyBytesMax))")
+                    throw HTTPError(description: "the response is larger than \(Quantity.text(bytes: bodyBytesMax))")
                 }
                 return HTTPAnswer(status: status, body: response.body, response: response)
             }
         }
     }
 
-    private var late: HTTPProblem {
-        HTTPProblem(description: "no response within \(Quantity.text(.milliseconds(timeoutMs)))")
+    private var late: HTTPError {
+        HTTPError(description: "no response within \(Quantity.text(.milliseconds(timeoutMs)))")
     }
 
     /// False when the deadline came first.

@@ -35,7 +35,7 @@ package enum ImportCommand {
         var text: String?
         var notes: [ImportNote]
         /// Errors that `ConfigurationReader` still finds in the text.
-        var problems: [ConfigurationProblem]
+        var problems: [ConfigurationError]
         /// The files that the text refers to.
         var files: [String] = []
     }
@@ -46,7 +46,7 @@ package enum ImportCommand {
     static func convert(
         haproxy: Source?, keepalived: Source? = nil, environment: @escaping HAProxyLines.Environment = { _ in nil },
         resolve: HAProxyReader.Resolver? = nil, open: @escaping HAProxyFile = { _ in nil }
-    ) throws(ImportProblem) -> Result {
+    ) throws(ImportError) -> Result {
         var (draft, own, others) = (ImportDraft(), ImportNotes(file: ""), [ImportNote]())
         if let haproxy {
             let reader = try HAProxyReader(
@@ -76,7 +76,7 @@ package enum ImportCommand {
     }
 
     /// The errors that `triad check` would report once the keys, certificates and other referenced files exist.
-    private static func problems(of text: String) -> [ConfigurationProblem] {
+    private static func problems(of text: String) -> [ConfigurationError] {
         let secret = Base64.encode(RandomKey.bytes())
         let environment = ["TRIAD_GOSSIP_KEY": secret, "TRIAD_TOKEN": secret]
         var reader = ConfigurationReader(file: "triad.json5", environment: { environment[$0] })
@@ -98,7 +98,7 @@ package enum ImportCommand {
     /// Replaces the rules that `problems` refer to with deny rules.
     /// - Returns: whether any rule was replaced.
     private static func refuse(
-        _ problems: [ConfigurationProblem], in draft: inout ImportDraft, _ notes: inout ImportNotes
+        _ problems: [ConfigurationError], in draft: inout ImportDraft, _ notes: inout ImportNotes
     ) -> Bool {
         var (isChanged, known) = (false, Set<[Int]>())
         for problem in problems {
@@ -123,7 +123,7 @@ package enum ImportCommand {
     private static func run(haproxy: String, keepalived: String?, resolves: Bool) -> Int32 {
         do {
             let main = (haproxy, try read(haproxy))
-            let second = try keepalived.map { file throws(ImportProblem) in (file, try read(file)) }
+            let second = try keepalived.map { file throws(ImportError) in (file, try read(file)) }
             let isAlone = second == nil && KeepalivedReader.recognizes(main.1)
             let resolver: HAProxyReader.Resolver? = resolves ? { NameLookup.address(of: $0) } : nil
             let result = try convert(
@@ -189,24 +189,24 @@ package enum ImportCommand {
         return String(file[...slash]) + name
     }
 
-    private static func read(_ file: String) throws(ImportProblem) -> String {
+    private static func read(_ file: String) throws(ImportError) -> String {
         let bytes: [UInt8]
         do {
             bytes = try Disk().read(file, limit: HAProxyLines.Limit.bytes)
         } catch  where error.code == EFBIG {
             let remedy = "remove comments and unused sections, or split the file and import the parts"
-            throw ImportProblem(
+            throw ImportError(
                 file: file, line: 1,
                 text: "is larger than \(HAProxyLines.Limit.size), the limit of an import; \(remedy)")
         } catch {
-            throw ImportProblem(file: file, line: 1, text: "can't be read: \(error.readingProblem)")
+            throw ImportError(file: file, line: 1, text: "can't be read: \(error.readingProblem)")
         }
         do {
             return try SavedText.decode(bytes)
         } catch {
-            // Tolerate comments in another encoding. `ImportProblem.check` validates the words themselves.
+            // Tolerate comments in another encoding. `ImportError.check` validates the words themselves.
             if bytes.prefix(4).contains(0) || bytes.starts(with: [0xff]) || bytes.starts(with: [0xfe]) {
-                throw ImportProblem(file: file, line: error.line, text: error.text)
+                throw ImportError(file: file, line: error.line, text: error.text)
             }
             return String(decoding: bytes, as: UTF8.self)
         }

@@ -101,7 +101,7 @@ struct ImportNotes: Sendable, Equatable {
 }
 
 /// An error that prevents a file from being read or parsed.
-struct ImportProblem: Error, Sendable, Equatable, CustomStringConvertible {
+struct ImportError: Error, Sendable, Equatable, CustomStringConvertible {
     var file: String
     var line: Int
     var text: String
@@ -109,11 +109,11 @@ struct ImportProblem: Error, Sendable, Equatable, CustomStringConvertible {
     var description: String { "\(file):\(line): \(text)" }
 }
 
-extension ImportProblem {
+extension ImportError {
     /// Rejects a word with invalid UTF-8, because the result would send or compare different bytes.
-    static func check(_ word: String, file: String, line: Int) throws(ImportProblem) {
+    static func check(_ word: String, file: String, line: Int) throws(ImportError) {
         guard word.contains("\u{fffd}") else { return }
-        throw ImportProblem(
+        throw ImportError(
             file: file, line: line, text: "\"\(word.printable)\" is not UTF-8 text; save the file as UTF-8")
     }
 }

@@ -1,5 +1,5 @@
 // ImportTable: a lookup table of outcomes for directives that have no converter. An entry is a pattern of words: `*`
-// matches one word and `…` matches the rest. Words beyond the pattern are left for `ImportNotes.settle` to report.
+// matches one word and `…` matches the rest. Words beyond the pattern are left for `ImportNotes.annotate` to report.
 
 struct ImportTable {
     typealias Reason = (why: String, lines: [String])
@@ -29,9 +29,9 @@ struct ImportTable {
         for entry in (entries[words.keyword] ?? []) + (entries["*"] ?? [])
         where Self.fits(entry.words, words.line.words) {
             if entry.words.last == "…" {
-                _ = words.takeAll()
+                _ = words.readRest()
             } else {
-                for _ in entry.words.dropFirst() { _ = words.take() }
+                for _ in entry.words.dropFirst() { _ = words.read() }
             }
             return entry.outcome
         }
@@ -40,7 +40,7 @@ struct ImportTable {
 
     /// The outcome for an option of a line, such as `backlog` of `bind`. Consumes its value, if its entry has a `*`.
     func outcome(ofOption option: String, _ words: inout ImportWords) -> (value: String?, ImportNote.Outcome)? {
-        entries[option]?.first.map { ($0.words.count > 1 ? words.take() : nil, $0.outcome) }
+        entries[option]?.first.map { ($0.words.count > 1 ? words.read() : nil, $0.outcome) }
     }
 
     /// Whether the line starts with the entry's pattern.

@@ -63,7 +63,7 @@ extension ImportText {
         }
         return ImportObject([
             isTCP ? "sni" : "host": all.hosts.oneOrMore, "path": all.paths.oneOrMore,
-            "pathIs": all.wholePaths.oneOrMore, "pathEnds": all.pathEnds.oneOrMore, "method": all.methods.oneOrMore,
+            "pathIs": all.exactPaths.oneOrMore, "pathEnds": all.pathEnds.oneOrMore, "method": all.methods.oneOrMore,
             "alpn": isTCP ? all.headers.flatMap(\.texts).oneOrMore : nil,
             "header": isTCP ? nil : choices(all.headers.map { ($0.name, $0.texts) }),
             "query": choices(all.parameters.map { ($0.name, $0.texts) }),

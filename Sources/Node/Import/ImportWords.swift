@@ -1,5 +1,5 @@
 // ImportWords: a cursor over the words of a line. Converters consume the words that they understand, and
-// `ImportNotes.settle` reports the rest as NOT CONVERTED, so no word is dropped silently.
+// `ImportNotes.annotate` reports the rest as NOT CONVERTED, so no word is dropped silently.
 
 /// One directive.
 struct ImportLine: Sendable, Equatable {
@@ -34,29 +34,29 @@ struct ImportWords {
     var next: String? { rest.first }
     var isEmpty: Bool { rest.isEmpty && left.isEmpty }
 
-    mutating func take() -> String? { rest.popFirst() }
+    mutating func read() -> String? { rest.popFirst() }
 
     /// Consumes the next words if they equal `wanted`.
-    mutating func take(_ wanted: String...) -> Bool {
+    mutating func accept(_ wanted: String...) -> Bool {
         guard rest.starts(with: wanted) else { return false }
         rest = rest.dropFirst(wanted.count)
         return true
     }
 
     /// Consumes the next word if it is a number in `range`.
-    mutating func takeNumber(_ range: ClosedRange<Int>) -> Int? {
+    mutating func readNumber(_ range: ClosedRange<Int>) -> Int? {
         guard let number = rest.first.flatMap({ Int($0) }), range.contains(number) else { return nil }
         rest = rest.dropFirst()
         return number
     }
 
-    mutating func takeAll() -> [String] {
+    mutating func readRest() -> [String] {
         defer { rest = [] }
         return Array(rest)
     }
 
     /// Removes and returns the trailing `if …` or `unless …`.
-    mutating func takeCondition() -> ArraySlice<String> {
+    mutating func removeCondition() -> ArraySlice<String> {
         let start = rest.firstIndex { $0 == "if" || $0 == "unless" } ?? rest.endIndex
         defer { rest = rest[..<start] }
         return rest[start...]
@@ -68,7 +68,7 @@ struct ImportWords {
 
 extension ImportNotes {
     /// Adds the line's note, plus a NOT CONVERTED note for any leftover words.
-    mutating func settle(_ words: ImportWords, _ outcome: ImportNote.Outcome) {
+    mutating func annotate(_ words: ImportWords, _ outcome: ImportNote.Outcome) {
         add(words.line.number, words.shown, outcome)
         let left = words.left + words.rest
         if case .notConverted = outcome { return }

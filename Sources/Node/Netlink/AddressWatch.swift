@@ -31,7 +31,7 @@ package enum AddressChange: Equatable, Sendable {
 }
 
 package struct AddressWatch: ~Copyable {
-    /// Readable when `takeChanges` has something to return.
+    /// Readable when `drainChanges` has something to return.
     package let descriptor: Int32
     private let question: Int32
     private var sequence: UInt32 = 0
@@ -54,7 +54,7 @@ package struct AddressWatch: ~Copyable {
     }
 
     /// Changes since the last call, oldest first.
-    package mutating func takeChanges() -> [AddressChange] {
+    package mutating func drainChanges() -> [AddressChange] {
         var changes: [AddressChange] = []
         while true {
             switch Subprocess.read(descriptor, max: NetlinkMessage.readBytes) {
@@ -74,7 +74,7 @@ package struct AddressWatch: ~Copyable {
     }
 
     /// All addresses of this network namespace, now.
-    package mutating func look() throws(SystemError) -> [AddressEntry] {
+    package mutating func listAddresses() throws(SystemError) -> [AddressEntry] {
         try dump(Self.getAddress, body: [UInt8](repeating: 0, count: 8))
             .compactMap { $0.kind == Self.newAddress ? Self.address($0) : nil }
     }
@@ -86,7 +86,7 @@ package struct AddressWatch: ~Copyable {
         let entries = try? dump(Self.getNeighbour, body: [family] + [UInt8](repeating: 0, count: 11))
         for entry in entries ?? [] {
             guard entry.kind == Self.newNeighbour, entry.body.count >= 12,
-                Netlink.word(entry.body.dropFirst(4)) == interface
+                Netlink.uint32(entry.body.dropFirst(4)) == interface
             else { continue }
             let attributes = Netlink.attributes(entry.body.dropFirst(12))
             // NDA_DST and NDA_LLADDR.
@@ -175,7 +175,7 @@ package struct AddressWatch: ~Copyable {
         for attribute in Netlink.attributes(body.dropFirst(8)) {
             // IFA_CACHEINFO: the preferred and the valid lifetime, in seconds.
             if attribute.kind == 6, attribute.value.count >= 8 {
-                isLasting = Netlink.word(attribute.value.dropFirst(4)) >= lastingSeconds
+                isLasting = Netlink.uint32(attribute.value.dropFirst(4)) >= lastingSeconds
             }
             // Prefer IFA_LOCAL: IFA_ADDRESS may be the address of a point-to-point peer.
             if attribute.kind == 2 || (attribute.kind == 1 && found == nil) { found = attribute.value }
@@ -183,6 +183,6 @@ package struct AddressWatch: ~Copyable {
         let length = body.first == UInt8(AF_INET6) ? 16 : 4
         guard let found, found.count == length, let address = Netlink.socketAddress(found) else { return nil }
         return AddressEntry(
-            address: address, prefix: prefix, interfaceIndex: Netlink.word(body.dropFirst(4)), isLasting: isLasting)
+            address: address, prefix: prefix, interfaceIndex: Netlink.uint32(body.dropFirst(4)), isLasting: isLasting)
     }
 }

@@ -53,7 +53,7 @@ package enum ConnectionList {
         let flows = found.map(Flow.init).filter {
             !$0.remote.hasSameHost(as: $0.local) && host?.hasSameHost(as: $0.remote) != true
         }
-        guard !flows.isEmpty, let host, var watch = try? AddressWatch(), let own = try? watch.look() else {
+        guard !flows.isEmpty, let host, var watch = try? AddressWatch(), let own = try? watch.listAddresses() else {
             return !flows.isEmpty
         }
         // The host's other addresses, such as those of the other IP version, have its MAC address.
@@ -86,7 +86,7 @@ package enum ConnectionList {
             let found = NetlinkMessage.all(in: bytes).first, found.kind == kind,
             flow(found.body) == Flow(remote: remote, local: local)
         else { return nil }
-        let inode = Netlink.word(found.body.dropFirst(68))
+        let inode = Netlink.uint32(found.body.dropFirst(68))
         return inode == 0 ? nil : inode
     }
 
@@ -196,8 +196,8 @@ package enum ConnectionList {
     }
 
     /// Reads an address and a port from their offsets in the message.
-    private static func address(_ body: ArraySlice<UInt8>, _ place: Int, port: Int) -> SocketAddress? {
-        let host = body.part(place, count: body.first == UInt8(AF_INET6) ? 16 : 4)
+    private static func address(_ body: ArraySlice<UInt8>, _ offset: Int, port: Int) -> SocketAddress? {
+        let host = body.part(offset, count: body.first == UInt8(AF_INET6) ? 16 : 4)
         let isMapped = host.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff])
         return Netlink.socketAddress(
             isMapped ? host.suffix(4) : host, port: UInt16(clamping: body.number(port, count: 2) ?? 0))

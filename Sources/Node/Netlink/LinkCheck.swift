@@ -52,7 +52,7 @@ package struct LinkCheck: ~Copyable {
         // RTA_OIF; RTA_GATEWAY and RTA_VIA; RTA_PREFSRC. The type is RTN_LOCAL.
         guard let interface = value(4), interface.count == 4 else { return nil }
         return Route(
-            interface: Netlink.word(interface), isDirect: value(5) == nil && value(18) == nil,
+            interface: Netlink.uint32(interface), isDirect: value(5) == nil && value(18) == nil,
             isLocal: answer.body[answer.body.startIndex + 7] == 2,
             source: value(7).flatMap { Netlink.socketAddress($0) },
             router: value(5).flatMap { Netlink.socketAddress($0) })

@@ -34,7 +34,7 @@ package struct NetlinkMessage {
             NetlinkMessage(
                 kind: Netlink.half($0.dropFirst(4)),
                 isInterrupted: Netlink.half($0.dropFirst(6)) & flagInterrupted != 0,
-                sequence: Netlink.word($0.dropFirst(8)), body: $0.dropFirst(16))
+                sequence: Netlink.uint32($0.dropFirst(8)), body: $0.dropFirst(16))
         }
     }
 
@@ -92,7 +92,7 @@ package struct NetlinkMessage {
     /// The errno of an `error` message; 0 for an acknowledgement or any other kind.
     package var errorCode: Int32 {
         guard kind == Self.error, body.count >= 4 else { return 0 }
-        return 0 &- Int32(bitPattern: Netlink.word(body))
+        return 0 &- Int32(bitPattern: Netlink.uint32(body))
     }
 }
 
@@ -131,7 +131,7 @@ package enum Netlink {
         var parts: [ArraySlice<UInt8>] = []
         var rest = bytes
         while rest.count >= headerBytes {
-            let length = Int(clamping: word(rest.prefix(lengthBytes)))
+            let length = Int(clamping: uint32(rest.prefix(lengthBytes)))
             guard length >= headerBytes, length <= rest.count else { break }
             parts.append(rest.prefix(length))
             rest = rest.dropFirst((length + 3) & ~3)
@@ -163,10 +163,10 @@ package enum Netlink {
     }
 
     package static func half(_ bytes: ArraySlice<UInt8>) -> UInt16 {
-        UInt16(truncatingIfNeeded: word(bytes.prefix(2)))
+        UInt16(truncatingIfNeeded: uint32(bytes.prefix(2)))
     }
 
-    package static func word(_ bytes: ArraySlice<UInt8>) -> UInt32 {
+    package static func uint32(_ bytes: ArraySlice<UInt8>) -> UInt32 {
         bytes.prefix(4).reversed().reduce(UInt32(0)) { $0 << 8 | UInt32(truncatingIfNeeded: $1) }
     }
 

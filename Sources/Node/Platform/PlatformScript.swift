@@ -18,9 +18,9 @@ package struct PlatformScript: Sendable, Equatable {
     /// Runs the script until it exits, times out, or `isWanted` returns false. Never call it on the control thread. The
     /// first call after an election gets TRIAD_AWAITED=1, because clients are waiting for it.
     package func ask(
-        _ call: AddressCourse.Call, within timeout: Duration, while isWanted: () -> Bool = { true }
-    ) -> AddressCourse.Answer {
-        let isAwaited = timeout == AddressCourse.Limit.firstLook
+        _ call: PlatformRouting.Call, within timeout: Duration, while isWanted: () -> Bool = { true }
+    ) -> PlatformRouting.Answer {
+        let isAwaited = timeout == PlatformRouting.Limit.firstCheck
         let job = EventJob(
             command: launcher + [path, call.rawValue], timeoutMs: timeout.wholeMilliseconds,
             environment: environment + (isAwaited ? ["TRIAD_AWAITED=1"] : []), isQuestion: true)
@@ -29,7 +29,7 @@ package struct PlatformScript: Sendable, Equatable {
         case .killed: return .refused("\(path) \(call.rawValue) took longer than \(Quantity.text(timeout))")
         case .done where call == .take: return .accepted
         case .done(let words):
-            return Self.place(words)
+            return Self.parseDestination(words)
                 ?? .refused(
                     "\(path) where printed \"\(words)\"; expected here, elsewhere NAME or nowhere")
         }
@@ -37,7 +37,7 @@ package struct PlatformScript: Sendable, Equatable {
 
     /// Parses the output of `where`: `here`, `elsewhere NAME` or `nowhere`. Text after `here` or `nowhere` is a remark
     /// for the operator.
-    static func place(_ text: String) -> AddressCourse.Answer? {
+    static func parseDestination(_ text: String) -> PlatformRouting.Answer? {
         let word = text.prefix { $0 != " " }
         let rest = String(text.dropFirst(word.count).trimmed)
         return switch word {

@@ -21,12 +21,12 @@ extension DataPlane: DataPlaneInspector {}
 
 package protocol DataPlaneInspector: Sendable {
     var workers: Int { get }
-    var connectionPlaces: Int { get }
+    var connectionSlots: Int { get }
     var bans: AddressSet { get }
     var metrics: Metrics { get }
     func trafficSample() -> [SampleEntry]
     func busiestClientShare() -> Double
-    func objection(to settings: ProxySettings) -> ProxyProblem?
+    func objection(to settings: ProxySettings) -> ProxyError?
 }
 
 package protocol MachineInspector: Sendable {
@@ -41,12 +41,12 @@ package protocol MachineInspector: Sendable {
     /// Probes the network for other machines that have one of these addresses.
     func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String?
     /// Throws unless the installed binary can read the data directory, and the configuration file if one is given.
-    func checkBinary(file: String?, data: String) throws(NodeProblem)
+    func checkBinary(file: String?, data: String) throws(PeerRequestError)
 }
 
 package protocol PeerHistories: Sendable {
     /// Empty if the peer doesn't have it.
     func content(
         _ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration
-    ) throws(NodeProblem) -> [UInt8]
+    ) throws(PeerRequestError) -> [UInt8]
 }

@@ -63,7 +63,7 @@ package struct NodeSnapshot: Sendable {
             case .failure(let failure): problem = "\(peer.id): \(failure)"
             }
         }
-        throw ChangeProblem(status: 503, description: "the revision's content can't be fetched: \(problem)")
+        throw ChangeError(status: 503, description: "the revision's content can't be fetched: \(problem)")
     }
 
     /// The files that came with a revision.

@@ -27,7 +27,7 @@ package struct Quarantine: Sendable, Equatable {
 
     /// Records a crash during `work`.
     /// - Returns: whether this crash put it into quarantine.
-    mutating func note(_ work: String) -> Bool {
+    mutating func recordCrash(_ work: String) -> Bool {
         ends[work, default: 0] += 1
         guard ends[work, default: 0] >= Self.endsMax, !works.contains(work) else { return false }
         works = (works + [work]).sorted()
@@ -51,11 +51,11 @@ package struct Quarantine: Sendable, Equatable {
         writer.varint(works.count)
         for work in works { writer.string(work) }
         // If the list doesn't fit, the next process starts with none.
-        _ = CrashMemory.write(writer.bytes, at: .leftOut)
+        _ = CrashMemory.write(writer.bytes, at: .quarantine)
     }
 
     static func kept() -> Quarantine {
-        var reader = ByteReader(CrashMemory.read(.leftOut) ?? [0])
+        var reader = ByteReader(CrashMemory.read(.quarantine) ?? [0])
         var kept = Quarantine()
         kept.works = (0..<reader.count(limit: reader.remaining)).map { _ in reader.string(limit: reader.remaining) }
         return reader.finished ? kept : Quarantine()

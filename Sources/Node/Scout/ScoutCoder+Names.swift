@@ -46,7 +46,7 @@ extension ScoutCoder {
         }
         text(&duty.acme.directory)
         flag(&duty.acme.isStaging)
-        trust(&duty.acme.authorities)
+        trust(&duty.acme.caBundle)
         optional(&duty.acme.account, Configuration.ExternalAccount()) { coder, account in
             coder.text(&account.id)
             coder.block(&account.key)
@@ -57,7 +57,7 @@ extension ScoutCoder {
         }
         text(&duty.acme.profile)
         list(&duty.challengeTypes, .http) { $0.choice(&$1) }
-        texts(&duty.leftOut)
+        texts(&duty.quarantined)
     }
 
     mutating func documents(_ documents: inout [Document]) {
@@ -80,9 +80,9 @@ extension ScoutCoder {
     }
 
     /// The result of a document change.
-    mutating func result(_ result: inout Result<WrittenDocument, DocumentProblem>) {
+    mutating func result(_ result: inout Result<WrittenDocument, DocumentError>) {
         var written = try? result.get()
-        var problem = DocumentProblem(description: "")
+        var problem = DocumentError(description: "")
         if case .failure(let known) = result { problem = known }
         optional(&written, WrittenDocument(revision: 0, isEverywhere: false)) { coder, written in
             coder.number(&written.revision)

@@ -2,7 +2,7 @@
 // directions: it writes its argument, or replaces it with the value that it reads. So encoder and decoder can't
 // diverge.
 //
-// Decoding never traps; any error invalidates the whole message (`isWhole`).
+// Decoding never traps; any error invalidates the whole message (`isComplete`).
 
 import Gossip
 import Proxy
@@ -14,7 +14,7 @@ struct ScoutCoder {
     private var reader: ByteReader?
     private var writer = ByteWriter()
     // Values that many settings share are encoded once.
-    private var authorities: [CABundle] = []
+    private var caBundles: [CABundle] = []
     private var certificates: [TLSCertificate] = []
 
     /// Starts encoding a message.
@@ -33,7 +33,7 @@ struct ScoutCoder {
     /// The encoded message.
     var bytes: [UInt8] { writer.bytes }
     /// The whole message was decoded without an error.
-    var isWhole: Bool { reader?.finished ?? true }
+    var isComplete: Bool { reader?.finished ?? true }
 
     // MARK: plain values
 
@@ -233,11 +233,11 @@ struct ScoutCoder {
     // MARK: TLS
 
     private mutating func tls(_ settings: inout TLSClientSettings) {
-        var trusted: CABundle? = if case .authorities(let known) = settings.trust { known } else { nil }
+        var trusted: CABundle? = if case .bundle(let known) = settings.trust { known } else { nil }
         var isAnyone = settings.trust == .anyone
         trust(&trusted)
         flag(&isAnyone)
-        settings.trust = trusted.map(TLSClientSettings.Trust.authorities) ?? (isAnyone ? .anyone : .system)
+        settings.trust = trusted.map(TLSClientSettings.Trust.bundle) ?? (isAnyone ? .anyone : .system)
         text(&settings.name)
         shared(&settings.certificate, \.certificates, pem: \.pem) { try? TLSCertificate("certificate", pem: $0) }
         var version = Int(clamping: settings.versionMin.rawValue)
@@ -251,7 +251,7 @@ struct ScoutCoder {
     }
 
     mutating func trust(_ trusted: inout CABundle?) {
-        shared(&trusted, \.authorities, pem: \.pem) { try? CABundle("authorities", pem: $0) }
+        shared(&trusted, \.caBundles, pem: \.pem) { try? CABundle("authorities", pem: $0) }
     }
 
     /// Codes a value as its index, from 1, among the values coded before; a new value's PEM follows. 0: nil.
@@ -260,9 +260,9 @@ struct ScoutCoder {
         read: ([UInt8]) -> Value?
     ) {
         let before = self[keyPath: known]
-        var place = value.map { (before.firstIndex(of: $0) ?? before.count) + 1 } ?? 0
-        number(&place)
-        if place <= before.count { return value = place == 0 ? nil : before[place - 1] }
+        var index = value.map { (before.firstIndex(of: $0) ?? before.count) + 1 } ?? 0
+        number(&index)
+        if index <= before.count { return value = index == 0 ? nil : before[index - 1] }
         var text = value.map(pem) ?? ""
         self.text(&text)
         guard let new = value ?? read(Array(text.utf8)) else {

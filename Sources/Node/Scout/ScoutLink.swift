@@ -27,7 +27,7 @@ package final class ScoutLink {
         static let doubtNs: UInt64 = 1_000_000_000
         /// A slow machine may need longer to start a scout. Each one that never reported doubles the startup timeout,
         /// up to this.
-        static let firstWordNsMax: UInt64 = 64_000_000_000
+        static let startupNsMax: UInt64 = 64_000_000_000
         /// The retry interval while the scout's socket is full.
         static let retryNs: UInt64 = 5_000_000
     }
@@ -49,8 +49,8 @@ package final class ScoutLink {
         var retryAt: UInt64 = 0
         var silentAt: UInt64 = 0
         var isDoubted = false
-        var firstWordNs = Limit.silenceNs
-        var hasSpoken = false
+        var startupNs = Limit.silenceNs
+        var hasReported = false
     }
 
     /// The work that the scout is to do.
@@ -71,8 +71,8 @@ package final class ScoutLink {
         var answers: [HostName: NameAnswer] = [:]
         var hasNewAnswers = false
         var documentChanges: [DocumentChange] = []
-        var news: [CertificateOrders.News] = []
-        var ends: [String] = []
+        var outcomes: [CertificateOrders.Outcome] = []
+        var crashes: [String] = []
     }
 
     private let node: Int
@@ -88,7 +88,7 @@ package final class ScoutLink {
     /// The scout process has just started. Its first work includes the last known check and DNS results.
     private var isNew = false
     /// The revisions of the documents that the scout has, by name.
-    private var toldRevisions: [String: UInt64] = [:]
+    private var sentRevisions: [String: UInt64] = [:]
 
     private var timers = Timers()
     private var work = Work()
@@ -98,7 +98,7 @@ package final class ScoutLink {
     package private(set) var views: Prober.Views = [:]
     /// The leadership checks whose latest run failed.
     package private(set) var failedRuns: Set<String> = []
-    package private(set) var leftOut = Quarantine.kept()
+    package private(set) var quarantine = Quarantine.kept()
 
     /// - Parameters:
     ///   - node: this node's index among `nodeCount`.
@@ -121,16 +121,16 @@ package final class ScoutLink {
     package var process: Int32? { child?.process.process }
 
     /// Descriptions of the scout crashes since the last call.
-    package func takeEnds() -> [String] { exchange(&results.ends, with: []) }
+    package func drainCrashes() -> [String] { exchange(&results.crashes, with: []) }
 
     /// Re-enables quarantined work.
     /// - Returns: the re-enabled entries; empty for an unknown name.
     package func retry(_ name: String) -> [String] {
-        let found = leftOut.retry(name)
+        let found = quarantine.retry(name)
         if !found.isEmpty {
-            leftOut.keep()
+            quarantine.keep()
             stale = .all
-            tell()
+            sendStale()
         }
         return found
     }
@@ -153,7 +153,7 @@ package final class ScoutLink {
         failedRuns.formIntersection(machine.ids)
         views = views.filter { work.addresses[$0.key] == $0.value.address }
         stale.insert(.targets)
-        tell()
+        sendStale()
     }
 
     /// Check this server at once, because something suggests that it isn't well.
@@ -169,9 +169,9 @@ package final class ScoutLink {
     package func verdict(of id: String) -> CheckVerdict? { views[id]?.verdict }
 
     /// Servers whose health changed since the last call, in order.
-    package func takeChanges() -> [ProbeChange] { exchange(&results.changes, with: []) }
+    package func drainChanges() -> [ProbeChange] { exchange(&results.changes, with: []) }
 
-    private func take(_ view: ProbeView) {
+    private func record(_ view: ProbeView) {
         // Ignore results for a server that was removed or moved meanwhile.
         guard work.addresses[view.id] == view.address else { return }
         let before = views.updateValue(view, forKey: view.id)
@@ -193,11 +193,11 @@ package final class ScoutLink {
         (work.names, work.resolvers) = (wanted, resolvers)
         results.answers = results.answers.filter { wanted.contains($0.key) }
         stale.insert(.names)
-        tell()
+        sendStale()
     }
 
     /// All DNS answers, if any changed since the last call.
-    package func takeAnswers() -> [HostName: NameAnswer]? {
+    package func pollAnswers() -> [HostName: NameAnswer]? {
         defer { results.hasNewAnswers = false }
         return results.hasNewAnswers ? results.answers : nil
     }
@@ -210,7 +210,7 @@ package final class ScoutLink {
         if duty == work.duty, !duty.leads || documents == work.documents && gossipKeys == work.gossipKeys { return }
         (work.duty, work.documents, work.gossipKeys) = (duty, documents, gossipKeys)
         stale.insert(.orders)
-        tell()
+        sendStale()
     }
 
     /// The scout's oldest document change that hasn't been started.
@@ -218,11 +218,11 @@ package final class ScoutLink {
         results.documentChanges.isEmpty ? nil : results.documentChanges.removeFirst()
     }
 
-    package func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
+    package func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentError>) {
         if change.scout == process { put(.written(change.number, result)) }
     }
 
-    package func takeNews() -> [CertificateOrders.News] { exchange(&results.news, with: []) }
+    package func drainOutcomes() -> [CertificateOrders.Outcome] { exchange(&results.outcomes, with: []) }
 
     // MARK: the process
 
@@ -245,40 +245,40 @@ package final class ScoutLink {
             return
         }
         child?.stream.flush()
-        tell()
+        sendStale()
         timers.retryAt = now + Limit.retryNs
         guard now >= timers.silentAt else { return }
         if timers.isDoubted {
-            if !timers.hasSpoken { timers.firstWordNs = min(timers.firstWordNs * 2, Limit.firstWordNsMax) }
+            if !timers.hasReported { timers.startupNs = min(timers.startupNs * 2, Limit.startupNsMax) }
             return end("\(Self.name) hung and is restarted", now: now)
         }
         (timers.isDoubted, timers.silentAt) = (true, now + Limit.doubtNs)
     }
 
     /// Call when the reactor reports `token`.
-    package func hear(now: UInt64) {
+    package func receive(now: UInt64) {
         guard let frames = child?.stream.receive() else { return died(now: now) }
         for frame in frames {
             switch ScoutAnswer.decoded(frame) {
-            case .checked(let views): for view in views { take(view) }
+            case .checked(let views): for view in views { record(view) }
             case .found(let found):
                 for (name, answer) in found where work.names.contains(name) { results.answers[name] = answer }
                 results.hasNewAnswers = true
             case .change(var change):
                 change.scout = process
                 results.documentChanges.append(change)
-            case .ordered(let order): results.news.append(order)
+            case .ordered(let order): results.outcomes.append(order)
             case nil: return died(now: now)
             }
         }
-        (timers.hasSpoken, timers.isDoubted, timers.silentAt) = (true, false, now + Limit.silenceNs)
+        (timers.hasReported, timers.isDoubted, timers.silentAt) = (true, false, now + Limit.silenceNs)
     }
 
     private func put(_ command: ScoutCommand) { child?.stream.put(command.encoded()) }
 
     private func start(now: UInt64, reactor: borrowing Reactor) {
-        (timers.startedAt, timers.silentAt) = (now, now + timers.firstWordNs)
-        (timers.hasSpoken, timers.isDoubted) = (false, false)
+        (timers.startedAt, timers.silentAt) = (now, now + timers.startupNs)
+        (timers.hasReported, timers.isDoubted) = (false, false)
         let file = clinux_faults_file()
         mayPing = needsPing
         do throws(SystemError) {
@@ -291,49 +291,49 @@ package final class ScoutLink {
             return end("\(Self.name) can't be started: \(error)", now: now)
         }
         put(.begin(node: node, of: nodeCount))
-        (stale, isNew, toldRevisions) = (.all, true, [:])
-        tell()
+        (stale, isNew, sentRevisions) = (.all, true, [:])
+        sendStale()
     }
 
     /// Sends the stale parts, once everything sent before has been written.
-    private func tell() {
+    private func sendStale() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
         if stale.contains(.targets) {
-            let wanted = work.targets.filter { !leftOut.contains(.check, $0.id) }
+            let wanted = work.targets.filter { !quarantine.contains(.check, $0.id) }
             put(.check(wanted, known: isNew ? Array(views.values) : []))
             let known = work.machine.ids.compactMap { views[$0] }
             put(.checkMachine(work.machine.ids, commands: work.machine.commands, known: known))
         }
         if stale.contains(.names) {
-            let wanted = work.names.filter { !leftOut.contains(.name, $0.description) }
+            let wanted = work.names.filter { !quarantine.contains(.name, $0.description) }
             put(.lookUp(Array(wanted), asking: work.resolvers, known: isNew ? results.answers : [:]))
         }
-        if stale.contains(.orders) { tellOrders() }
+        if stale.contains(.orders) { sendOrders() }
         (stale, isNew) = ([], false)
     }
 
-    private func tellOrders() {
+    private func sendOrders() {
         if work.duty.leads {
-            let fresh = work.documents.filter { toldRevisions[$0.name] != $0.revision }
+            let fresh = work.documents.filter { sentRevisions[$0.name] != $0.revision }
             let kept = Set(work.documents.map(\.name))
-            put(.documents(fresh, gone: toldRevisions.keys.filter { !kept.contains($0) }, gossipKeys: work.gossipKeys))
-            toldRevisions = Dictionary(work.documents.map { ($0.name, $0.revision) }) { first, _ in first }
+            put(.documents(fresh, gone: sentRevisions.keys.filter { !kept.contains($0) }, gossipKeys: work.gossipKeys))
+            sentRevisions = Dictionary(work.documents.map { ($0.name, $0.revision) }) { first, _ in first }
         }
         var duty = work.duty
-        duty.leftOut = leftOut.names(.order)
+        duty.quarantined = quarantine.names(.order)
         put(.order(duty))
     }
 
     private func died(now: UInt64) {
         guard let child else { return }
-        guard let fault = Fault(notedIn: child.faultFile) else {
+        guard let fault = Fault(recordedIn: child.faultFile) else {
             let how = Subprocess.endSoon(of: child.process.process)
             let text = how.map { " (\($0))" } ?? ""
             return end("\(Self.name) ended\(text) and is restarted", isGone: how != nil, now: now)
         }
         let isKnown = !fault.work.isEmpty
-        let isOut = isKnown && leftOut.note(fault.work)
-        if isOut { leftOut.keep() }
+        let isOut = isKnown && quarantine.recordCrash(fault.work)
+        if isOut { quarantine.keep() }
         end(
             "\(Self.name) crashed and is restarted: \(fault.cause)"
                 + (isKnown ? "; it worked on \(fault.work)" : "")
@@ -345,7 +345,7 @@ package final class ScoutLink {
     ///   - isKnown: the work that crashed it is known, and is quarantined if that recurs, so no backoff is needed.
     ///   - isGone: the process was reaped, so its pid may have been reused.
     private func end(_ text: String, isKnown: Bool = false, isGone: Bool = false, now: UInt64) {
-        results.ends.append(text)
+        results.crashes.append(text)
         if let child {
             // The process stays a zombie for a second (`clinux_reap_strays`).
             if isGone { System.close(child.process.descriptor) } else { Subprocess.destroy(child.process) }

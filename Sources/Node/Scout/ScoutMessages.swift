@@ -27,7 +27,7 @@ enum ScoutCommand: Sendable, Equatable {
     /// The certificates that this node has to order if it leads.
     case order(CertificateOrders.Duty)
     /// The result of a `change`.
-    case written(UInt64, Result<WrittenDocument, DocumentProblem>)
+    case written(UInt64, Result<WrittenDocument, DocumentError>)
 
     func encoded() -> [UInt8] {
         var coder: ScoutCoder
@@ -74,7 +74,7 @@ enum ScoutCommand: Sendable, Equatable {
     static func decoded(_ bytes: [UInt8]) -> ScoutCommand? {
         var coder = ScoutCoder(bytes)
         let command = read(&coder)
-        return coder.isWhole ? command : nil
+        return coder.isComplete ? command : nil
     }
 
     private static func read(_ coder: inout ScoutCoder) -> ScoutCommand? {
@@ -111,7 +111,7 @@ enum ScoutCommand: Sendable, Equatable {
             return .order(duty)
         case 7:
             var number: UInt64 = 0
-            var result: Result<WrittenDocument, DocumentProblem> = .failure(DocumentProblem(description: ""))
+            var result: Result<WrittenDocument, DocumentError> = .failure(DocumentError(description: ""))
             coder.number(&number)
             coder.result(&result)
             return .written(number, result)
@@ -137,7 +137,7 @@ enum ScoutAnswer: Sendable, Equatable {
     /// A request to change an agreed document.
     case change(DocumentChange)
     /// The result of a certificate order.
-    case ordered(CertificateOrders.News)
+    case ordered(CertificateOrders.Outcome)
 
     func encoded() -> [UInt8] {
         var coder: ScoutCoder
@@ -151,10 +151,10 @@ enum ScoutAnswer: Sendable, Equatable {
         case .change(var change):
             coder = ScoutCoder(kind: 3)
             coder.change(&change)
-        case .ordered(var news):
+        case .ordered(var outcome):
             coder = ScoutCoder(kind: 4)
-            coder.text(&news.text)
-            coder.flag(&news.isGood)
+            coder.text(&outcome.text)
+            coder.flag(&outcome.isGood)
         }
         return coder.bytes
     }
@@ -163,7 +163,7 @@ enum ScoutAnswer: Sendable, Equatable {
     static func decoded(_ bytes: [UInt8]) -> ScoutAnswer? {
         var coder = ScoutCoder(bytes)
         let answer = read(&coder)
-        return coder.isWhole ? answer : nil
+        return coder.isComplete ? answer : nil
     }
 
     private static func read(_ coder: inout ScoutCoder) -> ScoutAnswer? {
@@ -181,10 +181,10 @@ enum ScoutAnswer: Sendable, Equatable {
             coder.change(&change)
             return .change(change)
         case 4:
-            var news = CertificateOrders.News(text: "", isGood: false)
-            coder.text(&news.text)
-            coder.flag(&news.isGood)
-            return .ordered(news)
+            var outcome = CertificateOrders.Outcome(text: "", isGood: false)
+            coder.text(&outcome.text)
+            coder.flag(&outcome.isGood)
+            return .ordered(outcome)
         default: return nil
         }
     }

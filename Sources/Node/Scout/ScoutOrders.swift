@@ -33,14 +33,14 @@ struct ScoutOrders {
         decoder.update(documents.values.sorted { $0.name < $1.name }, gossipKeys: gossipKeys)
     }
 
-    /// `settle` passes it on.
+    /// `flush` passes it on.
     mutating func update(_ duty: CertificateOrders.Duty) { self.duty = duty }
 
     func finish(_ number: UInt64, _ result: DocumentResult) { store.finish(number, result) }
 
     /// Call it after each of the above, and when `wake` is signaled.
     /// - Returns: the change to pass on.
-    mutating func settle() throws(SystemError) -> DocumentChange? {
+    mutating func flush() throws(SystemError) -> DocumentChange? {
         wake.drain()
         store.update(decoder.poll(), decoder.vault)
         if decoder.isStalled { throw SystemError(call: "pthread_create", code: EAGAIN) }
@@ -52,5 +52,5 @@ struct ScoutOrders {
         return store.nextChange()
     }
 
-    func takeNews() -> [CertificateOrders.News] { orders.takeNews() }
+    func drainOutcomes() -> [CertificateOrders.Outcome] { orders.drainOutcomes() }
 }

@@ -90,7 +90,7 @@ package struct ScoutProcess: ~Copyable {
                 switch Source(rawValue: token.kind) {
                 case .probe: prober.handle(token, readiness, now: now, reactor: reactor)
                 case .command: commands.handle(token, now: now, reactor: reactor)
-                case .names: if let found = names.take() { main.put(ScoutAnswer.found(found).encoded()) }
+                case .names: if let found = names.pollAnswers() { main.put(ScoutAnswer.found(found).encoded()) }
                 case .orders: try passOnChanges()
                 case .main, nil:
                     guard let frames = main.receive() else { return }
@@ -149,20 +149,20 @@ package struct ScoutProcess: ~Copyable {
     }
 
     private mutating func passOnChanges() throws(SystemError) {
-        if let change = try orders.settle() { main.put(ScoutAnswer.change(change).encoded()) }
+        if let change = try orders.flush() { main.put(ScoutAnswer.change(change).encoded()) }
     }
 
     private mutating func report(now: UInt64) {
         var views: [ProbeView] = []
         if now >= reportAt {
             views = Array(prober.views(since: reportedAt).values)
-            _ = prober.takeChanges()
+            _ = prober.drainChanges()
             (reportedAt, reportAt) = (now, now +| Self.reportNs)
             clinux_faults_expect(Self.turnSecondsMax)
             clinux_reap_strays()
-            for news in orders.takeNews() { main.put(ScoutAnswer.ordered(news).encoded()) }
+            for outcome in orders.drainOutcomes() { main.put(ScoutAnswer.ordered(outcome).encoded()) }
         } else {
-            views = prober.takeChanges().compactMap { prober.view(of: $0.id) }
+            views = prober.drainChanges().compactMap { prober.view(of: $0.id) }
             if views.isEmpty { return }
         }
         repeat {

@@ -49,7 +49,7 @@ package final class Storage: Sendable {
     /// - Throws: why the directory can't be used, with the remedy.
     package init(
         directory: String, identity: String = "", disk: Disk = Disk(), retryMs: Int32 = 1000
-    ) throws(StorageProblem) {
+    ) throws(StorageError) {
         // The clock keeps boot ids increasing if the directory was emptied, and the stored id does if the clock went
         // back.
         let (file, notes) = try StorageFile.open(directory, identity: identity, bootMin: Self.clock, disk: disk)
@@ -61,7 +61,7 @@ package final class Storage: Sendable {
             self.channel = channel
         } catch {
             file.close()
-            throw StorageProblem(description: "storage can't be started: \(error)")
+            throw StorageError(description: "storage can't be started: \(error)")
         }
         self.recovered = image.state
         boot = image.boot
@@ -78,7 +78,7 @@ package final class Storage: Sendable {
     package func submit(_ operations: [StorageOperation], ticket: UInt64) { channel.submit(operations, ticket: ticket) }
 
     /// Detects a hung disk, which the blocked storage thread can't report. Call it periodically.
-    package func look(now: UInt64) { channel.look(now: now) }
+    package func detectHang(now: UInt64) { channel.detectHang(now: now) }
 
     /// The boot id on disk: `boot`, or the result of `raiseBoot`.
     package var durableBoot: UInt64 { channel.boots.durable }
@@ -96,7 +96,7 @@ package final class Storage: Sendable {
     package func slowestWrite(now: UInt64) -> Duration { channel.slowestWrite(now: now) }
 
     /// The completions since the last call.
-    package func takeCompletions() -> [Completion] { channel.takeCompletions() }
+    package func drainCompletions() -> [Completion] { channel.drainCompletions() }
 
     /// Writes the pending operations if the disk works, stops the thread and unlocks the directory.
     package func close() {
@@ -157,7 +157,7 @@ private final class StorageChannel: Sendable {
         work.signal()
     }
 
-    func takeCompletions() -> [Storage.Completion] {
+    func drainCompletions() -> [Storage.Completion] {
         state.take { state in exchange(&state.completions, with: []) }
     }
 
@@ -170,7 +170,7 @@ private final class StorageChannel: Sendable {
 
     var lacksRoom: Bool { state.withLock { $0.lacksRoom } }
 
-    func note(lacksRoom: Bool) { state.withLock { $0.lacksRoom = lacksRoom } }
+    func record(lacksRoom: Bool) { state.withLock { $0.lacksRoom = lacksRoom } }
 
     func raiseBoot(to boot: UInt64, above known: UInt64) {
         let isNew = state.withLock { state in
@@ -181,10 +181,10 @@ private final class StorageChannel: Sendable {
         if isNew { work.signal() }
     }
 
-    func noteDurable(boot: UInt64) { state.withLock { $0.boots.durable = boot } }
+    func recordDurable(boot: UInt64) { state.withLock { $0.boots.durable = boot } }
 
     /// Records that the storage thread starts or finishes a write.
-    func noteWriting(_ isWriting: Bool) {
+    func recordWriting(_ isWriting: Bool) {
         let now = System.bootNanoseconds()
         state.withLock { state in
             if let since = state.writingSince, now - since >= state.slowest.took || now >= Self.end(of: state.slowest) {
@@ -227,7 +227,7 @@ private final class StorageChannel: Sendable {
         }
     }
 
-    func look(now: UInt64) {
+    func detectHang(now: UInt64) {
         let hangs = state.withLock { state in
             guard let since = state.waitingSince, !state.isFailing, !state.hasGivenUp else { return false }
             return now >= since + UInt64(Storage.silenceMax.components.seconds) * 1_000_000_000
@@ -278,7 +278,7 @@ private final class StorageWriter: Sendable {
                 reported = taken.ticket
             }
             if taken.isStopping { break }
-            channel.note(lacksRoom: file.lacksRoom)
+            channel.record(lacksRoom: file.lacksRoom)
             guard taken.operations.isEmpty || file.isDoubtful else { continue }
             if pause(file), file.lacksRoom, !file.isDoubtful { file.reserve() }
         }
@@ -288,11 +288,11 @@ private final class StorageWriter: Sendable {
     /// Whether everything up to `ticket` is durable now.
     private func write(_ operations: [StorageOperation], ticket: UInt64, to file: inout StorageFile) -> Bool {
         let wasFailing = file.isDoubtful
-        channel.noteWriting(true)
-        defer { channel.noteWriting(false) }
+        channel.recordWriting(true)
+        defer { channel.recordWriting(false) }
         do {
             try file.commit(operations)
-            channel.noteDurable(boot: file.image.boot)
+            channel.recordDurable(boot: file.image.boot)
             channel.report(.persisted(ticket: ticket))
             return true
         } catch let error as StorageImage.Disorder {
@@ -308,7 +308,7 @@ private final class StorageWriter: Sendable {
         guard wanted > file.image.boot, !file.isDoubtful else { return }
         do {
             try file.raiseBoot(to: wanted)
-            channel.noteDurable(boot: wanted)
+            channel.recordDurable(boot: wanted)
         } catch {
             channel.report(.failed(reason: "\(error)"))
         }

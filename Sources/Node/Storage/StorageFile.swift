@@ -15,13 +15,13 @@ import NodeSupport
 import ProxySystem
 
 /// A message for the operator: why the data directory can't be used, with the remedy.
-package struct StorageProblem: Error, Equatable, Sendable, CustomStringConvertible {
+package struct StorageError: Error, Equatable, Sendable, CustomStringConvertible {
     package var description: String
 
     package init(description: String) { self.description = description }
 }
 
-extension StorageProblem {
+extension StorageError {
     fileprivate init(newerDataIn directory: String, _ detail: String) {
         description =
             "\(directory)/log was written by a newer version of Triad than \(Version.text) (\(detail)); leave the "
@@ -31,9 +31,9 @@ extension StorageProblem {
 
 extension RecoveredState {
     /// Storage doesn't look into the snapshot, so check it before it is used.
-    package func requireReadableSnapshot(in directory: String) throws(StorageProblem) {
+    package func requireReadableSnapshot(in directory: String) throws(StorageError) {
         guard let snapshot, !BackendTable.isReadable(snapshot.bytes) else { return }
-        throw StorageProblem(newerDataIn: directory, "its snapshot has an unknown format")
+        throw StorageError(newerDataIn: directory, "its snapshot has an unknown format")
     }
 }
 
@@ -78,7 +78,7 @@ package struct StorageFile {
     static func open(
         _ directory: String, identity: String = "", bootMin: UInt64 = 0, disk: Disk = Disk(),
         growthBytesMax: Int = growthBytesMax
-    ) throws(StorageProblem) -> (file: StorageFile, notes: [String]) {
+    ) throws(StorageError) -> (file: StorageFile, notes: [String]) {
         let lock = try makeAndLock(directory, disk)
         do {
             let (found, notes) = try read(directory, identity: identity, disk)
@@ -101,7 +101,7 @@ package struct StorageFile {
 
     /// Reads a directory without locking or changing it, so its node may be running.
     /// - Returns: nil if the directory has no log.
-    package static func inspect(_ directory: String) throws(StorageProblem) -> RecoveredState? {
+    package static func inspect(_ directory: String) throws(StorageError) -> RecoveredState? {
         while true {
             let before = Disk.identity(of: "\(directory)/log")
             do {
@@ -224,7 +224,7 @@ package struct StorageFile {
 
     // MARK: Opening
 
-    private static func makeAndLock(_ directory: String, _ disk: Disk) throws(StorageProblem) -> Disk.File {
+    private static func makeAndLock(_ directory: String, _ disk: Disk) throws(StorageError) -> Disk.File {
         let (lock, isOurs) = try disk.explaining(directory) { disk throws(DiskError) in
             _ = try disk.makeDirectory(directory)
             let lock = try disk.open("\(directory)/lock", .create)
@@ -243,7 +243,7 @@ package struct StorageFile {
         }
         let holder = (try? disk.read(lock, limit: 64)).map { String(decoding: $0, as: UTF8.self).trimmed } ?? ""
         disk.close(lock)
-        throw StorageProblem(
+        throw StorageError(
             description: "data directory \(directory) is in use by another process"
                 + "\(holder.isEmpty ? "" : " (pid \(holder))"); each node needs a directory of its own: stop that "
                 + "process, or set another `data` directory (or TRIAD_DATA)")
@@ -252,7 +252,7 @@ package struct StorageFile {
     /// Reads the stored state. The image is nil if the directory has no log.
     private static func read(
         _ directory: String, identity: String, _ disk: Disk
-    ) throws(StorageProblem) -> (image: StorageImage?, notes: [String]) {
+    ) throws(StorageError) -> (image: StorageImage?, notes: [String]) {
         let path = "\(directory)/log"
         let bytes = try disk.explaining(directory) { disk throws(DiskError) -> [UInt8]? in
             guard let file = try disk.openIfPresent(path) else { return nil }
@@ -263,7 +263,7 @@ package struct StorageFile {
         var recovery = try recovery(bytes, directory)
         let written = recovery.image.identity
         if !identity.isEmpty, !written.isEmpty, written != identity {
-            throw StorageProblem(
+            throw StorageError(
                 description:
                     "data directory \(directory) belongs to \(written), but this node is \(identity); a node that "
                     + "uses another node's state could vote twice: give it its own directory, or move this one away"
@@ -290,12 +290,12 @@ package struct StorageFile {
 
     private static func recovery(
         _ bytes: [UInt8], _ directory: String
-    ) throws(StorageProblem) -> StorageFormat.Recovery {
+    ) throws(StorageError) -> StorageFormat.Recovery {
         do {
             return try StorageFormat.recover(bytes)
         } catch {
-            if error.isNewer { throw StorageProblem(newerDataIn: directory, "byte \(error.offset): \(error.text)") }
-            throw StorageProblem(
+            if error.isNewer { throw StorageError(newerDataIn: directory, "byte \(error.offset): \(error.text)") }
+            throw StorageError(
                 description:
                     "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node may have lost "
                     + "votes or changes, so it doesn't start: move \(directory) away, and the node rejoins empty "
@@ -317,7 +317,7 @@ extension Disk {
     /// Runs `body`, and converts a disk error into a message with a remedy.
     fileprivate func explaining<Result>(
         _ directory: String, _ body: (Disk) throws(DiskError) -> Result
-    ) throws(StorageProblem) -> Result {
+    ) throws(StorageError) -> Result {
         do {
             return try body(self)
         } catch {
@@ -325,9 +325,9 @@ extension Disk {
         }
     }
 
-    fileprivate func problem(_ error: DiskError, _ directory: String) -> StorageProblem {
+    fileprivate func problem(_ error: DiskError, _ directory: String) -> StorageError {
         let remedy = Self.remedy(error.code, directory)
-        return StorageProblem(description: "data directory \(directory) can't be used: \(error); \(remedy)")
+        return StorageError(description: "data directory \(directory) can't be used: \(error); \(remedy)")
     }
 
     private static func remedy(_ code: Int32, _ directory: String) -> String {

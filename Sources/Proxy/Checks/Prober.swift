@@ -214,7 +214,7 @@ public struct Prober: ~Copyable {
     }
 
     /// Servers whose health changed since the last call, in order.
-    public mutating func takeChanges() -> [ProbeChange] {
+    public mutating func drainChanges() -> [ProbeChange] {
         defer { changes.removeAll() }
         return changes
     }

@@ -8,7 +8,7 @@ public struct AddressListParser: ~Copyable {
     public static let networksMax = 4_000_000
     static let lineBytesMax = 4_096
 
-    public struct Problem: Error, Equatable, Sendable {
+    public struct ParseError: Error, Equatable, Sendable {
         /// Counted from 1.
         public let line: Int
         /// The cause and the remedy, to follow `line 7`.
@@ -37,7 +37,7 @@ public struct AddressListParser: ~Copyable {
         builder = try AddressSet.Builder(capacity: Self.networksMax)
     }
 
-    public mutating func read(_ piece: [UInt8]) throws(Problem) {
+    public mutating func read(_ piece: [UInt8]) throws(ParseError) {
         for byte in piece {
             if byte == 13 || byte == 10 && !wasCR {
                 try endLine()
@@ -49,22 +49,22 @@ public struct AddressListParser: ~Copyable {
     }
 
     /// Call it once, after the last piece.
-    public mutating func finish() throws(Problem) -> AddressSet {
+    public mutating func finish() throws(ParseError) -> AddressSet {
         try endLine()
         if records < announced {
-            throw Problem(
+            throw ParseError(
                 line: metadataLine,
                 text:
                     "announces more records than the \(records) in the file, so it is truncated; download the list again"
             )
         }
         if let sizeLine, !hasOtherNumbers, !isLenient {
-            throw Problem(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
+            throw ParseError(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
         }
         return builder.finish()
     }
 
-    private mutating func endLine() throws(Problem) {
+    private mutating func endLine() throws(ParseError) {
         let first = Self.field(of: line.span, from: 0)
         hasContent = hasContent || first.lowerBound < line.count
         if Self.field(of: line.span, after: first).isEmpty, let network = Network(line.span, first) {
@@ -81,13 +81,13 @@ public struct AddressListParser: ~Copyable {
                 try add(network)
                 hasOtherNumbers = hasOtherNumbers || meaning == .other
                 if meaning == .maybeSize { sizeLine = sizeLine ?? number }
-            case .invalid: throw Problem(line: number, text: Self.problem(line.span, first))
+            case .invalid: throw ParseError(line: number, text: Self.problem(line.span, first))
             case .unclear:
                 if isLenient, let network = Self.formerReading(line.span, first) {
                     try add(network)
                     break
                 }
-                throw Problem(
+                throw ParseError(
                     line: number, text: "has several addresses, or an invalid range or netmask; \(Self.remedy)")
             }
         }
@@ -95,9 +95,9 @@ public struct AddressListParser: ~Copyable {
         number += 1
     }
 
-    private mutating func add(_ network: Network) throws(Problem) {
+    private mutating func add(_ network: Network) throws(ParseError) {
         if builder.add(network) { return }
-        throw Problem(line: number, text: "exceeds the limit of \(Self.networksMax) networks; split the list")
+        throw ParseError(line: number, text: "exceeds the limit of \(Self.networksMax) networks; split the list")
     }
 
     private static func entry(_ line: Span<UInt8>, _ first: Range<Int>) -> AddressListEntry {

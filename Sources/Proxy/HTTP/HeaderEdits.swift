@@ -25,7 +25,7 @@ struct HeaderEdits {
         rest.start = line.end
         return Edit(
             kind: FieldChange.Kind(rawValue: UInt8(truncatingIfNeeded: word)) ?? .remove,
-            fit: TextPattern.Fit(rawValue: UInt8(truncatingIfNeeded: word >> 8)) ?? .whole, line: line,
+            fit: TextPattern.Fit(rawValue: UInt8(truncatingIfNeeded: word >> 8)) ?? .exact, line: line,
             name: line.part(0..<Int(truncatingIfNeeded: word >> 16 & 0xffff)))
     }
 
@@ -34,7 +34,7 @@ struct HeaderEdits {
     /// Appends an entry.
     /// - Parameter value: writes the header's value.
     @inline(__always) static func append(
-        _ kind: FieldChange.Kind, _ name: BufferRange, fit: TextPattern.Fit = .whole, _ pool: borrowing BufferPool,
+        _ kind: FieldChange.Kind, _ name: BufferRange, fit: TextPattern.Fit = .exact, _ pool: borrowing BufferPool,
         to writer: inout HeadWriter, value: (inout HeadWriter) -> Void = { _ in }
     ) {
         let start = writer.at

@@ -106,7 +106,7 @@ public enum RequestPart: Sendable, Equatable {
 
 public struct TextPattern: Sendable, Equatable {
     public enum Fit: UInt8, Sendable, BitwiseCopyable {
-        case whole, beginning, end, within
+        case exact, beginning, end, within
         /// The beginning of a path, by whole segments.
         case segments
     }
@@ -114,7 +114,7 @@ public struct TextPattern: Sendable, Equatable {
     public var text: String
     public var fit: Fit
 
-    public init(_ text: String, _ fit: Fit = .whole) {
+    public init(_ text: String, _ fit: Fit = .exact) {
         self.text = text
         self.fit = fit
     }
@@ -176,10 +176,10 @@ public struct PathChange: Sendable, Equatable {
     public var from: String
     /// The new prefix; empty: the prefix is stripped.
     public var to: String
-    /// Replaces `to` if the new text has captures or `isWhole` is set.
+    /// Replaces `to` if the new text has captures or `replacesAll` is set.
     public var template: RuleText?
     /// The whole path is replaced, and `from` is ignored.
-    public var isWhole = false
+    public var replacesAll = false
     /// `from` may end within a segment.
     public var endsInSegment = false
     /// `from` as it is written in a URL. If set, redirects of the server that begin with the new prefix get this one.
@@ -214,7 +214,7 @@ public struct FieldChange: Sendable, Equatable {
 
     /// The names that the change applies to. Only a removal can have wildcards.
     var names: TextPattern { kind == .remove ? TextPattern(wildcards: name) : TextPattern(name) }
-    public var hasWildcard: Bool { names.fit != .whole }
+    public var hasWildcard: Bool { names.fit != .exact }
 
     /// Whether the change applies to the header `other`, with both names folded as in `ClientFields`.
     public func covers(_ other: String) -> Bool {
@@ -228,7 +228,7 @@ extension TextPattern.Fit {
     /// The offsets at which a pattern may match in a text that is `spare` bytes longer.
     @inline(__always) func offsets(spare: Int) -> Range<Int> {
         switch self {
-        case .whole, .segments: spare == 0 ? 0..<1 : 0..<0
+        case .exact, .segments: spare == 0 ? 0..<1 : 0..<0
         case .beginning: 0..<1
         case .end: spare..<spare &+ 1
         case .within: 0..<spare &+ 1

@@ -97,7 +97,7 @@ extension RuleTable {
         _ path: PathChange, of rule: RequestRule, _ entry: Rule, _ texts: inout TextStore, _ pool: borrowing BufferPool
     ) -> PathEdit {
         var edit = PathEdit(from: texts.store(path.from, pool), to: texts.store(path.to, pool))
-        (edit.isWhole, edit.endsInSegment) = (path.isWhole, path.endsInSegment)
+        (edit.replacesAll, edit.endsInSegment) = (path.replacesAll, path.endsInSegment)
         edit.ignoresCase = entry.conditions.contains { conditions[$0].part == .path }
         if let template = path.template {
             edit.template = append(template, isURL: true, of: rule, entry, &texts, pool)
@@ -188,11 +188,11 @@ extension RuleTable {
                 let first = patterns.count
                 for pattern in choices {
                     patterns.append(Pattern(text: texts.store(pattern.text, pool), fit: pattern.fit))
-                    if part == .path, pathsInAnyCase, pattern.fit == .whole {
-                        patterns.append(Pattern(text: texts.store("\(pattern.text)/", pool), fit: .whole))
+                    if part == .path, pathsInAnyCase, pattern.fit == .exact {
+                        patterns.append(Pattern(text: texts.store("\(pattern.text)/", pool), fit: .exact))
                     } else if entry.part == .parameter, pattern.text.contains(where: "%+".contains) {
                         // The value may be written as it stands in a URL.
-                        patterns.append(Pattern(text: texts.store(FormText.decoded(pattern.text), pool), fit: .whole))
+                        patterns.append(Pattern(text: texts.store(FormText.decoded(pattern.text), pool), fit: .exact))
                     }
                 }
                 entry.choices = first..<patterns.count

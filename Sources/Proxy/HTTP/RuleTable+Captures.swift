@@ -26,7 +26,7 @@ extension RuleTable {
 
     /// Whether the path has the prefix that the edit replaces, as it was sent or in its usual reading.
     func isConcerned(_ edit: PathEdit, _ request: RuleRequest, _ pool: borrowing BufferPool) -> Bool {
-        edit.isWhole || end(of: edit, in: request.path, pool) != nil
+        edit.replacesAll || end(of: edit, in: request.path, pool) != nil
             || end(of: edit, in: request.head.part(request.target), pool) != nil
     }
 
@@ -52,7 +52,9 @@ extension RuleTable {
         let pathEnd = request.target.upperBound
         let target = request.head.part(request.target)
         // The prefix may be there only after normalizing, as in `/x/../app`. Servers disagree on what follows it then.
-        guard let offset = edit.isWhole ? target.count : end(of: edit, in: target, pool) else { throw .pathReadings }
+        guard let offset = edit.replacesAll ? target.count : end(of: edit, in: target, pool) else {
+            throw .pathReadings
+        }
         var rest = request.target.lowerBound +| offset
         if pool.bytes(request.head, { RequestPath.climbs($0, rest..<pathEnd) }) { throw .pathReadings }
         if edit.template.isEmpty {

@@ -382,7 +382,7 @@ extension RuleTable {
         let rest = bytes.count &- text.count
         guard rest >= 0 else { return false }
         switch fit {
-        case .whole: return rest == 0 && isEqual(text, bytes, 0, ignoresCase)
+        case .exact: return rest == 0 && isEqual(text, bytes, 0, ignoresCase)
         case .beginning: return isEqual(text, bytes, 0, ignoresCase)
         case .end: return isEqual(text, bytes, rest, ignoresCase)
         case .within:

@@ -95,7 +95,7 @@ struct RuleTable {
         let to: BufferRange
         /// A range in `pieces` that replaces `to`, unless it is empty.
         var template = 0..<0
-        var isWhole = false
+        var replacesAll = false
         var endsInSegment = false
         /// The rule's condition on the path has decided which spellings match.
         var ignoresCase = false

@@ -15,7 +15,7 @@ public final class TLSAskedNames: Sendable, Equatable {
     private static var nowMs: UInt64 { System.bootNanoseconds() / 1_000_000 }
 
     /// - Parameter name: in lower case.
-    public func note(_ name: String) {
+    public func record(_ name: String) {
         lastMs.withLock { names in
             if names.count >= Self.namesMax, names[name] == nil { names = [:] }
             names[name] = Self.nowMs

@@ -53,7 +53,7 @@ public final class TLSClient: @unchecked Sendable {
             guard SSL_CTX_set_default_verify_paths(template) == 1 else {
                 throw TLSPolicy.failed("the system's CA certificates")
             }
-        case .authorities(let authorities): TLSPolicy.trust(authorities, template)
+        case .bundle(let caBundle): TLSPolicy.trust(caBundle, template)
         }
         SSL_CTX_set_verify(template, Int32(SSL_VERIFY_PEER), nil)
     }

@@ -79,8 +79,8 @@ enum TLSPolicy {
     }
 
     /// Makes connections trust the certificates that these CAs issued.
-    static func trust(_ authorities: CABundle, _ template: OpaquePointer) {
-        for certificate in authorities.certificates {
+    static func trust(_ caBundle: CABundle, _ template: OpaquePointer) {
+        for certificate in caBundle.certificates {
             X509_STORE_add_cert(SSL_CTX_get_cert_store(template), certificate.pointer)
         }
     }

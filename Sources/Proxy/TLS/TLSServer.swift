@@ -103,7 +103,7 @@ public final class TLSServer: @unchecked Sendable {
                 alert?.pointee = Int32(SSL_AD_UNRECOGNIZED_NAME)
                 return Int32(SSL_TLSEXT_ERR_ALERT_FATAL)
             }
-            if let name, isByName { server.askedNames?.note(CertificateNames.plain(name)) }
+            if let name, isByName { server.askedNames?.record(CertificateNames.plain(name)) }
             state.pointee.choice = choice
             return Int32(choice == 0 ? SSL_TLSEXT_ERR_NOACK : SSL_TLSEXT_ERR_OK)
         }
@@ -186,13 +186,13 @@ public final class TLSServer: @unchecked Sendable {
     private func askForCertificates(_ asked: TLSServerSettings.ClientCertificates) -> String {
         switch asked {
         case .ignored: return "triad"
-        case .optional(let authorities), .required(let authorities):
+        case .optional(let caBundle), .required(let caBundle):
             var mode = SSL_VERIFY_PEER
             if case .required = asked { mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT }
             SSL_CTX_set_verify(template, Int32(mode), nil)
-            TLSPolicy.trust(authorities, template)
-            for authority in authorities.certificates { SSL_CTX_add_client_CA(template, authority.pointer) }
-            return "\(mode) " + authorities.certificates.map(\.fingerprint).joined(separator: " ")
+            TLSPolicy.trust(caBundle, template)
+            for authority in caBundle.certificates { SSL_CTX_add_client_CA(template, authority.pointer) }
+            return "\(mode) " + caBundle.certificates.map(\.fingerprint).joined(separator: " ")
         }
     }
 

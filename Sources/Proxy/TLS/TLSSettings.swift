@@ -66,7 +66,7 @@ public struct TLSClientSettings: Sendable, Equatable {
     public enum Trust: Sendable, Equatable {
         /// Certificates from the CAs in the system's trust store.
         case system
-        case authorities(CABundle)
+        case bundle(CABundle)
         /// Any certificate: the connection is encrypted, but open to a man in the middle.
         case anyone
     }

@@ -5,7 +5,7 @@ import CLinux
 
 /// Immutable, so all workers share it.
 public final class RegularExpression: Equatable, @unchecked Sendable {
-    public enum Problem: Error, Equatable {
+    public enum CompileError: Error, Equatable {
         /// PCRE2 can't be loaded, for this reason.
         case library(String)
         /// `offset` counts bytes of the pattern.
@@ -23,7 +23,7 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
     public let text: String
     fileprivate let code: OpaquePointer
 
-    public init(_ text: String, ignoresCase: Bool = false) throws(Problem) {
+    public init(_ text: String, ignoresCase: Bool = false) throws(CompileError) {
         if let reason = Self.libraryProblem { throw .library(reason) }
         var (message, offset) = ([CChar](repeating: 0, count: 256), 0)
         let isLong = text.utf8.count > Self.shortBytesMax

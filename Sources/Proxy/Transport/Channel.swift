@@ -47,7 +47,7 @@ public struct Channel: BitwiseCopyable {
     public var isThere: Bool { descriptor >= 0 }
 
     /// Updates the readiness flags from a reactor event.
-    @inline(__always) public mutating func note(_ readiness: Readiness) {
+    @inline(__always) public mutating func update(_ readiness: Readiness) {
         if !readiness.isDisjoint(with: [.peerClosed, .hungUp, .failed]) { peerClosed = true }
         if readiness.contains(.readable) || peerClosed { isReadable = true }
         if readiness.contains(.writable) { isWritable = true }

@@ -20,7 +20,7 @@ extension Worker {
     }
 
     private mutating func clientEvent(_ slot: ConnectionSlot, _ readiness: Readiness) {
-        connections[slot].channel.note(readiness)
+        connections[slot].channel.update(readiness)
         if connections[slot].exchange.isThere { return clientEvent(connections[slot].exchange, readiness) }
         // A client that rejects our certificate sends an alert and disconnects at once. The alert must still be read.
         if readiness.contains(.failed), connections[slot].state != .handshake { return closeConnection(slot) }
@@ -64,7 +64,7 @@ extension Worker {
             return links[link].owner.isThere ? checkOwn(link, readiness) : checkIdle(link, readiness)
         }
         if !links[link].isConnected { return connectionEvent(link, readiness) }
-        links[link].channel.note(readiness)
+        links[link].channel.update(readiness)
         guard exchanges[exchange].state == .tunnel else { return pump(exchange) }
         if readiness.contains(.failed) { tunnels[exchanges[exchange].tunnel].serverBroke = true }
         pumpTunnel(exchange)

@@ -200,7 +200,7 @@ extension Worker {
                 if let answer = verdict.answer { return stop(answer, rule: decider, asked) }
                 decision.backend = verdict.backend
                 guard let edit = verdict.path else { return nil }
-                decision.isPathReplaced = edit.isWhole
+                decision.isPathReplaced = edit.replacesAll
                 return changePath(slot, edit, stage, asked, &decision)
             }
             admitted = verdict.asking

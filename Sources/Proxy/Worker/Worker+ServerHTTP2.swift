@@ -85,7 +85,7 @@ extension Worker {
     /// Handles a readiness event on a parent connection.
     mutating func parentEvent(_ parent: LinkSlot, _ readiness: Readiness) {
         if links[parent].isConnected {
-            links[parent].channel.note(readiness)
+            links[parent].channel.update(readiness)
             return serveParent(parent)
         }
         let backend = Int(servers[Int(links[parent].server)].backend)

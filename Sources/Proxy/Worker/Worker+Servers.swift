@@ -196,7 +196,7 @@ extension Worker {
     mutating func isAccepted(_ link: LinkSlot, _ readiness: Readiness) -> Bool? {
         guard !readiness.isDisjoint(with: [.writable, .failed, .hungUp]) else { return nil }
         guard links[link].channel.pendingError == 0 else { return false }
-        links[link].channel.note(readiness)
+        links[link].channel.update(readiness)
         links[link].channel.isWritable = true
         return true
     }

@@ -220,12 +220,12 @@ struct Worker: ~Copyable {
         sampleStore = shared.sample
         sample = shared.sample.table
         sampleGate = SampleGate(workers: shared.wakes.count, seed: generator.next())
-        log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionPlaces)
+        log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionSlots)
         logWake = shared.log.wake
         nowUs = System.bootNanoseconds() / 1_000
         nowMs = nowUs / 1_000
         seen = SeenTime(nowMs: nowMs)
-        let connections = settings.limits.connectionPlaces
+        let connections = settings.limits.connectionSlots
         self.connections = Slab(capacity: connections)
         exchanges = Slab(capacity: connections)
         // One active link per exchange, and as many idle links.

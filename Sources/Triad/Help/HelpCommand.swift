@@ -8,15 +8,15 @@ enum HelpCommand {
     static let command = Subcommand(
         name: "help", summary: "list the commands, or show the help for one command",
         positionals: [.init(name: "COMMAND", required: false, values: .command)],
-        run: { arguments throws(UsageProblem) in try run(arguments) })
+        run: { arguments throws(UsageError) in try run(arguments) })
 
-    private static func run(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func run(_ arguments: Arguments) throws(UsageError) -> Int32 {
         guard let name = arguments["COMMAND"] else {
             Console.out(overview)
             return 0
         }
         guard let command = Commands.all.first(where: { $0.name == name }) else {
-            throw UsageProblem(
+            throw UsageError(
                 "unknown command \"\(name)\"; " + Nearest.suggestion(name, in: Commands.listed.map(\.name)))
         }
         Console.out(text(of: command))

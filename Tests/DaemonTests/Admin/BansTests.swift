@@ -21,7 +21,7 @@ import Testing
     @Test func onlyTenBansAMinuteAreEvents() throws {
         let bench = try ComponentBench()
         bench.component = Bans(bench.node.dataPlane, bench.node.process)
-        let effects = (0..<12).flatMap { _ in bench.step(.core(.note(Note(kind: .ban, text: "banned")))) }
+        let effects = (0..<12).flatMap { _ in bench.step(.core(.log(LogEvent(kind: .ban, text: "banned")))) }
         #expect(effects.recorded.count == 10)
         #expect(effects.logged.count == 2)
     }

@@ -28,7 +28,7 @@ import Testing
         let written = try write("test", bytes)
         #expect(written.isEverywhere)
         try cluster.run { cluster.nodes.allSatisfy { $0.view.core.table.documents["test"]?.bytes == bytes } }
-        let problem = #expect(throws: DocumentProblem.self) { try write("test", [1]) }
+        let problem = #expect(throws: DocumentError.self) { try write("test", [1]) }
         #expect(problem?.isOvertaken == true)
         #expect(try write("test", nil, replacing: written.revision).revision == 0)
     }

@@ -43,6 +43,6 @@ import Testing
         let effects = bench.step(.query(Query(request: .progress, node: node, sender: .follower)))
         let answers = effects.answers + bench.run(for: .seconds(11)).answers
         #expect(answers.count == 1)
-        #expect(throws: NodeProblem.self) { try answers.first?.get() }
+        #expect(throws: PeerRequestError.self) { try answers.first?.get() }
     }
 }

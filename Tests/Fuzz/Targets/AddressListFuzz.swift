@@ -30,9 +30,9 @@ enum AddressListFuzz {
         }
     }
 
-    private static func parse(_ pieces: [[UInt8]]) throws -> Result<AddressSet, AddressListParser.Problem> {
+    private static func parse(_ pieces: [[UInt8]]) throws -> Result<AddressSet, AddressListParser.ParseError> {
         var parser = try AddressListParser()
-        do throws(AddressListParser.Problem) {
+        do throws(AddressListParser.ParseError) {
             for piece in pieces { try parser.read(piece) }
             return .success(try parser.finish())
         } catch {

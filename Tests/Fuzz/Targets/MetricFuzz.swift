@@ -61,11 +61,11 @@ enum MetricFuzz {
         var tickets: TicketSharing
         var metrics = ClusterMetrics(nodeCount: 3)
         var ledger = ServerLedger(nodeCount: 3)
-        var news = ClusterNews(nodeCount: 3)
+        var news = PeerEvents(nodeCount: 3)
         var losses = [LossMeter](repeating: LossMeter(), count: 3)
         var decision = ScalingDecision()
         var flows = FlowMirror(me: MemberID(0), now: Instant(nanoseconds: 0))
-        var heard: [Problem] = []
+        var peerProblems: [Problem] = []
         var closedAt = Instant(nanoseconds: 0)
 
         init(_ configuration: Configuration, _ tickets: TicketSharing) {
@@ -87,7 +87,7 @@ enum MetricFuzz {
             _ = ledger.close(second, Metrics())
             metrics.sample(now: now)
             guard let load = ledger.loads(second)["w"], let rules = configuration.backends[0].autoscale else { return }
-            decision.note(load, rules, now: now)
+            decision.record(load, rules, now: now)
             _ = decision.decide(current: 2, serving: 2, rules, now: now)
         }
 
@@ -99,14 +99,14 @@ enum MetricFuzz {
                 Bulletin.decode(written)?.encode() == written, "written and read again it is another bulletin")
             switch bulletin {
             case .metrics(let rows):
-                ledger.take(rows.filter { !$0.name.isEmpty }, from: node, boot: 1, at: now)
+                ledger.record(rows.filter { !$0.name.isEmpty }, from: node, boot: 1, at: now)
                 let whole = rows.filter(\.name.isEmpty)
-                metrics.take(whole, from: node, boot: 1, now: now)
-                for row in whole { losses[node].note(sent: NodeRow(row)[.datagramsSent], received: 5) }
+                metrics.record(whole, from: node, boot: 1, now: now)
+                for row in whole { losses[node].record(sent: NodeRow(row)[.datagramsSent], received: 5) }
             case .tickets(let note): _ = tickets.apply(note, from: MemberID(node), leads: true, now: now)
-            case .news(let items): news.take(items, from: node, id: configuration.nodes[node].id, boot: 1)
-            case .outages(let texts): heard = texts.map { Problem(.outage, $0) }
-            case .problems(let problems, _, _): heard = problems
+            case .events(let items): news.record(items, from: node, id: configuration.nodes[node].id, boot: 1)
+            case .outages(let texts): peerProblems = texts.map { Problem(.outage, $0) }
+            case .problems(let problems, _, _): peerProblems = problems
             case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "ports from nowhere")
             case .flows(.delta(let delta)):
                 var replica = FlowReplica()
@@ -136,7 +136,7 @@ enum MetricFuzz {
             let draft = ReportDraft(
                 report: report, now: now, wallMs: 1_767_225_600_000, configuration: configuration, core: core,
                 servers: servers, checks: Prober(kind: 1).views,
-                situation: Situation(heard: [HeardFact(node: "b", reported: heard)]))
+                situation: Situation(peerProblems: [PeerProblemsFact(node: "b", reported: peerProblems)]))
             let whole = draft.complete(Metrics(), ledger.metrics, CertificateFact())
             for view in [StatusView.json, .metrics, .csv, .page] {
                 try require(view.response(whole).body.count > 100, "there is no \(view)")
@@ -149,13 +149,13 @@ enum MetricFuzz {
                 node: "a", cluster: "c", version: Version.text, uptimeSeconds: 1, role: "leader", term: 1, leader: "a",
                 quorum: true, state: .init(index: 1, digest: "", configDigest: ""))
             report.nodes = configuration.nodes.enumerated().map { index, node in
-                let version = metrics.whole(of: index)?.metrics[.version] ?? 0
+                let version = metrics.totals(of: index)?.metrics[.version] ?? 0
                 return .init(
                     id: node.id, alive: true, role: "follower", index: 1, configDigest: "",
-                    word: metrics.word(of: index, now: now), loss: losses[index].loss,
+                    sample: metrics.sample(of: index, now: now), loss: losses[index].loss,
                     version: Version.text(of: version))
             }
-            let holding = Tenure.Holding(member: MemberID(1), since: now)
+            let holding = RoleHistory.Holding(member: MemberID(1), since: now)
             report.leaderSinceSeconds = metrics.span(holding, .leadsMs, now: now).map { $0.milliseconds / 1_000 }
             report.eventsElsewhere = news.events
             report.work = metrics.work(alive: [true, true, true], now: now)

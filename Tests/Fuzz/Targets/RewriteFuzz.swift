@@ -22,7 +22,7 @@ enum RewriteFuzz {
         rewrite.conditions = [.expression(.path, [try RegularExpression("^/p((?:a+)+$|.*)")])]
         rewrite.path = PathChange(from: "/")
         rewrite.path?.template = RuleText([.text("/files/"), .capture("1")])
-        rewrite.path?.isWhole = true
+        rewrite.path?.replacesAll = true
         var frontend = FrontendSettings(name: "a", address: client, backend: 0)
         frontend.requestRules = [redirect, rewrite]
         let dryRun = DryRun(ProxySettings(frontends: [frontend], backends: [BackendSettings(name: "a")]))

@@ -31,7 +31,7 @@ import Testing
             #expect(try wire.readMessage().status == status)
         }
         #expect(plane.metrics { $0.totals[.refused] == 6 }.totals[.refused] == 6)
-        #expect(plane.plane.takeNotices().map(\.reason).contains(Refusal.targetLength.text))
+        #expect(plane.plane.drainNotices().map(\.reason).contains(Refusal.targetLength.text))
     }
 
     /// The largest setting there is, and a head that unpacks to several times as much.

@@ -230,7 +230,7 @@ extension TLSSession {
 
     @Test func serversOfAStranger() throws {
         let certificates = try TestCertificates.shared()
-        let pair = try TLSPair(client: { $0.trust = .authorities(certificates.stranger) })
+        let pair = try TLSPair(client: { $0.trust = .bundle(certificates.stranger) })
         let ends = pair.shake()
         #expect(pair.client.failure?.label == "certificate")
         #expect(ends.client == pair.client.failure.map(TLSHandshake.failed))

@@ -42,7 +42,7 @@ final class TLSPair {
         to name: String = "shop.example", adjust: (inout TLSClientSettings) -> Void = { _ in }
     ) throws -> TLSClient {
         var settings = TLSClientSettings(name: name)
-        settings.trust = .authorities(try TestCertificates.shared().authority)
+        settings.trust = .bundle(try TestCertificates.shared().authority)
         adjust(&settings)
         return try TLSClient(settings)
     }

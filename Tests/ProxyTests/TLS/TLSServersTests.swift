@@ -19,7 +19,7 @@ import Testing
 
     private static func client(name: String? = "shop.example") throws -> TLSClientSettings {
         var settings = TLSClientSettings(name: name)
-        settings.trust = .authorities(try TestCertificates.shared().authority)
+        settings.trust = .bundle(try TestCertificates.shared().authority)
         return settings
     }
 
@@ -61,7 +61,7 @@ import Testing
         let alone = try TestPlane([TestServer.route(port: back.port)]) { $0.backends[0].tls = wrong }
         #expect(try alone.get().status == 502)
         #expect(server.requests.isEmpty)
-        let notices = alone.plane.takeNotices().filter { $0.kind == .serverHandshake }
+        let notices = alone.plane.drainNotices().filter { $0.kind == .serverHandshake }
         #expect(notices.first?.reason.contains("hostname mismatch") == true, "\(notices)")
 
         // One that speaks clear text, and one that is right.

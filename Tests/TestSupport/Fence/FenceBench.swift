@@ -159,10 +159,10 @@ final class FenceBench {
     }
 
     private func turn(_ attendingLink: Bool) {
-        for change in watch.takeChanges() {
+        for change in watch.drainChanges() {
             switch change {
-            case .appeared(let entry): note(.appeared(entry.address.host))
-            case .vanished(let entry): note(.vanished(entry.address.host))
+            case .appeared(let entry): append(.appeared(entry.address.host))
+            case .vanished(let entry): append(.vanished(entry.address.host))
             case .link: break
             case .overrun: fatalError("the record has a hole")
             }
@@ -171,15 +171,15 @@ final class FenceBench {
         guard attendingLink, link != nil else { return }
         link?.tick(on: reactor, now: now)
         link?.ready(on: reactor, now: now)
-        while let answer = link?.nextAnswer() { note(.answer(answer)) }
+        while let answer = link?.nextAnswer() { append(.answer(answer)) }
         if leads, lastHold.duration(to: now) >= .milliseconds(30) { hold() }
     }
 
-    private func note(_ kind: FenceRecord.Kind) { record.append(FenceRecord(atMs: nowMs, kind: kind)) }
+    private func append(_ kind: FenceRecord.Kind) { record.append(FenceRecord(atMs: nowMs, kind: kind)) }
 
     private func hearDatagrams() {
         while case .bytes(let bytes) = Subprocess.read(udp, max: 1500) {
-            if case .message(_, 1000, Array("released".utf8), true) = envelope.open(bytes) { note(.datagram) }
+            if case .message(_, 1000, Array("released".utf8), true) = envelope.open(bytes) { append(.datagram) }
         }
     }
 
@@ -214,7 +214,7 @@ final class FenceBench {
 
     /// Whether the address is there now, by the kernel's table and not by what was announced.
     func isUp(_ host: String = FenceBench.vip) -> Bool {
-        ((try? watch.look()) ?? []).contains { $0.address.host == host }
+        ((try? watch.listAddresses()) ?? []).contains { $0.address.host == host }
     }
 
     /// The fence, if it runs.

@@ -98,10 +98,10 @@ struct StatusStage: ~Copyable {
             }
         }
         if let deadline = server.deadline, deadline <= now { server.tick(now: now, reactor: reactor) }
-        for view in holdsViews ? [] : server.takeViews(where: { _ in true }) {
+        for view in holdsViews ? [] : server.drainViews(where: { _ in true }) {
             server.respond(view, view.response(report), now: now)
         }
-        for (ticket, request) in server.takeAdminRequests() { asked.append((ticket, request)) }
+        for (ticket, request) in server.drainAdminRequests() { asked.append((ticket, request)) }
     }
 
     mutating func receive(_ client: Int) {

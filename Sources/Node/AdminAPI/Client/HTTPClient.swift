@@ -12,7 +12,7 @@ package struct HTTPClient {
     /// The admin token. It replaces the URL's user and password.
     package var token: String?
     /// Called once when there is no answer yet after so many milliseconds.
-    package var onSilence: (afterMs: Int, tell: () -> Void)?
+    package var onSilence: (afterMs: Int, notify: () -> Void)?
     /// Called with the socket once the request has been sent.
     package var onSent: ((Int32) -> Void)?
 
@@ -24,7 +24,7 @@ package struct HTTPClient {
 
     /// Without TLS, the request carries a proof of the token (`TokenProof`) if the node understands one.
     /// - Parameter body: nil sends a GET, else a POST of this JSON.
-    package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPProblem) -> HTTPAnswer {
+    package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPError) -> HTTPAnswer {
         guard let token else { return try send(path, body, authorization: url.authorization) }
         if url.isSecure { return try send(path, body, authorization: "Bearer \(token)") }
         let response: HTTPAnswer
@@ -49,16 +49,16 @@ package struct HTTPClient {
         return try send(path, body, authorization: proof.authorization)
     }
 
-    private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPProblem) -> HTTPAnswer {
+    private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPError) -> HTTPAnswer {
         let deadline = System.deadline(afterMs: max(1, timeoutMs))
-        var problem = HTTPProblem(description: "no address")
+        var problem = HTTPError(description: "no address")
         let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
         var call = HTTPCall(timeoutMs: timeoutMs, bodyBytesMax: HTTPAnswer.statusBytesMax, onSilence: onSilence)
         call.onSent = onSent
         let (target, fields) = ("\(url.prefix)\(path)", [("User-Agent", "triad"), ("Authorization", authorization)])
         let request = clientRequest(target, host: url.authority, fields, body: body, type: "application/json")
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 let tls = try trust.map(Self.client)
                 return try call.send(request, to: address, over: tls, deadline: deadline) { peer in
                     trust?.accepts(peer) == false ? "its certificate isn't one of this machine's configuration" : nil
@@ -74,13 +74,13 @@ package struct HTTPClient {
                 " (does a node run there? `journalctl -u triad -n 20` says why not; --url names another)"
         }
         if problem.isTrust { problem.description += "; \(NodeTrust.remedy)" }
-        var failure = HTTPProblem(description: "no answer from \(url.text): \(problem)")
+        var failure = HTTPError(description: "no answer from \(url.text): \(problem)")
         failure.wasSent = problem.wasSent
         throw failure
     }
 
-    private static func client(_ trust: NodeTrust) throws(HTTPProblem) -> TLSClient {
-        do { return try TLSClient(trust.settings) } catch { throw HTTPProblem(description: error.description) }
+    private static func client(_ trust: NodeTrust) throws(HTTPError) -> TLSClient {
+        do { return try TLSClient(trust.settings) } catch { throw HTTPError(description: error.description) }
     }
 }
 

@@ -18,9 +18,9 @@ struct NodeTrust {
     static func known(for url: StatusURL) -> [NodeTrust?] {
         var verified = TLSClientSettings(name: url.host)
         if let file = Environment.variable("TRIAD_CA"), !file.isEmpty {
-            guard let authorities = try? CABundle(file: file) else { return [NodeTrust(settings: verified)] }
-            verified.trust = .authorities(authorities)
-            return [NodeTrust(expecting: authorities.fingerprints), NodeTrust(settings: verified)]
+            guard let caBundle = try? CABundle(file: file) else { return [NodeTrust(settings: verified)] }
+            verified.trust = .bundle(caBundle)
+            return [NodeTrust(expecting: caBundle.fingerprints), NodeTrust(settings: verified)]
         }
         let own = LocalNode.certificates
         return (own.isEmpty ? [] : [NodeTrust(expecting: own)]) + [NodeTrust(settings: verified)]

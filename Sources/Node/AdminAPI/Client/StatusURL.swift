@@ -22,13 +22,13 @@ package struct StatusURL: Sendable, Equatable {
 
     /// Reads `[http[s]://][USER:PASSWORD@]ADDRESS[:PORT][/PREFIX]`.
     /// - Parameter lookUp: resolves a host name; nil if that fails.
-    package init(_ given: String, lookUp: (String) -> String? = { NameLookup.address(of: $0) }) throws(UsageProblem) {
+    package init(_ given: String, lookUp: (String) -> String? = { NameLookup.address(of: $0) }) throws(UsageError) {
         let shown = (given.contains("://") ? given : "http://\(given)").printable
         var rest = Substring(given)
         if let end = rest.firstRange(of: "://") {
             let scheme = rest.prefix(upTo: end.lowerBound).lowercased()
             guard scheme == "http" || scheme == "https" else {
-                throw UsageProblem("--url \(shown): the scheme must be http:// or https://")
+                throw UsageError("--url \(shown): the scheme must be http:// or https://")
             }
             isSecure = scheme == "https"
             rest = rest.suffix(from: end.upperBound)
@@ -46,7 +46,7 @@ package struct StatusURL: Sendable, Equatable {
         text = "\(isSecure ? "https" : "http")://\(authority)\(prefix)"
         let isPlain = prefix.utf8.allSatisfy { $0 > 32 && $0 < 127 }
         guard !addresses.isEmpty, isPlain else {
-            throw UsageProblem(
+            throw UsageError(
                 "--url \(shown): expected http://ADDRESS[:PORT], as in \(Self.standard), with an IP address or a name that resolves"
             )
         }

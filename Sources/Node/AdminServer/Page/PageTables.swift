@@ -52,11 +52,11 @@ enum PageTables {
         page.cell("version", (node.version ?? "–") + wire, node.version == report.version ? "" : "odd")
         writeConfiguration(node, report, to: &page)
         if !report.isVIPOnly {
-            let word = (node.word?.ageMs ?? .max) > 3000 ? nil : node.word
-            page.cell("requests/s", word.map { StatusText.rate($0.requestsPerSecond) } ?? "–", "n")
-            page.cell("clients", word.map { String($0.metrics[.connections]) } ?? "–", "n")
-            let age = node.word.map { StatusText.span(Double($0.ageMs) / 1000) + " old" } ?? "none yet"
-            page.cell("stats age", age, (node.word?.ageMs ?? .max) > 3000 ? "n bad" : "n")
+            let sample = (node.sample?.ageMs ?? .max) > 3000 ? nil : node.sample
+            page.cell("requests/s", sample.map { StatusText.rate($0.requestsPerSecond) } ?? "–", "n")
+            page.cell("clients", sample.map { String($0.metrics[.connections]) } ?? "–", "n")
+            let age = node.sample.map { StatusText.span(Double($0.ageMs) / 1000) + " old" } ?? "none yet"
+            page.cell("stats age", age, (node.sample?.ageMs ?? .max) > 3000 ? "n bad" : "n")
         }
         page.cell("", "acts") { page in
             guard node.alive, !node.isIsolated, node.id != report.leader, node.unfit.isEmpty, !node.votesOnly else {
@@ -88,8 +88,8 @@ enum PageTables {
     }
 
     private static func writeDigest(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
-        guard let word = node.word, word.metrics.stateDigest > 0 else { return page.cell("digest", "–") }
-        let digits = String(word.metrics.stateDigest, radix: 16)
+        guard let sample = node.sample, sample.metrics.stateDigest > 0 else { return page.cell("digest", "–") }
+        let digits = String(sample.metrics.stateDigest, radix: 16)
         let text = String(repeating: "0", count: 16 - digits.count) + digits
         page.cell("digest", "\(text.prefix(8))", node.disagrees ? "bad" : "")
     }

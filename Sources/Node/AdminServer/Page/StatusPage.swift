@@ -48,7 +48,7 @@ enum StatusPage {
         page.open("main", ["data-title": title(report)])
         writeHead(report, to: &page)
         PageRevisions.writeChange(report, to: &page)
-        PageWay.write(report, to: &page)
+        PageDiagram.write(report, to: &page)
         writeFacts(report, to: &page)
         let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }
         if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
@@ -56,7 +56,7 @@ enum StatusPage {
         var room = serversMax
         for (index, backend) in report.worstFirst.enumerated() {
             // The diagram links to the first backends, so those are always listed.
-            guard room > 0 || index < PageWay.backendsMax else {
+            guard room > 0 || index < PageDiagram.backendsMax else {
                 let rest = StatusText.count(report.backends.count - index, "more backend")
                 page.element("p", "… and \(rest): use the filter, or see JSON.", ["class": "soft"])
                 break
@@ -220,9 +220,10 @@ enum StatusPage {
 
     /// How close the lease came to expiring in the last second, as the leader reports it.
     private static func writeLease(_ report: StatusReport, to page: inout HTMLWriter) {
-        guard let word = report.nodes.first(where: { $0.id == report.leader })?.word, word.metrics[.leaseLowMs] > 0
+        guard let sample = report.nodes.first(where: { $0.id == report.leader })?.sample,
+            sample.metrics[.leaseLowMs] > 0
         else { return }
-        let (low, whole) = (word.metrics[.leaseLowMs], max(report.leaseMs, 1))
+        let (low, whole) = (sample.metrics[.leaseLowMs], max(report.leaseMs, 1))
         fact("lease", "≥ \(StatusText.age(Int(clamping: low)))", bad: low * 4 < UInt64(whole), to: &page) {
             $0.bar(Double(low) / Double(whole), isLow: low * 4 < UInt64(whole))
             $0.element("small", "left of \(StatusText.age(whole)) before each renewal")

@@ -38,10 +38,10 @@ package enum AdminCommands {
     static let weight = Subcommand(
         name: "weight", summary: "set a server's weight, from 0 (no new requests) to \(Limits.weightMax)",
         positionals: server + [.init(name: "N")], options: options, details: details,
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let id = try server(arguments)
             guard let weight = try arguments.integer("N", in: 0...Limits.weightMax) else {
-                throw UsageProblem("N is missing")
+                throw UsageError("N is missing")
             }
             return try send(.setWeight(id, weight), "weight", arguments)
         })
@@ -49,11 +49,11 @@ package enum AdminCommands {
     static let add = Subcommand(
         name: "add", summary: "add a server to a backend on every node",
         positionals: [.init(name: "BACKEND/SERVER"), .init(name: "ADDRESS:PORT")], options: options, details: details,
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let id = try server(arguments)
             let text = arguments.required("ADDRESS:PORT")
             guard let address = SocketAddress(text), address.port > 0 else {
-                throw UsageProblem("\"\(text)\" must be ADDRESS:PORT with an IP address, as in 10.0.0.21:8080")
+                throw UsageError("\"\(text)\" must be ADDRESS:PORT with an IP address, as in 10.0.0.21:8080")
             }
             return try send(.add(id, address), "add", arguments)
         })
@@ -62,16 +62,16 @@ package enum AdminCommands {
         name: "handover", summary: "move leadership and the VIP to another node (planned failover)",
         options: options + [.value("to", "NODE", "move them to this node instead of the most suitable one", .node)],
         details: ["Works through any node. The command returns when the new leader owns the VIP."],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let node = arguments["to"]
-            if let node, !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a valid node id") }
+            if let node, !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
             return try send(.handover(to: node), "handover", arguments)
         })
 
     static let reload = Subcommand(
         name: "reload", summary: "reload one node's configuration file and print what changed", options: options,
         details: [singleNode],
-        run: { (arguments) throws(UsageProblem) in try send(.reload, "reload", arguments) })
+        run: { (arguments) throws(UsageError) in try send(.reload, "reload", arguments) })
 
     static let retry = Subcommand(
         name: "retry", summary: "re-enable a health check, DNS lookup or certificate order that was quarantined",
@@ -81,7 +81,7 @@ package enum AdminCommands {
             "A node quarantines work that crashed its process twice.",
             "WHAT is a server (api/api_1), a host name or a certificate's name, as `triad status` shows it.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             try send(.retry(arguments.required("WHAT")), "retry", arguments)
         })
 
@@ -96,11 +96,11 @@ package enum AdminCommands {
             "The node refuses while it has a quorum. Forced ownership ends automatically when the quorum is back.",
             "In a new cluster that is still waiting for some nodes, this starts the cluster without them.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let node = arguments.required("node")
-            if !Limits.isName(node) { throw UsageProblem("\"\(node)\" isn't a valid node id") }
+            if !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
             guard arguments.has("i-accept-two-owners") else {
-                throw UsageProblem("--i-accept-two-owners is missing: \(AdminRequest.forceMeaning)")
+                throw UsageError("--i-accept-two-owners is missing: \(AdminRequest.forceMeaning)")
             }
             return try send(.forceLeader(node: node), "force-leader", arguments)
         })
@@ -110,22 +110,22 @@ package enum AdminCommands {
     ) -> Subcommand {
         Subcommand(
             name: name, summary: summary, positionals: server, options: options, details: details,
-            run: { (arguments) throws(UsageProblem) in
+            run: { (arguments) throws(UsageError) in
                 try send(request(try server(arguments)), name, arguments)
             })
     }
 
-    private static func server(_ arguments: Arguments) throws(UsageProblem) -> ServerID {
+    private static func server(_ arguments: Arguments) throws(UsageError) -> ServerID {
         let text = arguments.required("BACKEND/SERVER")
         guard let id = ServerID(text) else {
-            throw UsageProblem("\"\(text)\" must be BACKEND/SERVER, as in api/api_1")
+            throw UsageError("\"\(text)\" must be BACKEND/SERVER, as in api/api_1")
         }
         return id
     }
 
     package static func send(
         _ request: AdminRequest, _ name: String, _ arguments: Arguments
-    ) throws(UsageProblem) -> Int32 {
+    ) throws(UsageError) -> Int32 {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         if let warning = lastServerWarning(request, url) {
             guard Console.canAsk else {
@@ -157,7 +157,7 @@ package enum AdminCommands {
 
     private static func sendAtOnce(
         _ request: AdminRequest, _ name: String, _ arguments: Arguments, _ url: StatusURL
-    ) throws(UsageProblem) -> Int32 {
+    ) throws(UsageError) -> Int32 {
         guard let text = answer(to: request, name, arguments, url) else { return 1 }
         Console.out(Printable.lines(text))
         return 0
@@ -167,7 +167,7 @@ package enum AdminCommands {
     package static func answer(to request: AdminRequest, _ name: String, _ arguments: Arguments, _ url: StatusURL)
         -> String?
     {
-        do throws(HTTPProblem) {
+        do throws(HTTPError) {
             let response = try AdminResponse(to: request, name, arguments, url)
             if response.isOK { return response.text }
             response.print()
@@ -179,7 +179,7 @@ package enum AdminCommands {
 
     /// The admin token from `file` if given, else from TRIAD_TOKEN, else from the local node's token file. Without a
     /// token the result is nil, and the node decides whether one is needed.
-    package static func token(_ file: String?) throws(HTTPProblem) -> String? {
+    package static func token(_ file: String?) throws(HTTPError) -> String? {
         var text = Environment.variable("TRIAD_TOKEN") ?? ""
         if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
             text = (try? SavedText.decode(bytes)) ?? ""
@@ -189,16 +189,16 @@ package enum AdminCommands {
                 let bytes = try Disk().read(file, limit: 4096)
                 text = (try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)
             } catch {
-                throw HTTPProblem(description: "--token-file \(error.path): \(error.reason.lowercased())")
+                throw HTTPError(description: "--token-file \(error.path): \(error.reason.lowercased())")
             }
         }
         let token = text.trimmed
         guard token.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw HTTPProblem(
+            throw HTTPError(
                 description: "the admin token contains spaces or other characters that aren't allowed in an HTTP header"
             )
         }
-        if token.isEmpty, let file { throw HTTPProblem(description: "--token-file \(file): the file is empty") }
+        if token.isEmpty, let file { throw HTTPError(description: "--token-file \(file): the file is empty") }
         return token.isEmpty ? nil : String(token)
     }
 }

@@ -23,7 +23,7 @@ package struct AdminResponse {
     /// Sends the request and waits.
     /// - Parameter command: the command's name, for messages.
     package init(to request: AdminRequest, _ command: String, _ arguments: Arguments, _ url: StatusURL)
-        throws(HTTPProblem)
+        throws(HTTPError)
     {
         // Longer than a node takes to report that the cluster doesn't respond.
         var client = HTTPClient(url: url, timeoutMs: 20_000, token: try AdminCommands.token(arguments["token-file"]))
@@ -32,7 +32,7 @@ package struct AdminResponse {
             client.onSilence = (5000, { Console.error(Self.moveNotice) })
         }
         if case .configuration(let change) = request {
-            client.timeoutMs = Int(ChangeRequest.patienceNs / 1_000_000) + 5000
+            client.timeoutMs = Int(ChangeRequest.timeoutNs / 1_000_000) + 5000
             if change.verb == .apply {
                 client.onSilence = (5000, { Console.error(Self.changeNotice) })
             }

@@ -25,8 +25,8 @@ package enum BanCommands {
             "An address stays banned while any of its bans holds.",
             "Nodes, VIPs and trusted proxies can't be banned.",
         ],
-        run: { (arguments) throws(UsageProblem) in
-            try send("ban", arguments) { () throws(AdminRequest.Problem) in
+        run: { (arguments) throws(UsageError) in
+            try send("ban", arguments) { () throws(AdminRequest.ParseError) in
                 try BanRequest.ban(for: arguments["for"], note: arguments["note"])
             }
         })
@@ -36,19 +36,19 @@ package enum BanCommands {
         options: [.value("owner", "NAME", "lift only this tool's bans; by default all bans of the address are lifted")]
             + AdminCommands.options,
         details: ["Works through any node. An address that isn't banned is no error."],
-        run: { (arguments) throws(UsageProblem) in try send("unban", arguments) { .unban } })
+        run: { (arguments) throws(UsageError) in try send("unban", arguments) { .unban } })
 
     private static let list = Subcommand(
         name: "bans", summary: "list the banned clients, the latest first",
         options: AdminCommands.options + [.flag("json", "print the list as JSON")],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             var client = try StatusCommand.client(arguments, timeoutMs: 20_000)
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 client.token = try AdminCommands.token(arguments["token-file"])
                 let response = try client.send("/bans")
                 guard response.status == 200 else {
                     let older = "the node runs an earlier version of Triad without bans"
-                    throw HTTPProblem(
+                    throw HTTPError(
                         description: response.status == 404 ? older : StatusText.firstLine(response.text))
                 }
                 Console.raw(arguments.has("json") ? Printable.lines(response.text) : table(response.body))
@@ -61,25 +61,25 @@ package enum BanCommands {
 
     /// Sends as many requests as the addresses need. It goes on after a refused address, and stops at other failures.
     private static func send(
-        _ name: String, _ arguments: Arguments, _ action: () throws(AdminRequest.Problem) -> BanChange.Action
-    ) throws(UsageProblem) -> Int32 {
+        _ name: String, _ arguments: Arguments, _ action: () throws(AdminRequest.ParseError) -> BanChange.Action
+    ) throws(UsageError) -> Int32 {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         let words = arguments.required("ADDRESS[/N]").split(whereSeparator: \.isWhitespace).map(String.init)
         let whole: BanRequest
-        do throws(AdminRequest.Problem) {
+        do throws(AdminRequest.ParseError) {
             let networks = try (words.isEmpty ? [""] : words).map(BanRequest.network)
             whole = BanRequest(try action(), networks, owner: try BanRequest.owner(arguments["owner"]))
         } catch {
-            throw UsageProblem(error.text)
+            throw UsageError(error.text)
         }
         var code: Int32 = 0
         for start in stride(from: 0, to: whole.networks.count, by: Limits.bansPerChangeMax) {
             let part = BanRequest(
                 whole.action, Array(whole.networks[start...].prefix(Limits.bansPerChangeMax)), owner: whole.owner)
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 let response = try AdminResponse(to: .bans(part), name, arguments, url)
                 if response.text.contains("unknown key \"owner\"") {
-                    throw HTTPProblem(
+                    throw HTTPError(
                         description:
                             "the node runs an earlier version of Triad without --owner; upgrade it, or name another node with --url"
                     )

@@ -23,7 +23,7 @@ package enum CertificatesCommand {
             "",
             "Works through any node. On success, all reachable nodes have the change, which survives a restart of all nodes.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let what = arguments["FILE|NAME"]
             switch (arguments["ACTION"], what) {
             case (nil, _): return try list(arguments)
@@ -31,18 +31,18 @@ package enum CertificatesCommand {
             case ("remove", let name?): return try send(.remove(name: name.lowercased()), arguments)
             case ("renew", let name?): return try send(.renew(name: name.lowercased()), arguments)
             case (let action, _):
-                throw UsageProblem(
+                throw UsageError(
                     "\(action ?? "") needs \(action == "add" ? "the certificate's FILE" : "a host name")")
             }
         })
 
-    private static func send(_ operation: CertificateOperation, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func send(_ operation: CertificateOperation, _ arguments: Arguments) throws(UsageError) -> Int32 {
         try AdminCommands.send(.certificate(operation), "certificates", arguments)
     }
 
-    private static func list(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func list(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let client = try StatusCommand.client(arguments)
-        do throws(HTTPProblem) {
+        do throws(HTTPError) {
             let (_, bytes) = try StatusCommand.fetch(client)
             let status = JSONValue(
                 JSON5.parse(bytes, bytesMax: HTTPAnswer.statusBytesMax, valuesMax: HTTPAnswer.statusBytesMax).value)
@@ -55,7 +55,7 @@ package enum CertificatesCommand {
         }
     }
 
-    private static func add(_ file: String, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func add(_ file: String, _ arguments: Arguments) throws(UsageError) -> Int32 {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         guard url.isPrivate else {
             Console.error(

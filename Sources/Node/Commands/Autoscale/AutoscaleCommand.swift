@@ -28,7 +28,7 @@ package enum AutoscaleCommand {
             "TRIAD_BACKEND, TRIAD_SERVER and TRIAD_ADDRESS, and must succeed when there is nothing to do. Servers in",
             "maint are ignored. A server in drain is stopped once it has drained, or set to ready if it is needed.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             var urls: [StatusURL] = []
             let given = arguments["URL"] ?? Environment.variable("TRIAD_URL") ?? LocalNode.url
             for text in given.split(separator: " ") { urls.append(try StatusURL(String(text))) }
@@ -37,9 +37,9 @@ package enum AutoscaleCommand {
             options.startTimeout = try span("start-timeout", arguments) ?? options.startTimeout
             let path = arguments.required("exec")
             guard path.contains("/"), access(path, X_OK) == 0 else {
-                throw UsageProblem("--exec \(path): expected the path of an executable file, such as ./instance")
+                throw UsageError("--exec \(path): expected the path of an executable file, such as ./instance")
             }
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 let token = try AdminCommands.token(arguments["token-file"])
                 var executor = ScalingExecutor(
                     urls: urls, token: token, path: path, only: arguments["backend"], options: options,
@@ -51,17 +51,17 @@ package enum AutoscaleCommand {
             }
         })
 
-    private static func span(_ name: String, _ arguments: Arguments) throws(UsageProblem) -> Duration? {
+    private static func span(_ name: String, _ arguments: Arguments) throws(UsageError) -> Duration? {
         guard let text = arguments[name] else { return nil }
         guard let span = Quantity.duration(text), span >= .seconds(1), span <= .seconds(86400) else {
-            throw UsageProblem("--\(name) must be a duration from \"1s\" to \"1d\", not \"\(text)\"")
+            throw UsageError("--\(name) must be a duration from \"1s\" to \"1d\", not \"\(text)\"")
         }
         return span
     }
 }
 
 struct ScalingExecutor {
-    private static let lookMs: UInt64 = 500
+    private static let pollMs: UInt64 = 500
     /// With `--once`, give up after this many failed polls, which is longer than an election takes.
     private static let failedPollsMax = 4
 
@@ -100,16 +100,16 @@ struct ScalingExecutor {
     mutating func run() -> Int32 {
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM, SIGHUP])) ?? -1
         while true {
-            let isDone = look()
+            let isDone = pollStatus()
             if isOnce, children.isEmpty, isDone || hasFailed { return hasFailed ? 1 : 0 }
             var entry = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)
             // On a signal, leave running scripts alone: a restarted `triad autoscale` would take the same steps.
-            if poll(&entry, 1, Int32(Self.lookMs)) > 0 { return 0 }
+            if poll(&entry, 1, Int32(Self.pollMs)) > 0 { return 0 }
         }
     }
 
     /// Polls the status once and starts the resulting steps. Returns true when nothing is left to do.
-    private mutating func look() -> Bool {
+    private mutating func pollStatus() -> Bool {
         reap(now: Instant.now)
         guard let report = ask() else {
             failedPolls += 1
@@ -160,14 +160,14 @@ struct ScalingExecutor {
     /// Fetches the status from the first node that responds and has a quorum. That node is tried first next time.
     private mutating func ask() -> StatusReport? {
         var problems: [String] = []
-        for (place, url) in urls.enumerated() {
-            do throws(HTTPProblem) {
+        for (position, url) in urls.enumerated() {
+            do throws(HTTPError) {
                 let report = try StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 2000)).0
                 guard report.quorum else {
                     problems.append("\(url.text): no quorum")
                     continue
                 }
-                urls.swapAt(0, place)
+                urls.swapAt(0, position)
                 if said.hasPrefix("no node") { say("\(url.text) is reachable again") }
                 return report
             } catch {
@@ -180,7 +180,7 @@ struct ScalingExecutor {
 
     private mutating func change(_ request: AdminRequest, _ step: ScalingPlan.Step, _ backend: StatusReport.Backend) {
         var problem = ""
-        do throws(HTTPProblem) {
+        do throws(HTTPError) {
             let answer = try HTTPClient(url: urls[0], timeoutMs: 8000, token: token)
                 .send(request.path, body: request.body)
             let json = JSON5.parse(answer.body).value

@@ -80,7 +80,7 @@ struct ScalingPlan {
     mutating func steps(wanted: Int, servers: [Server], now: Instant) -> [Step] {
         let ours = servers.filter(\.isOurs)
         works = works.filter { work in ours.contains { $0.id == work.key } }
-        for server in ours { look(at: server, now: now) }
+        for server in ours { observe(server, now: now) }
         let serving = ours.filter { $0.serves && !isLeaving($0.id) }
         var missing = wanted - serving.count - ours.count { isComing($0) }
         var steps: [Step] = []
@@ -140,7 +140,7 @@ struct ScalingPlan {
     }
 
     /// Updates a server's phase from its reported status.
-    private mutating func look(at server: Server, now: Instant) {
+    private mutating func observe(_ server: Server, now: Instant) {
         var work = works[server.id] ?? Work()
         switch work.phase {
         case .starting(let until):

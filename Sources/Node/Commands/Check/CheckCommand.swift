@@ -23,24 +23,24 @@ package enum CheckCommand {
         // On a node, a copy of the configuration uses the node's files, as it will after `triad apply`.
         switch Configuration.loadExplaining(file, fallback: ServiceCheck.configurationFolder) {
         case .success(let configuration):
-            let place = LocalFirewall.place(in: configuration)
+            let localNode = LocalFirewall.localNode(in: configuration)
             let warnings =
                 configuration.warnings + configuration.advice + WritableFiles.problems(of: configuration)
-                + LocalFirewall.problems(of: configuration, at: place) + VIPAdvice.problems(of: configuration)
-                + PlatformCheck.problems(of: configuration, on: place?.node)
+                + LocalFirewall.problems(of: configuration, at: localNode) + VIPAdvice.problems(of: configuration)
+                + PlatformCheck.problems(of: configuration, on: localNode?.node)
             for warning in warnings { Console.error(warning.asWarning) }
-            let isNode = place != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder)
+            let isNode = localNode != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder)
             // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
             let service = isNode && !ServiceUnit.isOwn ? ServiceCheck() : nil
             var needed = configuration
-            if let place, configuration.nodes[place.node].votesOnly {
+            if let localNode, configuration.nodes[localNode.node].votesOnly {
                 needed.source.namedFiles.removeAll(where: \.isForOwners)
             }
             if let service, !passes(needed, as: service) { return 1 }
             Console.out("\(file): \(summary(configuration))")
             guard asksPlatform else { return 0 }
             guard service != nil || ServiceCheck.becomeServiceUser() else { return 1 }
-            return PlatformCheck.ask(configuration, on: place?.node, launcher: service?.launcher) ? 0 : 1
+            return PlatformCheck.ask(configuration, on: localNode?.node, launcher: service?.launcher) ? 0 : 1
         case .failure(let problems):
             Console.error(problems.description)
             for warning in problems.warnings { Console.error(warning.asWarning) }
@@ -51,7 +51,7 @@ package enum CheckCommand {
     /// Prints what the systemd service would find wrong.
     private static func passes(_ configuration: Configuration, as service: ServiceCheck) -> Bool {
         let (errors, warnings) = service.problems(of: configuration)
-        let advice = service.advice.map { [ConfigurationProblem(file: configuration.file, path: "", text: $0)] } ?? []
+        let advice = service.advice.map { [ConfigurationError(file: configuration.file, path: "", text: $0)] } ?? []
         for line in (advice + warnings).map(\.asWarning) + errors.map(\.description) { Console.error(line) }
         return errors.isEmpty
     }

@@ -16,9 +16,9 @@ package enum DataCheck {
         ]
     ) { arguments in
         let directory = arguments.required("DIR")
-        do throws(StorageProblem) {
+        do throws(StorageError) {
             guard let state = try StorageFile.inspect(directory) else {
-                throw StorageProblem(description: "\(directory) has no file `log`; name a node's data directory")
+                throw StorageError(description: "\(directory) has no file `log`; name a node's data directory")
             }
             try state.requireReadableSnapshot(in: directory)
             Console.out("\(directory): ok: triad \(Version.text) can open it")

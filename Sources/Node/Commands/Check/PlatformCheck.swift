@@ -9,7 +9,7 @@ import Proxy
 
 package enum PlatformCheck {
     /// Reports missing scripts and exposed credentials. `node` is this machine's index; nil if it isn't a node.
-    package static func problems(of configuration: Configuration, on node: Int?) -> [ConfigurationProblem] {
+    package static func problems(of configuration: Configuration, on node: Int?) -> [ConfigurationError] {
         guard configuration.hasPlatform, let node,
             !configuration.nodes[node].votesOnly
         else { return [] }
@@ -22,7 +22,7 @@ package enum PlatformCheck {
             return stat(file, &facts) == 0 && facts.st_mode & 0o044 != 0
         }.map { "the credentials in \($0) are readable by other users: chmod 600 \($0)" }
         return (missing + open).map {
-            ConfigurationProblem(file: configuration.file, position: nil, path: "vip.platform", text: $0)
+            ConfigurationError(file: configuration.file, position: nil, path: "vip.platform", text: $0)
         }
     }
 
@@ -51,11 +51,12 @@ package enum PlatformCheck {
             guard var program else { continue }
             program.environment.append("TRIAD_CHECK=1")
             if let launcher { program.launcher = launcher + program.environment.map { "--setenv=\($0)" } }
-            switch program.ask(.look, within: AddressCourse.Limit.call) {
+            switch program.ask(.locate, within: PlatformRouting.Limit.call) {
             case .leads(let place, let remark):
                 // Scripts look for "leads it here".
                 Console.out(
-                    "\(vip.host): \(program.path) reports that the platform's route leads it \(place.report().place)")
+                    "\(vip.host): \(program.path) reports that the platform's route leads it \(place.report().destinationText)"
+                )
                 if !remark.isEmpty {
                     Console.error("\(vip.host): \(remark)")
                     isWell = false

@@ -48,7 +48,7 @@ package struct ServiceCheck {
                     "show", ServiceUnit.standard, "--property",
                     (["LoadState"] + Self.copiedProperties).joined(separator: ","),
                 ],
-                patienceMs: 10_000),
+                timeoutMs: 10_000),
             shown.text.contains("LoadState=loaded")
         else { return nil }
         let lines = shown.text.split(separator: "\n").filter { !$0.hasSuffix("=") && !$0.hasPrefix("LoadState=") }
@@ -84,7 +84,7 @@ package struct ServiceCheck {
 
     /// - Returns: what the service can't use; and as warnings, root's files in its directory, which it gets at the next start or reload.
     package func problems(of configuration: Configuration) -> (
-        errors: [ConfigurationProblem], warnings: [ConfigurationProblem]
+        errors: [ConfigurationError], warnings: [ConfigurationError]
     ) {
         let isInstalled =
             Disk.target(of: Disk.parent(of: Disk.absolute(configuration.file))) == Self.configurationFolder
@@ -120,7 +120,7 @@ package struct ServiceCheck {
         }
         let options = launcher.dropFirst() + ["--setenv=TRIAD_FILES=\(String(decoding: writer.bytes, as: UTF8.self))"]
         let output = Subprocess.output(
-            of: "systemd-run", Array(options) + [InstalledBinary.path, "access"], patienceMs: 30_000)
+            of: "systemd-run", Array(options) + [InstalledBinary.path, "access"], timeoutMs: 30_000)
         let lines = output?.text.split(separator: "\n").map(String.init) ?? []
         guard output?.end == .exited(0), lines.count == files.count else {
             Console.error(

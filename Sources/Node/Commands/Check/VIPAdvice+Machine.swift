@@ -7,16 +7,16 @@ import Proxy
 
 extension VIPAdvice {
     /// Warnings for VIPs that are this machine's router, or a network or broadcast address of its networks.
-    package static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
+    package static func problems(of configuration: Configuration) -> [ConfigurationError] {
         let addresses = ownAddresses()
-        return configuration.vips.compactMap { vip -> ConfigurationProblem? in
+        return configuration.vips.compactMap { vip -> ConfigurationError? in
             guard let address = SocketAddress(address: vip.host, port: 0) else { return nil }
             let end = addresses.lazy.filter { Network($0.address, prefix: $0.prefix).contains(address) }
                 .compactMap { Self.edge(of: address, prefix: $0.prefix) }.first
             guard let what = router(isIPv6: address.isIPv6) == vip.host ? "this machine's router" : end else {
                 return nil
             }
-            return ConfigurationProblem(
+            return ConfigurationError(
                 file: configuration.file, position: nil, path: "vip", text: "\(vip.host) is \(what); \(remedy)")
         }
     }
@@ -24,7 +24,7 @@ extension VIPAdvice {
     private static func ownAddresses() -> [AddressEntry] {
         do throws(SystemError) {
             var watch = try AddressWatch()
-            return try watch.look()
+            return try watch.listAddresses()
         } catch {
             return []
         }

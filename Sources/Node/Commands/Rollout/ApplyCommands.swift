@@ -31,7 +31,7 @@ enum ApplyCommands {
             "Runs the nodes' samples of recent requests and connections through both configurations. Changes nothing, and sends",
             "nothing to any server. - reads the file from standard input.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             guard let order = try Order(file: arguments, "plan") else { return 1 }
             return try order.send(.plan, arguments)?.print(asJSON: arguments.has("json")) ?? 1
         })
@@ -48,7 +48,7 @@ enum ApplyCommands {
             "Then every reachable node checks the file, a standby node serves one client in twenty with it (the canary), and all nodes",
             "reload. Unreachable nodes follow when they are back. Ctrl-C cancels. - reads the file from standard input.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             guard var order = try Order(file: arguments, "apply") else { return 1 }
             if !arguments.has("at-once"), !arguments.has("json"), try !review(&order, arguments) { return 1 }
             return try order.send(.apply, arguments)?.print(asJSON: arguments.has("json")) ?? 1
@@ -62,7 +62,7 @@ enum ApplyCommands {
             "N is a number from `triad history`; by default the revision before the current one. It becomes a new revision at once,",
             "without a plan or a canary. Files are restored only if a later revision replaced them and nothing changed them since.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             var order = try Order(arguments, "rollback")
             order.revision = try arguments.integer("N", in: ChangeCommands.numbers)
             return try order.send(.rollback, arguments)?.print(asJSON: arguments.has("json")) ?? 1
@@ -77,7 +77,7 @@ enum ApplyCommands {
 
     /// Shows the plan, and prompts if it needs the operator's consent.
     /// - Returns: false if the command ends here.
-    private static func review(_ order: inout Order, _ arguments: Arguments) throws(UsageProblem) -> Bool {
+    private static func review(_ order: inout Order, _ arguments: Arguments) throws(UsageError) -> Bool {
         guard let response = try order.send(.plan, arguments) else { return false }
         if response.status == 404 || response.status == 413 {
             Console.error("triad apply: no plan, because the node runs an earlier version of Triad")
@@ -96,7 +96,7 @@ enum ApplyCommands {
         if plan.isMissing { return true }
         Console.out(Printable.lines(response.text))
         // The plan is void once somebody else has changed the configuration.
-        order.ifRevision = response.json["revision"].whole
+        order.ifRevision = response.json["revision"].integer
         guard plan["needsConsent"].flag, !order.acceptsPlan else { return true }
         order.acceptsPlan = Console.canAsk && Console.ask("Apply this change? [y/N] ")
         if !order.acceptsPlan {
@@ -114,23 +114,23 @@ enum ApplyCommands {
         var confirmSeconds = 0
         var acceptsPlan: Bool
 
-        init(_ arguments: Arguments, _ command: String) throws(UsageProblem) {
+        init(_ arguments: Arguments, _ command: String) throws(UsageError) {
             (self.command, acceptsPlan) = (command, arguments.has("yes"))
             ifRevision = try arguments.integer("if-revision", in: 0...ChangeCommands.numbers.upperBound)
             guard let text = arguments["confirm"] else { return }
             guard let span = Quantity.duration(text), (Duration.seconds(1)...Duration.seconds(86_400)).contains(span)
-            else { throw UsageProblem("--confirm \(text): a time from 1s to 1d is needed, such as 5m") }
+            else { throw UsageError("--confirm \(text): a time from 1s to 1d is needed, such as 5m") }
             confirmSeconds = Int(span.components.seconds)
         }
 
         /// nil: the files can't be read, and the reason was printed.
-        init?(file arguments: Arguments, _ command: String) throws(UsageProblem) {
+        init?(file arguments: Arguments, _ command: String) throws(UsageError) {
             try self.init(arguments, command)
             let (path, url) = (arguments.required("FILE"), try StatusURL(arguments["url"] ?? LocalNode.url))
             do {
                 if arguments.has("with-files"), !url.isPrivate {
                     let remedy = "run this on a node, or set `status: { tls: true }`"
-                    throw ChangeProblem(description: "files with keys would cross the network in clear text; \(remedy)")
+                    throw ChangeError(description: "files with keys would cross the network in clear text; \(remedy)")
                 }
                 let text = try ChangeCommands.read(path)
                 let others = arguments.has("with-files") ? try CarriedFiles.collect(namedBy: text, file: path) : []
@@ -141,7 +141,7 @@ enum ApplyCommands {
             }
         }
 
-        func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageProblem) -> AdminResponse? {
+        func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageError) -> AdminResponse? {
             var writer = JSONWriter()
             writer.object { writer in
                 if let file {

@@ -17,19 +17,19 @@ package enum ChangeCommands {
     static let confirm = Subcommand(
         name: "confirm", summary: "keep a configuration that was applied with --confirm",
         options: AdminCommands.options,
-        run: { (arguments) throws(UsageProblem) in try send(.confirm, arguments) })
+        run: { (arguments) throws(UsageError) in try send(.confirm, arguments) })
 
     static let cancel = Subcommand(
         name: "cancel", summary: "stop the pending change of the configuration", options: AdminCommands.options,
         details: [
             "Stops a `triad apply` that is running on any node, or undoes a revision that is waiting for confirmation."
         ],
-        run: { (arguments) throws(UsageProblem) in try send(.cancel, arguments) })
+        run: { (arguments) throws(UsageError) in try send(.cancel, arguments) })
 
     static let show = Subcommand(
         name: "show", summary: "print the configuration that a node uses, or an earlier revision",
         positionals: [.init(name: "N", required: false)], options: AdminCommands.options,
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             guard let text = try text(of: try arguments.integer("N", in: numbers), "show", arguments) else { return 1 }
             Console.raw(Terminal.size == nil ? text : Printable.lines(text))
             return 0
@@ -41,7 +41,7 @@ package enum ChangeCommands {
         details: [
             "Prints a unified diff (`diff -u`), or nothing if there is no difference. The exit code is 0 in both cases."
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let file = arguments.required("FILE")
             do {
                 // The node shows its text without a byte-order mark.
@@ -49,7 +49,7 @@ package enum ChangeCommands {
                 guard let text = try text(of: nil, "diff", arguments) else { return 1 }
                 if text == fresh { return 0 }
                 return try TextComparison.print(text, named: "in use", with: fresh, named: name(file))
-            } catch let problem as UsageProblem {
+            } catch let problem as UsageError {
                 throw problem
             } catch {
                 Console.error("triad diff: \(error)")
@@ -73,7 +73,7 @@ package enum ChangeCommands {
         Console.raw(String(decoding: ChangeOutcome(result: result, status: 503, text: text).json, as: UTF8.self))
     }
 
-    private static func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageError) -> Int32 {
         var writer = JSONWriter()
         writer.object { $0.field("from", user) }
         return try AdminCommands.send(
@@ -82,7 +82,7 @@ package enum ChangeCommands {
 
     private static func text(
         of revision: Int?, _ name: String, _ arguments: Arguments
-    ) throws(UsageProblem) -> String? {
+    ) throws(UsageError) -> String? {
         var writer = JSONWriter()
         writer.object { writer in if let revision { writer.field("revision", revision) } }
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))

@@ -23,7 +23,7 @@ package enum ExplainCommand {
             "URL begins with http://, https:// or, for a frontend of mode tcp, tcp://. The request is not sent to any server.",
             "Limits per source and the health of servers are not considered.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             var explanation = try Explanation(
                 url: arguments.required("URL"), method: arguments["method"],
                 fields: (arguments["header"] ?? "").split(whereSeparator: \.isNewline).map(String.init),

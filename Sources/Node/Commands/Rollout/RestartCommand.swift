@@ -20,9 +20,9 @@ enum RestartCommand {
             "the leader, no other node is restarted.",
             "Connections that outlast timeouts.drain on a restarting node are cut. The command first says how many are open.",
         ],
-        run: { (arguments) throws(UsageProblem) in try run(arguments) })
+        run: { (arguments) throws(UsageError) in try run(arguments) })
 
-    private static func run(_ arguments: Arguments) throws(UsageProblem) -> Int32 {
+    private static func run(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         guard let before = report(url, arguments) else {
             Console.error("triad restart: can't get the cluster's status from \(url.text); see `triad status`")
@@ -31,14 +31,14 @@ enum RestartCommand {
         let known = before.nodes.map(\.id)
         let wanted = arguments["NODE"].map { $0.split(separator: " ").map(String.init) } ?? known
         if let stranger = wanted.first(where: { !known.contains($0) }) {
-            throw UsageProblem("there is no node \(stranger); the nodes are \(known.listed)")
+            throw UsageError("there is no node \(stranger); the nodes are \(known.listed)")
         }
         // The node that receives the request waits for the others to return.
         func turn(_ node: String) -> Int { node == before.leader ? 2 : node == before.node ? 1 : 0 }
         let order = known.filter(wanted.contains).sorted { (turn($0), $0) < (turn($1), $1) }
         announceCuts(before.nodes.filter { order.contains($0.id) })
-        for (place, node) in order.enumerated() {
-            let isTried = place == 0 && order.count > 1 && node != before.node && !arguments.has("at-once")
+        for (position, node) in order.enumerated() {
+            let isTried = position == 0 && order.count > 1 && node != before.node && !arguments.has("at-once")
             var writer = JSONWriter()
             writer.object { writer in
                 writer.field("node", node)
@@ -71,7 +71,7 @@ enum RestartCommand {
 
     private enum Limit {
         static let returnMs: UInt64 = 120_000
-        static let lookUs: UInt32 = 200_000
+        static let pollUs: UInt32 = 200_000
         static let settlingUs: UInt32 = 2_000_000
     }
 
@@ -84,7 +84,7 @@ enum RestartCommand {
     private static func isBack(_ url: StatusURL, _ arguments: Arguments, since begunNs: UInt64) -> Bool {
         let endNs = begunNs +| Limit.returnMs *| 1_000_000
         while System.bootNanoseconds() < endNs {
-            usleep(Limit.lookUs)
+            usleep(Limit.pollUs)
             let passed = Double(System.bootNanoseconds() -| begunNs) / 1e9
             guard let now = report(url, arguments), now.uptimeSeconds < passed, now.quorum,
                 now.nodes.allSatisfy({ $0.index <= now.state.index })

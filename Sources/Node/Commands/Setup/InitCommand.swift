@@ -13,7 +13,7 @@ import Proxy
 package enum InitCommand {
     /// Returns the warnings of `triad check` for a configuration on this machine, such as ports that the firewall
     /// blocks.
-    package typealias Advice = @Sendable (Configuration) -> [ConfigurationProblem]
+    package typealias Advice = @Sendable (Configuration) -> [ConfigurationError]
     /// Runs the node in a folder until it stops, and returns the exit code.
     package typealias RunNode = @Sendable (NodeFolder) -> Int32
 
@@ -40,7 +40,7 @@ package enum InitCommand {
                 "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
                 "configuration is never overwritten. You can omit --vip only with --example, or with --run on an existing node.",
             ],
-            run: { (arguments) throws(UsageProblem) in
+            run: { (arguments) throws(UsageError) in
                 if arguments.has("example") {
                     Console.raw(FirstFile.packaged)
                     return 0
@@ -48,25 +48,27 @@ package enum InitCommand {
                 let folder = NodeFolder(arguments["directory"])
                 if arguments.has("run"), folder.node != nil { return runNode(folder) }
                 guard let vip = arguments["vip"] else {
-                    throw UsageProblem("--vip ADDRESS[/N] is missing, as in --vip 10.0.0.100/24")
+                    throw UsageError("--vip ADDRESS[/N] is missing, as in --vip 10.0.0.100/24")
                 }
                 guard let host = vip.split(separator: "/").first,
                     let address = SocketAddress(address: String(host), port: 0)
-                else { throw UsageProblem("--vip \(vip): expected an address, as in 10.0.0.100/24") }
+                else { throw UsageError("--vip \(vip): expected an address, as in 10.0.0.100/24") }
                 let isVIPOnly = arguments.has("vip-only")
                 if isVIPOnly, arguments["servers"] != nil {
-                    throw UsageProblem("--vip-only creates no frontend for --servers; remove one of the two options")
+                    throw UsageError("--vip-only creates no frontend for --servers; remove one of the two options")
                 }
                 do {
                     try folder.requireFree()
-                    let place = try MachineAddresses.found().place(
+                    let placement = try MachineAddresses.found().placement(
                         for: address, interface: arguments["interface"], own: arguments["address"])
                     let servers = (arguments["servers"] ?? "").split(separator: ",").map { String($0.trimmed) }
                     let file = FirstFile(
-                        nodes: [Newcomer(id: "n1", address: place.address)], vip: vip, interface: place.interface,
+                        nodes: [Newcomer(id: "n1", address: placement.address)], vip: vip,
+                        interface: placement.interface,
                         servers: isVIPOnly ? nil : servers)
                     let configuration = try make(folder, file, advice)
-                    Console.error("this machine is node n1 (\(place.address)); \(place.interface) gets the VIP \(vip)")
+                    Console.error(
+                        "this machine is node n1 (\(placement.address)); \(placement.interface) gets the VIP \(vip)")
                     if servers.isEmpty {
                         let missing = isVIPOnly ? "a check of your service" : "your servers"
                         Console.error("add \(missing) to \(folder.file), then run: triad apply \(folder.file)")
@@ -94,12 +96,12 @@ package enum InitCommand {
             let lines = problems.all.map { problem in
                 "\(options.first { problem.path.hasPrefix($0.key) }?.value ?? problem.path): \(problem.text)"
             }
-            throw ChangeProblem(description: lines.joined(separator: "\n"))
+            throw ChangeError(description: lines.joined(separator: "\n"))
         }
         let problems = FencePreflight.check(
             vips: configuration.fenceAddresses(on: MemberID(0)), gate: configuration.gateUse)
         let fatal = problems.filter(\.isFatal).map(\.text)
-        if !fatal.isEmpty { throw ChangeProblem(description: fatal.joined(separator: "\n")) }
+        if !fatal.isEmpty { throw ChangeError(description: fatal.joined(separator: "\n")) }
         var grown = configuration
         // Get the advice for a cluster of several nodes, since others will join.
         grown.nodes += configuration.nodes
@@ -144,7 +146,7 @@ package enum InviteCommand {
         details: [
             "The code is valid for an hour, and a machine may reuse it. Keep it secret: it gives access to the cluster's keys."
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let request = AdminRequest.configuration(ChangeRequest(verb: .invite))
             let url = try StatusURL(arguments["url"] ?? LocalNode.url)
             guard let code = AdminCommands.answer(to: request, "invite", arguments, url) else { return 1 }

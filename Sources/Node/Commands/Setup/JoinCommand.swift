@@ -31,7 +31,7 @@ package enum JoinCommand {
                 "A cluster has 1, 3, 5 or 7 nodes, so the second machine waits for the third.",
                 "A witness may be in another subnet. It needs no capabilities: an ordinary user can run it with --directory.",
             ],
-            run: { (arguments) throws(UsageProblem) in
+            run: { (arguments) throws(UsageError) in
                 let folder = NodeFolder(arguments["directory"])
                 if arguments.has("run"), folder.node != nil { return runNode(folder) }
                 do {
@@ -52,18 +52,18 @@ package enum JoinCommand {
     }
 
     /// Parses the last word of the input, since people copy the whole command.
-    private static func code(_ given: String?) throws(ChangeProblem) -> JoinCode {
+    private static func code(_ given: String?) throws(ChangeError) -> JoinCode {
         var text = given ?? ""
         if text.isEmpty || text == "-" {
             if Console.canAsk { Console.error("paste the code, or the whole `triad join` line:") }
             text = readLine() ?? ""
         }
         guard let word = text.split(whereSeparator: \.isWhitespace).last else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description: "no code was given: run `triad invite` on a node of the cluster to get one")
         }
         if let code = JoinCode(String(word)) { return code }
-        throw ChangeProblem(
+        throw ChangeError(
             description:
                 "the code is incomplete or mistyped: copy the whole line that `triad init` or `triad invite` printed")
     }
@@ -87,7 +87,7 @@ package enum JoinCommand {
         switch Configuration.read(text, of: folder.file) {
         case .success(let read): configuration = read
         case .failure(let problems):
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "this machine can't use the cluster's configuration yet; fix these problems and repeat the command:\n\(problems)"
             )
@@ -118,16 +118,15 @@ package enum JoinCommand {
 
     /// Throws if the machine would become a full node although the operator asked for a witness.
     /// - Parameter listed: the entry of the machine's former node, if it was reinstalled.
-    private static func requireWitness(_ admission: Admission, _ listed: Configuration.NodeEntry?) throws(ChangeProblem)
-    {
+    private static func requireWitness(_ admission: Admission, _ listed: Configuration.NodeEntry?) throws(ChangeError) {
         if let listed, !listed.votesOnly {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the cluster lists \(listed.address) as node \(listed.id), which isn't a witness: omit --witness, or first "
                     + "set `votesOnly: true` for \(listed.id) with `triad apply`")
         }
         if listed == nil, !admission.supportsWitnesses {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the node in the code runs a version of Triad without `join --witness`: upgrade the cluster first")
         }

@@ -19,12 +19,12 @@ package enum StatusCommand {
             "FAILED is the percentage of the requests in the \(ServerOutcomes.windowName) that got status 500 and above, or no response.",
             "VIEWS shows each node's own health check result, in node order: + up, - down, ~ drain, ? unknown.",
         ],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             return run(try client(arguments), asJSON: arguments.has("json"))
         })
 
     /// A client for reading. It sends the admin token only to a loopback address, or if `--token-file` is given.
-    static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageProblem) -> HTTPClient {
+    static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageError) -> HTTPClient {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         let isOwn = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
         let file = arguments["token-file"]
@@ -33,7 +33,7 @@ package enum StatusCommand {
     }
 
     private static func run(_ client: HTTPClient, asJSON: Bool) -> Int32 {
-        do throws(HTTPProblem) {
+        do throws(HTTPError) {
             let (report, bytes) = try fetch(client)
             if asJSON {
                 Console.raw(Printable.lines(String(decoding: bytes, as: UTF8.self)))
@@ -49,17 +49,17 @@ package enum StatusCommand {
     }
 
     /// The report of a node, and the JSON it came from.
-    package static func fetch(_ client: HTTPClient) throws(HTTPProblem) -> (StatusReport, [UInt8]) {
+    package static func fetch(_ client: HTTPClient) throws(HTTPError) -> (StatusReport, [UInt8]) {
         let answer = try client.send("/status")
         guard answer.status == 200 else {
             let hint =
                 answer.status == 401 ? " (put the user and password in the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
-            throw HTTPProblem(
+            throw HTTPError(
                 description: "\(client.url.text) answered \(answer.status): \(StatusText.firstLine(answer.text))\(hint)"
             )
         }
         guard let report = StatusReport(json: answer.body) else {
-            throw HTTPProblem(description: "the response from \(client.url.text) isn't a node's status")
+            throw HTTPError(description: "the response from \(client.url.text) isn't a node's status")
         }
         return (report, answer.body)
     }

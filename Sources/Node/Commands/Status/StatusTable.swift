@@ -17,11 +17,11 @@ struct StatusTable {
         var text: String
         var mark = Mark.none
         /// The cell is never truncated.
-        var isWhole = false
+        var isNeverTruncated = false
 
-        init(_ text: String, _ mark: Mark = .none, isWhole: Bool = false) {
+        init(_ text: String, _ mark: Mark = .none, isNeverTruncated: Bool = false) {
             self.text = text.printable
-            (self.mark, self.isWhole) = (mark, isWhole)
+            (self.mark, self.isNeverTruncated) = (mark, isNeverTruncated)
         }
     }
 
@@ -121,7 +121,7 @@ struct StatusTable {
             return [
                 Cell(String(revision.number), .strong), Cell(state, revision.isUnconfirmed ? .odd : .good),
                 Cell(StatusText.date(revision.atMs)), Cell(revision.node),
-                Cell(revision.from), Cell(revision.changed, isWhole: true), Cell(revision.note),
+                Cell(revision.from), Cell(revision.changed, isNeverTruncated: true), Cell(revision.note),
             ]
         }
         return pending
@@ -131,7 +131,9 @@ struct StatusTable {
     // MARK: - Content
 
     private func change(_ report: StatusReport) -> [[Cell]] {
-        report.change.map { [[Cell("\($0.text);", .odd, isWhole: true), Cell($0.commands, isWhole: true)]] } ?? []
+        report.change.map {
+            [[Cell("\($0.text);", .odd, isNeverTruncated: true), Cell($0.commands, isNeverTruncated: true)]]
+        } ?? []
     }
 
     private func heading(_ report: StatusReport) -> [[Cell]] {
@@ -197,7 +199,7 @@ struct StatusTable {
             case .warning: .odd
             case .notice: .none
             }
-        guard let width, height != nil else { return [[Cell("! \(problem.text)", mark, isWhole: true)]] }
+        guard let width, height != nil else { return [[Cell("! \(problem.text)", mark, isNeverTruncated: true)]] }
         var lines = ["!"]
         for word in problem.text.printable.split(separator: " ") {
             if lines[lines.count - 1].count + 1 + word.count > width, lines[lines.count - 1].count > 1 {
@@ -268,7 +270,7 @@ struct StatusTable {
     }
 
     private func sums(_ backend: StatusReport.Backend) -> [Cell] {
-        func sum(_ place: ServerPlace) -> String { StatusText.short(backend.servers.reduce(0) { $0 + $1.work[place] }) }
+        func sum(_ field: ServerField) -> String { StatusText.short(backend.servers.reduce(0) { $0 + $1.work[field] }) }
         let serving = backend.serving
         let count = Cell("\(serving) of \(backend.servers.count)", serving == 0 ? .bad : .none)
         return [
@@ -325,7 +327,8 @@ struct StatusTable {
             let room = width.map { $0 - used - gap } ?? .max
             guard room > 0 else { break }
             let text =
-                cell.text.count > room && !cell.isWhole ? String(cell.text.prefix(max(0, room - 1))) + "…" : cell.text
+                cell.text.count > room && !cell.isNeverTruncated
+                ? String(cell.text.prefix(max(0, room - 1))) + "…" : cell.text
             line += String(repeating: " ", count: gap) + coloured(text, cell.mark)
             used += gap + text.count
         }

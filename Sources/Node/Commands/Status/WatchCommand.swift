@@ -18,7 +18,7 @@ package enum WatchCommand {
             .value("count", "N", "exit after N updates"),
         ],
         details: ["In a pipe, each update is a block that begins with a line `--- TIME`."],
-        run: { (arguments) throws(UsageProblem) in
+        run: { (arguments) throws(UsageError) in
             let client = try StatusCommand.client(arguments, timeoutMs: 2000)
             let intervalMs = try arguments.integer("interval", in: 100...3_600_000) ?? 1000
             let looks = try arguments.integer("count", in: 1...1_000_000_000)
@@ -27,7 +27,7 @@ package enum WatchCommand {
 
     private static func run(_ client: HTTPClient, intervalMs: Int, looks: Int?) -> Int32 {
         var last: StatusReport
-        do throws(HTTPProblem) { last = try StatusCommand.fetch(client).0 } catch {
+        do throws(HTTPError) { last = try StatusCommand.fetch(client).0 } catch {
             Console.error("triad watch: \(error)")
             return 1
         }
@@ -50,7 +50,7 @@ package enum WatchCommand {
                 // The window was resized: redraw the same report.
                 guard !redraws || draw(last, problem, redraws) else { return 0 }
             }
-            do throws(HTTPProblem) {
+            do throws(HTTPError) {
                 last = try StatusCommand.fetch(client).0
                 seenMs = System.wallMilliseconds()
                 problem = nil
@@ -83,6 +83,6 @@ package enum WatchCommand {
         var entry = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)
         let waitMs = deadline > now ? (deadline - now + 999_999) / 1_000_000 : 0
         guard poll(&entry, 1, Int32(clamping: waitMs)) > 0 else { return nil }
-        return SignalDescriptor.take(signals)
+        return SignalDescriptor.drain(signals)
     }
 }

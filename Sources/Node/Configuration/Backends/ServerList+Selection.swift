@@ -70,7 +70,7 @@ extension ServerList {
 }
 
 /// Why the cluster can't select a server.
-package enum SelectionObstacle: Sendable {
+package enum SelectionFailure: Sendable {
     /// These nodes haven't announced a version that knows selections.
     case oldNodes([String])
     case cannotCommit

@@ -29,7 +29,7 @@ package struct ActiveServer: Sendable, Equatable {
 extension ActiveServer {
     /// Whether the server gets requests in panic mode: it is ready, and its health is up or down. Servers that were
     /// never checked or that ask to be drained get none.
-    package var isJudged: Bool { admin == .ready && (health == .up || health == .down) }
+    package var servesInPanic: Bool { admin == .ready && (health == .up || health == .down) }
 }
 
 /// Panic mode: fewer servers are up than `panicThreshold`, so all get requests. Either the checks are wrong, or the
@@ -151,7 +151,7 @@ package struct ServerList: Sendable, Equatable {
     }
 
     /// The server table for the data plane. A server is usable if it is ready, its agreed health is up, and this node's
-    /// own check agrees. In panic mode, all servers that are `isJudged` are usable.
+    /// own check agrees. In panic mode, all servers that are `servesInPanic` are usable.
     /// - Parameter isOutHere: whether this node's own check finds the named server down or draining.
     package func table(version: UInt64, isOutHere: (String) -> Bool) -> ServerTable {
         ServerTable(
@@ -172,7 +172,7 @@ package struct ServerList: Sendable, Equatable {
         ServerEntry(
             id: server.name, address: server.address, weight: server.weight,
             usable: isPanicking
-                ? server.isJudged : server.health == .up && server.admin == .ready && !isOutHere(server.name),
+                ? server.servesInPanic : server.health == .up && server.admin == .ready && !isOutHere(server.name),
             isBackup: server.isBackup, upSinceMs: server.health == .up ? server.sinceMs : 0,
             connectionsMax: server.connectionsMax, isDown: !isPanicking && server.health == .down,
             names: server.names)

@@ -131,7 +131,7 @@ package enum EventKind: String, Sendable, CaseIterable {
     }
 
     /// The kind for a note of the Gossip module.
-    package init(_ kind: Note.Kind) {
+    package init(_ kind: LogEvent.Kind) {
         self =
             switch kind {
             case .leaderElected: .leaderElected

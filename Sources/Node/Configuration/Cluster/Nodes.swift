@@ -23,7 +23,7 @@ extension Configuration {
         package var gossipAddress: SocketAddress? { SocketAddress(address: address, port: gossipPort) }
 
         /// The node's address and ports, as stored in the replicated state.
-        package var place: [UInt8] { Array("\(address) \(gossipPort) \(statusPort)".utf8) }
+        package var encodedAddress: [UInt8] { Array("\(address) \(gossipPort) \(statusPort)".utf8) }
 
         init() {}
 
@@ -35,10 +35,11 @@ extension Configuration {
         }
 
         /// A member that the configuration file doesn't list.
-        /// - Parameter place: the format of the `place` property. If it is malformed, the address stays empty.
-        package init(id: String, place: [UInt8]) {
+        /// - Parameter encodedAddress: the format of the `encodedAddress` property. If it is malformed, the address
+        ///   stays empty.
+        package init(id: String, encodedAddress: [UInt8]) {
             self.id = id
-            let parts = String(decoding: place, as: UTF8.self).split(separator: " ")
+            let parts = String(decoding: encodedAddress, as: UTF8.self).split(separator: " ")
             guard parts.count == 3, let gossip = UInt16(parts[1]), let status = UInt16(parts[2]) else { return }
             (address, gossipPort, statusPort) = (String(parts[0]), gossip, status)
         }

@@ -72,10 +72,10 @@ extension ConfigurationReader {
     }
 
     /// The warning of `triad check` for a token that is short enough to guess.
-    func advice(on token: String?, _ tokenFile: Setting?) -> ConfigurationProblem? {
+    func advice(on token: String?, _ tokenFile: Setting?) -> ConfigurationError? {
         guard let token, token.utf8.count < Self.tokenBytesAdvised else { return nil }
         let isVariable = environment("TRIAD_TOKEN")?.isEmpty == false
-        return ConfigurationProblem(
+        return ConfigurationError(
             file: file, position: isVariable ? nil : tokenFile?.value.position,
             path: isVariable ? "TRIAD_TOKEN" : tokenFile?.path ?? "",
             text:

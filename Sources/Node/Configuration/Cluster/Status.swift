@@ -103,16 +103,16 @@ extension ConfigurationReader {
             configuration.advice.append(advice)
         }
         guard let setting else { return }
-        if let place = setting.member("address"),
+        if let origin = setting.member("address"),
             let text = configuration.nodes.compactMap(configuration.statusAddressProblem).first
         {
             configuration.advice.append(
-                ConfigurationProblem(file: file, position: place.value.position, path: place.path, text: text))
+                ConfigurationError(file: file, position: origin.value.position, path: origin.path, text: text))
         }
         if configuration.status.usesTLS {
-            if certificates.isEmpty, !hasBadCertificates, let place = setting.member("tls") {
+            if certificates.isEmpty, !hasBadCertificates, let origin = setting.member("tls") {
                 report.add(
-                    place,
+                    origin,
                     "needs a certificate; add certificates: [{ file: \"site.pem\" }] to the file"
                         + (orderedSites.isEmpty
                             ? "" : ", because commands must work before the first ACME certificate is issued"))
@@ -123,7 +123,7 @@ extension ConfigurationReader {
         let listens = configuration.status.address.map { [$0] } ?? configuration.nodes.map(\.address)
         let isOpen = listens.contains { SocketAddress(address: $0, port: 0)?.isLoopback == false }
         // Warns only if there are certificates, so that one setting fixes it.
-        guard configuration.status.token != nil, isOpen, !certificates.isEmpty, let place = setting.member("tokenFile")
+        guard configuration.status.token != nil, isOpen, !certificates.isEmpty, let origin = setting.member("tokenFile")
         else { return }
         // The nodes of a cluster need each other's status port.
         let alternative =
@@ -132,7 +132,7 @@ extension ConfigurationReader {
             "the status page and scripts with `Authorization: Bearer` send the admin token in clear text: set status.tls: true"
             + alternative
         configuration.advice.append(
-            ConfigurationProblem(file: file, position: place.value.position, path: place.path, text: text))
+            ConfigurationError(file: file, position: origin.value.position, path: origin.path, text: text))
     }
 
     mutating func status(_ setting: Setting) -> Configuration.StatusSection? {

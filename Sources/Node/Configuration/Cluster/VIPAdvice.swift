@@ -25,19 +25,19 @@ extension ConfigurationReader {
         var elements = [setting]
         if case .array = setting.value.content { elements = setting.elements("a list", &report) ?? [] }
         for element in elements {
-            guard let place = element.member("address"), case .string(let text) = place.value.content,
+            guard let origin = element.member("address"), case .string(let text) = origin.value.content,
                 let vip = vips.first(where: { text.prefix { $0 != "/" } == $0.host }),
                 let address = SocketAddress(address: vip.host, port: 0)
             else { continue }
             if let edge = VIPAdvice.edge(of: address, prefix: vip.prefix) {
-                report.warn(place, "\(vip.host) is \(edge); \(VIPAdvice.remedy)")
+                report.warn(origin, "\(vip.host) is \(edge); \(VIPAdvice.remedy)")
             }
             for backend in backends.lazy.map(\.backend) {
                 guard let server = backend.servers.first(where: { $0.address.hasSameHost(as: address) }) else {
                     continue
                 }
                 report.warn(
-                    place,
+                    origin,
                     "\(vip.host) is the address of server \(backend.name)/\(server.id), which the VIP's owner would take; "
                         + VIPAdvice.remedy)
                 break

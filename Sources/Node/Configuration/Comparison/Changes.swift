@@ -92,7 +92,7 @@ extension Configuration.Backend {
 
 extension Configuration {
     /// Whether `fresh` has different gossip keys that the running node can switch to.
-    package func takesKeys(of fresh: Configuration) -> Bool {
+    package func canAdoptKeys(of fresh: Configuration) -> Bool {
         let keys = fresh.gossip.keys
         // A running node has empty slots for absent members.
         return keys != gossip.keys && (!keys.isEmpty || nodes.count { !$0.id.isEmpty } == 1)
@@ -102,10 +102,10 @@ extension Configuration {
     /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
     package func after(_ fresh: Configuration, connectionsMax: Int) -> Configuration {
         var after = self
-        after.takeOver(fresh, connectionsMax: connectionsMax)
+        after.adopt(fresh, connectionsMax: connectionsMax)
         after.keepCertificates(of: self)
         // Sticky cookies are derived from the gossip keys too.
-        if takesKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }
+        if canAdoptKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }
         return after
     }
 
@@ -114,7 +114,7 @@ extension Configuration {
 
     /// Becomes `fresh`, except for the keys marked `afterRestart`.
     /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
-    package mutating func takeOver(_ fresh: Configuration, connectionsMax: Int) {
+    package mutating func adopt(_ fresh: Configuration, connectionsMax: Int) {
         var taken = fresh
         Self.keyTable.keep(self, in: &taken)
         taken.vips = fresh.vips
@@ -131,7 +131,7 @@ extension Configuration {
         witness != nil && !fresh.nodes.contains { $0.id == witness && !$0.votesOnly }
     }
 
-    /// The paths of the changes in `fresh` that need a restart. Call it on the result of `takeOver`.
+    /// The paths of the changes in `fresh` that need a restart. Call it on the result of `adopt`.
     package func whatNeedsRestart(comparedTo fresh: Configuration) -> [String] {
         let hasFewer = limits.connectionsMax < fresh.limits.connectionsMax
         return Self.keyTable.waiting(self, fresh)

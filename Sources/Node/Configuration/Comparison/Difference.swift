@@ -251,7 +251,7 @@ extension Configuration {
                 named.content ?? known[named.name]
                 ?? KeyValue.File(
                     name: named.name, entries: entries(of: named, beside: other, replaced, side),
-                    content: renamedAuthorities(named, beside: other),
+                    content: renamedCABundle(named, beside: other),
                     networks: source.addressFiles.first { $0.list.name == named.name }?.list.set)
             known[named.name] = file
             files[named.position.line, default: []].append((named.position.column, file))
@@ -261,11 +261,11 @@ extension Configuration {
     }
 
     /// A hash of the certificates of a `clientCA` file that `other` doesn't name; 0 for any other file.
-    private func renamedAuthorities(_ named: NamedFile, beside other: Configuration) -> Int {
+    private func renamedCABundle(_ named: NamedFile, beside other: Configuration) -> Int {
         guard named.key.hasSuffix(".clientCA"), !other.source.namedFiles.contains(where: { $0.name == named.name }),
             let index = frontends.indices.first(where: { named.key.hasPrefix("frontends[\($0)]") })
         else { return 0 }
-        return frontends[index].tlsOptions?.clientAuthorities?.fingerprints.hashValue ?? 0
+        return frontends[index].tlsOptions?.clientCABundle?.fingerprints.hashValue ?? 0
     }
 
     private func entries(of named: NamedFile, beside other: Configuration, _ replaced: [String], _ side: Int) -> Set<

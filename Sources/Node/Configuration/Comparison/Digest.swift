@@ -164,7 +164,7 @@ extension Configuration {
             }
             return Self.digest(ofSection: writer.bytes)
         }
-        setWholeDigest()
+        setTotalDigest()
     }
 
     static func digest(ofSection value: DigestValue) -> UInt32 {
@@ -187,10 +187,10 @@ extension Configuration {
                 sectionDigests[index] = VIPSection(all: fresh.vips, fencing: fencing).digest
             }
         }
-        setWholeDigest()
+        setTotalDigest()
     }
 
-    private mutating func setWholeDigest() {
+    private mutating func setTotalDigest() {
         // Older versions don't know the `acme` section, so an empty one is omitted.
         let isEmptyACME = sectionDigests.last == Self.digest(ofSection: [])
         let bytes = sectionDigests.dropLast(isEmptyACME ? 1 : 0).flatMap { (word: UInt32) -> [UInt8] in

@@ -20,22 +20,22 @@ struct FileGuard {
     private let data: String
     private let secrets: Set<Substring>
     /// Where to read a file, which differs from its path while a change is examined.
-    private let place: (String) -> String
+    private let readPath: (String) -> String
     /// The files that nothing may leak or damage, by identity: what each is, and the kind of key that may name it.
     private var protected: [[UInt64]: (what: String, kind: NamedFile.Kind?)] = [:]
     /// The other files that the node depends on, which a log would damage.
     private var needed: [[UInt64]: String] = [:]
 
-    init(_ configuration: Configuration, place: @escaping (String) -> String = { $0 }) {
+    init(_ configuration: Configuration, readPath: @escaping (String) -> String = { $0 }) {
         folder = Disk.target(of: Disk.parent(of: Disk.absolute(configuration.file)))
-        (data, self.place) = (Disk.target(of: configuration.data), place)
+        (data, self.readPath) = (Disk.target(of: configuration.data), readPath)
         secrets = Set(configuration.secrets.map { $0[...] })
         let own = [configuration.file, "\(folder)/node", "\(folder)/joining"]
         for path in own + configuration.source.files.map(\.path) {
             if let id = Disk.identity(of: path) { needed[id] = "one of the node's own files" }
         }
         for file in configuration.source.namedFiles where !file.kind.isWritten {
-            guard let id = Disk.identity(of: place(file.path)) else { continue }
+            guard let id = Disk.identity(of: readPath(file.path)) else { continue }
             needed[id] = "the file of \(file.key)"
             if file.kind == .secret, protected[id] == nil { protected[id] = ("the file of \(file.key)", .secret) }
         }
@@ -54,7 +54,7 @@ struct FileGuard {
                 file.kind]
             return Finding(text: "\(file.path) is \(secret)\(harm ?? ""); name a file of its own", isError: harm != nil)
         }
-        if file.kind == .log, let other = Disk.identity(of: place(file.path)).flatMap({ needed[$0] }) {
+        if file.kind == .log, let other = Disk.identity(of: readPath(file.path)).flatMap({ needed[$0] }) {
             return Finding(
                 text: "\(file.path) is \(other), and the log would damage it; name another file",
                 isError: true)
@@ -76,7 +76,7 @@ struct FileGuard {
 
     /// Which secret a file is or contains, unless its key is the right one for that.
     private func secret(in file: NamedFile, _ target: String) -> String? {
-        let path = place(file.path)
+        let path = readPath(file.path)
         if let known = Disk.identity(of: path).flatMap({ protected[$0] }) {
             return known.kind == file.kind && known.what.hasSuffix(file.key) ? nil : known.what
         }
@@ -99,7 +99,7 @@ struct FileGuard {
 
 extension ConfigurationReader {
     mutating func guardFiles(of configuration: inout Configuration) {
-        let files = FileGuard(configuration, place: place)
+        let files = FileGuard(configuration, readPath: readPath)
         for file in namedFiles {
             guard let finding = files.finding(for: file) else { continue }
             if finding.isError {

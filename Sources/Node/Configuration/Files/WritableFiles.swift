@@ -13,7 +13,7 @@ package enum WritableFiles {
     }
 
     /// Checks the configuration file and every file that it names: keys, tokens, passwords, certificates and scripts.
-    package static func problems(of configuration: Configuration) -> [ConfigurationProblem] {
+    package static func problems(of configuration: Configuration) -> [ConfigurationError] {
         var named = [Named(file: configuration.file)]
         named += configuration.source.namedFiles.filter { !$0.kind.isWritten }.sorted { $0.position < $1.position }.map
         {
@@ -26,7 +26,7 @@ package enum WritableFiles {
         var seen: Set<String> = []
         return named.compactMap { entry in
             guard seen.insert(entry.file).inserted, let problem = problem(of: entry.file) else { return nil }
-            return ConfigurationProblem(
+            return ConfigurationError(
                 file: configuration.file, position: entry.position, path: entry.path, text: problem)
         }
     }

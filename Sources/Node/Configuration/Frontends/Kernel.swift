@@ -134,14 +134,16 @@ extension ConfigurationReader {
             for index in frontend.connectionBackends where backends.indices.contains(index) {
                 for (server, setting) in zip(backends[index].backend.servers, backends[index].addresses)
                 where server.hostName == nil {
-                    guard let reason = Self.obstacle(to: server.address, from: hosts, configuration) else { continue }
+                    guard let reason = Self.unsupportedReason(to: server.address, from: hosts, configuration) else {
+                        continue
+                    }
                     report.add(setting, "frontend \"\(frontend.name)\" has \(frontend.kernelSetting), and \(reason)")
                 }
             }
         }
     }
 
-    private static func obstacle(
+    private static func unsupportedReason(
         to server: SocketAddress, from hosts: [SocketAddress], _ configuration: Configuration
     ) -> String? {
         let node = configuration.nodes.first { !$0.votesOnly && $0.address == server.host }

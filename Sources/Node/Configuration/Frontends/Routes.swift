@@ -123,7 +123,7 @@ extension ConfigurationReader {
         let example = "a list of routes: routes: [{ host: \"api.example.com\", path: \"/v1\", backend: \"api\" }]"
         guard let elements = setting.elements(example, &report) else { return [] }
         var routes: [Configuration.Route] = []
-        var places: [Setting] = []
+        var origins: [Setting] = []
         var indices: [RouteKey: Int] = [:]
         for element in elements {
             guard let route = route(element, backends, isTCP: isTCP) else { continue }
@@ -131,12 +131,12 @@ extension ConfigurationReader {
             if let earlier = key.wider.compactMap({ indices[$0] }).filter({ routes[$0].covers(route) }).min() {
                 report.add(
                     element,
-                    "is unreachable: \(places[earlier].path) comes first and matches the same requests; "
+                    "is unreachable: \(origins[earlier].path) comes first and matches the same requests; "
                         + "put the more specific route first")
             }
             indices[key] = indices[key] ?? routes.count
             routes.append(route)
-            places.append(element)
+            origins.append(element)
         }
         return routes
     }
@@ -148,17 +148,17 @@ extension ConfigurationReader {
         guard let (found, fields) = object(element, Configuration.Route.keyTable) else { return nil }
         var route = found
         if isTCP {
-            for place in ["host", "path"].compactMap(fields.optional) {
+            for origin in ["host", "path"].compactMap(fields.optional) {
                 report.add(
-                    place,
+                    origin,
                     "requires mode \"http\"; mode \"tcp\" routes by the TLS server name: "
                         + "sni: \"vpn.example.com\"")
             }
             if fields.optional("sni") == nil, report.count == before {
                 report.add(element, "has no sni; add the TLS server name to match: sni: \"vpn.example.com\"")
             }
-        } else if let place = fields.optional("sni") {
-            report.add(place, "requires mode \"tcp\"; mode \"http\" routes by host: host: \(place.shown)")
+        } else if let origin = fields.optional("sni") {
+            report.add(origin, "requires mode \"tcp\"; mode \"http\" routes by host: host: \(origin.shown)")
         } else if fields.optional("host") == nil, fields.optional("path") == nil {
             report.add(
                 element, "has neither host nor path; add one, or set the frontend's default `backend` instead")

@@ -16,8 +16,8 @@ struct ConfigurationReport {
     /// The total number of errors. `problems` holds the first `shownMax`.
     private(set) var count = 0
     /// In file order; errors without a position come last.
-    private(set) var problems: [ConfigurationProblem] = []
-    private(set) var warnings: [ConfigurationProblem] = []
+    private(set) var problems: [ConfigurationError] = []
+    private(set) var warnings: [ConfigurationError] = []
 
     init(file: String) { self.file = file }
 
@@ -27,7 +27,7 @@ struct ConfigurationReport {
         count += 1
         let file = file
         insert(into: \.problems, position) {
-            ConfigurationProblem(file: file, position: position, path: path(), text: text())
+            ConfigurationError(file: file, position: position, path: path(), text: text())
         }
     }
 
@@ -43,13 +43,13 @@ struct ConfigurationReport {
     mutating func warn(_ position: JSON5.Position, _ path: String, _ text: @autoclosure () -> String) {
         let file = file
         insert(into: \.warnings, position) {
-            ConfigurationProblem(file: file, position: position, path: path, text: text())
+            ConfigurationError(file: file, position: position, path: path, text: text())
         }
     }
 
     private mutating func insert(
-        into list: WritableKeyPath<Self, [ConfigurationProblem]>, _ position: JSON5.Position?,
-        _ problem: () -> ConfigurationProblem
+        into list: WritableKeyPath<Self, [ConfigurationError]>, _ position: JSON5.Position?,
+        _ problem: () -> ConfigurationError
     ) {
         let end = JSON5.Position(line: .max, column: .max)
         let index = (self[keyPath: list].lastIndex { $0.position ?? end <= position ?? end } ?? -1) + 1

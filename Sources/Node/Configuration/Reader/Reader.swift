@@ -15,7 +15,7 @@ package struct ConfigurationReader {
     let disk: Disk
     let environment: (String) -> String?
     /// Maps a file's path to the temporary location to read it from.
-    package var place: (String) -> String = { $0 }
+    package var readPath: (String) -> String = { $0 }
     var report: ConfigurationReport
     /// `limits.buffer`, known before the backends are read.
     var bufferBytes = ProxyLimits().bufferBytes
@@ -199,7 +199,7 @@ package struct ConfigurationReader {
     }
 
     /// Where to read a file that the configuration names.
-    package func resolve(_ path: String) -> String { place(locate(path)) }
+    package func resolve(_ path: String) -> String { readPath(locate(path)) }
 
     /// `path` relative to the file's directory.
     func locate(_ path: String) -> String {
@@ -219,11 +219,11 @@ extension Configuration {
 
     /// The index of the node with this id.
     /// - Throws: an error that lists the valid ids.
-    package func requireIndex(of id: String) throws(ConfigurationProblem) -> Int {
+    package func requireIndex(of id: String) throws(ConfigurationError) -> Int {
         if let index = index(of: id) { return index }
         let ids = nodes.map(\.id)
         let near = Nearest.match(id, in: ids).map { "did you mean \"\($0)\"? " } ?? ""
         let text = "no node has the id \"\(id.printable)\"; \(near)The file has \(ids.joined(separator: ", "))"
-        throw ConfigurationProblem(file: file, position: nil, path: "nodes", text: text)
+        throw ConfigurationError(file: file, position: nil, path: "nodes", text: text)
     }
 }

@@ -5,9 +5,9 @@ import Proxy
 
 package enum SavedText {
     /// The text, without its BOM.
-    package static func decode(_ bytes: [UInt8]) throws(SavedTextProblem) -> String {
+    package static func decode(_ bytes: [UInt8]) throws(SavedTextError) -> String {
         if bytes.starts(with: [0xff, 0xfe, 0, 0]) || bytes.starts(with: [0, 0, 0xfe, 0xff]) {
-            throw SavedTextProblem(line: 1, column: 1, text: "this is UTF-32; save it as UTF-8")
+            throw SavedTextError(line: 1, column: 1, text: "this is UTF-32; save it as UTF-8")
         }
         if bytes.starts(with: [0xef, 0xbb, 0xbf]) { return try utf8(bytes.dropFirst(3)) }
         if bytes.starts(with: [0xff, 0xfe]) { return try utf16(bytes.dropFirst(2), isBigEndian: false) }
@@ -19,7 +19,7 @@ package enum SavedText {
         return try utf8(bytes[...])
     }
 
-    private static func utf8(_ bytes: ArraySlice<UInt8>) throws(SavedTextProblem) -> String {
+    private static func utf8(_ bytes: ArraySlice<UInt8>) throws(SavedTextError) -> String {
         if let text = String(validating: bytes, as: UTF8.self) { return text }
         var valid: [Unicode.Scalar] = []
         var decoder = UTF8()
@@ -28,12 +28,12 @@ package enum SavedText {
         let byte = bytes.byte(valid.reduce(0) { $0 +| UTF8.width($1) }) ?? 0
         // From 0xa1 on, Latin-1 and Windows-1252 have the same characters.
         let letter = byte >= 0xa1 ? ", which is \"\(Unicode.Scalar(byte))\" in Windows-1252" : ""
-        throw SavedTextProblem(
+        throw SavedTextError(
             after: valid,
             "this is not UTF-8 text: there is a byte 0x\(String(byte, radix: 16))\(letter); save the file as UTF-8")
     }
 
-    private static func utf16(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) throws(SavedTextProblem) -> String {
+    private static func utf16(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) throws(SavedTextError) -> String {
         var units: [UInt16] = []
         units.reserveCapacity(bytes.count / 2)
         var index = bytes.startIndex
@@ -48,13 +48,13 @@ package enum SavedText {
         var decoder = UTF16()
         var rest = units.makeIterator()
         while case .scalarValue(let scalar) = decoder.decode(&rest) { valid.append(scalar) }
-        throw SavedTextProblem(
+        throw SavedTextError(
             after: valid, "the file starts as UTF-16 but is invalid at this position; save the file as UTF-8")
     }
 }
 
 /// A decoding error and its position.
-package struct SavedTextProblem: Error, Sendable, Equatable, CustomStringConvertible {
+package struct SavedTextError: Error, Sendable, Equatable, CustomStringConvertible {
     /// 1-based, as `column`, which counts Unicode scalars.
     package var line: Int
     var column: Int
@@ -64,7 +64,7 @@ package struct SavedTextProblem: Error, Sendable, Equatable, CustomStringConvert
     package var description: String { "line \(line), column \(column): \(text)" }
 }
 
-extension SavedTextProblem {
+extension SavedTextError {
     fileprivate init(after valid: [Unicode.Scalar], _ text: String) {
         let start = valid.lastIndex(of: "\n").map { $0 + 1 } ?? 0
         self.init(line: 1 + valid.count { $0 == "\n" }, column: valid.count -| start + 1, text: text)

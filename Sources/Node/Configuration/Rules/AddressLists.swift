@@ -9,7 +9,7 @@ import Synchronization
 
 /// An address list with the file that it was read from.
 package struct AddressFile: Sendable {
-    package struct Problem: Error, Equatable {
+    package struct LoadError: Error, Equatable {
         /// Names the file, the cause and the remedy.
         package let text: String
     }
@@ -32,8 +32,8 @@ package struct AddressFile: Sendable {
     private static let parsed = Mutex<[Parsed]>([])
 
     /// Reads a list, unless this process already has the file's current content.
-    package static func read(_ path: String) throws(Problem) -> AddressSet {
-        try parsed.withLock { parsed throws(Problem) in
+    package static func read(_ path: String) throws(LoadError) -> AddressSet {
+        try parsed.withLock { parsed throws(LoadError) in
             let state = FileState(Disk.target(of: Disk.absolute(path)))
             if let known = parsed.first(where: { $0.state == state })?.set { return known }
             let set = try parse(path)
@@ -43,10 +43,10 @@ package struct AddressFile: Sendable {
         }
     }
 
-    fileprivate static func parse(_ path: String, isLenient: Bool = false) throws(Problem) -> AddressSet {
+    fileprivate static func parse(_ path: String, isLenient: Bool = false) throws(LoadError) -> AddressSet {
         // Opening a pipe would block.
         if Disk.mode(of: path) != nil, !Disk.isRegularFile(path) {
-            throw Problem(text: "\(path) isn't a regular file; name a file with one address or network on each line")
+            throw LoadError(text: "\(path) isn't a regular file; name a file with one address or network on each line")
         }
         do {
             let disk = Disk()
@@ -60,20 +60,20 @@ package struct AddressFile: Sendable {
             }
             while !piece.isEmpty {
                 total += piece.count
-                if total > bytesMax { throw Problem(text: "\(path) is larger than 256MiB; split the list") }
+                if total > bytesMax { throw LoadError(text: "\(path) is larger than 256MiB; split the list") }
                 try parser.read(piece)
                 piece = try disk.readPiece(file)
             }
             let set = try parser.finish()
             if parser.hasContent { return set }
-            throw Problem(text: "\(path) is blank, as after a failed download; for an empty list, write a comment")
-        } catch let error as AddressListParser.Problem {
-            throw Problem(text: "\(path): line \(error.line) \(error.text)")
+            throw LoadError(text: "\(path) is blank, as after a failed download; for an empty list, write a comment")
+        } catch let error as AddressListParser.ParseError {
+            throw LoadError(text: "\(path): line \(error.line) \(error.text)")
         } catch let error as DiskError {
             let remedy = error.readingRemedy ?? "create it on every node, with one address or network on each line"
-            throw Problem(text: "can't read \(path): \(error.reason); \(remedy)")
+            throw LoadError(text: "can't read \(path): \(error.reason); \(remedy)")
         } catch {
-            throw error as? Problem ?? Problem(text: "\(path): \(error)")
+            throw error as? LoadError ?? LoadError(text: "\(path): \(error)")
         }
     }
 }

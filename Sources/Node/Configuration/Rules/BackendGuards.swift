@@ -65,7 +65,7 @@ struct Entrance {
     /// Whether requests for these paths arrive with another one.
     fileprivate func rewrites(_ pattern: TextPattern) -> Bool {
         func rewrites(_ rule: RequestRule) -> Bool {
-            guard let path = rule.path, path.template == nil, !path.isWhole, ![.end, .within].contains(pattern.fit)
+            guard let path = rule.path, path.template == nil, !path.replacesAll, ![.end, .within].contains(pattern.fit)
             else {
                 return false
             }
@@ -78,10 +78,10 @@ struct Entrance {
 }
 
 extension ConfigurationReader {
-    mutating func checkArrival(_ rules: [RequestRule], _ places: [Setting], through entrances: [Entrance]) {
+    mutating func checkArrival(_ rules: [RequestRule], _ origins: [Setting], through entrances: [Entrance]) {
         guard let first = entrances.first else { return }
         let logins = rules.indices.filter { rules[$0].forwardAuth != nil }
-        for (index, (rule, place)) in zip(rules, places).enumerated() where rule.isGuard {
+        for (index, (rule, origin)) in zip(rules, origins).enumerated() where rule.isGuard {
             for name in rule.examinedHeaders {
                 let login = logins.first { rules[$0].verifies(name) }
                 if let login, login < index { continue }
@@ -89,29 +89,29 @@ extension ConfigurationReader {
                 if let login {
                     if isSupplied || ["authorization", "cookie"].contains(RequestRule.folded(name)) { continue }
                     report.warn(
-                        place,
+                        origin,
                         "never sees \(name), because only a login service may supply it; put the rule after rules[\(login)]"
                     )
                 } else if !isSupplied, entrances.allSatisfy({ $0.discards(name) }) {
                     report.warn(
-                        place,
+                        origin,
                         "never sees \(name), because frontend \"\(first.frontend.name)\" removes it; move the removal to this backend's rules"
                     )
                 } else if RequestRule.isCertificateHeader(name), !isSupplied,
                     entrances.allSatisfy({ !$0.frontend.asksForCertificates && $0.frontend.trustedProxies.isEmpty })
                 {
                     report.warn(
-                        place,
+                        origin,
                         "never sees \(name), because no frontend of this backend asks for a client certificate; add tls.clientCA"
                     )
                 } else if RequestRule.namesUser(name), rule.exceptingHeaders.contains(name),
                     let open = entrances.first(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
                 {
-                    warnOfUnverified(name, place, frontend: open.frontend.name)
+                    warnOfUnverified(name, origin, frontend: open.frontend.name)
                 } else if RequestRule.namesClient(name), rule.exceptingHeaders.contains(name),
                     entrances.contains(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
                 {
-                    warnOfForgedClient(name, place)
+                    warnOfForgedClient(name, origin)
                 } else {
                     continue
                 }
@@ -120,7 +120,7 @@ extension ConfigurationReader {
             for case .text(.path, let patterns) in rule.conditions
             where entrances.allSatisfy({ patterns.allSatisfy($0.rewrites) }) {
                 report.warn(
-                    place,
+                    origin,
                     "misses its requests, because frontend \"\(first.frontend.name)\" rewrites their path first; write the path as the server gets it"
                 )
             }
@@ -129,16 +129,16 @@ extension ConfigurationReader {
                     continue
                 }
                 report.warn(
-                    place,
+                    origin,
                     "misses its requests, because frontend \"\(first.frontend.name)\" replaces their Host header first; move that change to this backend's rules"
                 )
             }
         }
     }
 
-    mutating func warnOfUnverified(_ name: String, _ place: Setting, frontend: String) {
+    mutating func warnOfUnverified(_ name: String, _ origin: Setting, frontend: String) {
         report.warn(
-            place,
+            origin,
             "can be bypassed, because no login verifies \(name) for requests through frontend \"\(frontend)\"; "
                 + "add it to copyHeaders of an earlier forwardAuth")
     }

@@ -21,7 +21,7 @@ extension Configuration {
         package var hosts: [String] = []
         /// Path prefixes, matched by whole segments.
         package var paths: [String] = []
-        package var wholePaths: [String] = []
+        package var exactPaths: [String] = []
         package var pathEnds: [String] = []
         package var methods: [String] = []
         package var headers: [Choices] = []
@@ -61,7 +61,7 @@ extension Configuration {
                     also matches `/v10`. `*login*` matches any path that contains `login`.
                     """, onChange: .condition),
                 Key(
-                    "pathIs", \.conditions.wholePaths, .oneOrMore("PATH") { $1.routePath($0) },
+                    "pathIs", \.conditions.exactPaths, .oneOrMore("PATH") { $1.routePath($0) },
                     "Matches the exact path.", onChange: .condition),
                 Key(
                     "pathEnds", \.conditions.pathEnds, .oneOrMore("TEXT") { $1.pathEnd($0) },
@@ -128,7 +128,7 @@ extension Configuration {
             }
             add(.host, hosts.map { $0.hasPrefix("*") ? TextPattern(String($0.dropFirst()), .end) : TextPattern($0) })
             add(.path, paths.map(Self.pathPattern))
-            add(.path, wholePaths.map { TextPattern(RequestPath.normalized($0)) })
+            add(.path, exactPaths.map { TextPattern(RequestPath.normalized($0)) })
             add(.path, pathEnds.map { TextPattern($0, .end) })
             add(.method, methods.map { TextPattern($0) })
             all += headers.map { .text(.field($0.name), $0.texts.map(TextPattern.init(wildcards:))) }

@@ -14,22 +14,22 @@ extension ConfigurationReader {
         let settings = backends.map(\.backend.settings)
         let entrances = Entrance.byBackend(served.map(\.frontend), settings)
         for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
-            let places = elements(backend.rules)
-            checkArrival(settings[index].requestRules, places, through: entrances[index] ?? [])
-            checkRules(backend.backend.settings.requestRules, places)
-            checkRewrites(backend.backend.settings.requestRules, places)
+            let origins = elements(backend.rules)
+            checkArrival(settings[index].requestRules, origins, through: entrances[index] ?? [])
+            checkRules(backend.backend.settings.requestRules, origins)
+            checkRewrites(backend.backend.settings.requestRules, origins)
         }
         var search = BypassSearch(served.map(\.frontend), settings)
         for (index, file) in served.enumerated() {
-            let (frontend, places) = (file.frontend, elements(file.element.member("rules")))
-            let shadowed = checkRules(frontend.settings.requestRules, places)
-            checkHeaders(of: frontend, places, settings)
-            checkRewrites(frontend.settings.requestRules, places, ofFrontend: true)
-            checkHTTPS(file, places, among: frontends.map(\.frontend))
-            for (number, place) in places.enumerated() where !shadowed.contains(number) {
+            let (frontend, origins) = (file.frontend, elements(file.element.member("rules")))
+            let shadowed = checkRules(frontend.settings.requestRules, origins)
+            checkHeaders(of: frontend, origins, settings)
+            checkRewrites(frontend.settings.requestRules, origins, ofFrontend: true)
+            checkHTTPS(file, origins, among: frontends.map(\.frontend))
+            for (number, origin) in origins.enumerated() where !shadowed.contains(number) {
                 guard let bypass = search.bypass(of: number, in: index) else { continue }
                 report.warn(
-                    place,
+                    origin,
                     "can be bypassed: \(bypass.url) reaches the same path of backend \"\(bypass.backend)\" through frontend "
                         + "\"\(bypass.frontend)\" without it; move the rule to that backend's rules")
             }
@@ -39,24 +39,24 @@ extension ConfigurationReader {
     private mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
 
     /// Returns the indexes of the guards that an earlier rule shadows.
-    @discardableResult private mutating func checkRules(_ rules: [RequestRule], _ places: [Setting]) -> Set<Int> {
+    @discardableResult private mutating func checkRules(_ rules: [RequestRule], _ origins: [Setting]) -> Set<Int> {
         var shadowed: Set<Int> = []
         var deciding: [Int] = []
-        for (index, (rule, place)) in zip(rules, places).enumerated() {
-            checkVariables(place)
+        for (index, (rule, origin)) in zip(rules, origins).enumerated() {
+            checkVariables(origin)
             if rule.isGuard {
-                checkSyntax(place)
+                checkSyntax(origin)
                 let cases = deciding.isEmpty ? [] : rule.cases
                 if let earlier = deciding.first(where: { earlier in cases.contains { rules[earlier].covers($0) } }) {
                     let isWhole = cases.allSatisfy(rules[earlier].covers)
                     shadowed.insert(index)
                     report.warn(
-                        place,
+                        origin,
                         "\(isWhole ? "never applies" : "doesn't apply to all of its hosts and paths"), because "
                             + "rules[\(earlier)] handles those requests first; move it before that rule")
-                } else if let earlier = deciding.first(where: { rules[$0].takesEndings(below: rule) }) {
+                } else if let earlier = deciding.first(where: { rules[$0].routesBySuffix(below: rule) }) {
                     report.warn(
-                        place,
+                        origin,
                         "doesn't apply to all of its paths, because rules[\(earlier)] handles some endings first; move it before that rule"
                     )
                 }
@@ -71,16 +71,16 @@ extension ConfigurationReader {
 
     /// Warns of a guard whose path another rule of its list produces. The guard sees the path before that.
     /// - Parameter ofFrontend: `BypassSearch` finds a frontend's rewrites, except those with regular expressions.
-    private mutating func checkRewrites(_ rules: [RequestRule], _ places: [Setting], ofFrontend: Bool = false) {
+    private mutating func checkRewrites(_ rules: [RequestRule], _ origins: [Setting], ofFrontend: Bool = false) {
         let rewrites = rules.indices.filter {
             rules[$0].prefixChange != nil
                 && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
         }.prefix(64)
         let remedy = ofFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
-        for (rule, place) in zip(rules, places) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
+        for (rule, origin) in zip(rules, origins) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
             if let index = rewrites.first(where: { rule.exemptsSource(of: rules[$0]) }) {
                 report.warn(
-                    place,
+                    origin,
                     "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; \(remedy)"
                 )
             }
@@ -90,7 +90,7 @@ extension ConfigurationReader {
                 }.first { !RuleCondition.text(.path, [$0.path]).implies(.text(.path, patterns)) }
                 guard let bypass else { continue }
                 report.warn(
-                    place,
+                    origin,
                     "can be bypassed, because rules[\(bypass.rule)] rewrites \(bypass.path.text) to its path; "
                         + "list that path too, or \(remedy)")
             }
@@ -102,42 +102,42 @@ extension ConfigurationReader {
     /// Warns of a condition that is written in the syntax of another key or program, and so matches nothing.
     private mutating func checkSyntax(_ rule: Setting) {
         for key in ["path", "pathIs", "pathEnds"] {
-            for (place, text) in texts(rule.member(key)) {
+            for (origin, text) in texts(rule.member(key)) {
                 let inner = key == "path" ? text.trimmingPrefix("*").dropLast(text.hasSuffix("*") ? 1 : 0) : text[...]
                 if Self.isPattern(text) || inner.contains("*") || inner.contains("/:") || inner.contains("{") {
-                    warnOfLiteral(place, "use pathMatches for a regular expression")
+                    warnOfLiteral(origin, "use pathMatches for a regular expression")
                 } else if inner.contains(",/") || inner.contains(",.") {
-                    warnOfLiteral(place, "write several values as a list")
+                    warnOfLiteral(origin, "write several values as a list")
                 } else if key == "pathEnds" || text.hasPrefix("*"), RequestPath.normalized("/x" + inner) != "/x" + inner
                 {
-                    warnOfLiteral(place, "write it as it stands in the decoded path, without parameters")
+                    warnOfLiteral(origin, "write it as it stands in the decoded path, without parameters")
                 }
             }
         }
         // `admin.*` is a usual way to match the first label of Host.
-        for (place, text) in namedTexts(rule.member("header"))
+        for (origin, text) in namedTexts(rule.member("header"))
         where Self.isPattern(
-            place.path.lowercased().hasSuffix(".host") && text.hasSuffix("*") ? String(text.dropLast()) : text)
+            origin.path.lowercased().hasSuffix(".host") && text.hasSuffix("*") ? String(text.dropLast()) : text)
             || text.dropFirst().dropLast().contains("*") && !text.contains("*/*")
         {
-            warnOfLiteral(place, "write * only at either end, or use headerMatches")
+            warnOfLiteral(origin, "write * only at either end, or use headerMatches")
         }
-        for (place, text) in namedTexts(rule.member("query"))
+        for (origin, text) in namedTexts(rule.member("query"))
         where text != "*" && (Self.isPattern(text) || text.contains("*")) {
-            warnOfLiteral(place, "list the values, or write true for any value")
+            warnOfLiteral(origin, "list the values, or write true for any value")
         }
-        for (place, text) in texts(rule.member("pathMatches")) {
+        for (origin, text) in texts(rule.member("pathMatches")) {
             let start = text.trimmingPrefix("(?i)")
             if start.hasPrefix("^") && start.dropFirst().first?.isLetter == true && !start.contains("|")
                 || start.hasPrefix("~") && start.count > 2 || start.hasPrefix("/^")
             {
-                report.warn(place, "matches no path, because a path begins with \"/\"; write it as in \"^/admin\"")
+                report.warn(origin, "matches no path, because a path begins with \"/\"; write it as in \"^/admin\"")
             } else if text.firstRange(of: "\\?").map({ text[$0.upperBound...].contains("=") }) == true {
-                report.warn(place, "doesn't see the query; use the key query")
+                report.warn(origin, "doesn't see the query; use the key query")
             }
         }
-        for (place, text) in texts(rule.member("hostMatches")) where text.contains("://") || Self.endsWithPort(text) {
-            report.warn(place, "matches no host, because it sees neither scheme nor port; remove them")
+        for (origin, text) in texts(rule.member("hostMatches")) where text.contains("://") || Self.endsWithPort(text) {
+            report.warn(origin, "matches no host, because it sees neither scheme nor port; remove them")
         }
     }
 
@@ -155,8 +155,8 @@ extension ConfigurationReader {
         return parts.count == 2 && !pattern.contains("|") && UInt16(parts[1].prefix { $0 != "$" }) != nil
     }
 
-    private mutating func warnOfLiteral(_ place: Setting, _ remedy: String) {
-        report.warn(place, "\(place.shown) is compared literally, so this guard may never apply; \(remedy)")
+    private mutating func warnOfLiteral(_ origin: Setting, _ remedy: String) {
+        report.warn(origin, "\(origin.shown) is compared literally, so this guard may never apply; \(remedy)")
     }
 
     /// Warns of the variables of nginx and haproxy, which would be sent as they stand.
@@ -168,12 +168,12 @@ extension ConfigurationReader {
             "$proxy_add_x_forwarded_for": "{client}", "$scheme": "the scheme itself", "%[src]": "{client}",
             "%[hdr(host)]": "{host}", "%[path]": "{path}",
         ]
-        for (place, text) in texts(rule.member("redirect")) + keys.flatMap({ namedTexts(rule.member($0)) })
+        for (origin, text) in texts(rule.member("redirect")) + keys.flatMap({ namedTexts(rule.member($0)) })
         where text.utf8.contains(where: { $0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "[") }) {
             guard let (name, remedy) = known.filter({ text.contains($0.key) }).min(by: { $0.key < $1.key }) else {
                 continue
             }
-            report.warn(place, "\(name) isn't a placeholder, and would be sent as it stands; write \(remedy)")
+            report.warn(origin, "\(name) isn't a placeholder, and would be sent as it stands; write \(remedy)")
         }
     }
 
@@ -195,7 +195,7 @@ extension ConfigurationReader {
 
     /// Warns of a frontend's rules that examine a header which is never there, or which any client can write.
     private mutating func checkHeaders(
-        of frontend: Configuration.Frontend, _ places: [Setting], _ backends: [BackendSettings]
+        of frontend: Configuration.Frontend, _ origins: [Setting], _ backends: [BackendSettings]
     ) {
         let rules = frontend.settings.requestRules
         guard rules.contains(where: { !$0.examinedHeaders.isEmpty }) else { return }
@@ -205,37 +205,37 @@ extension ConfigurationReader {
         var absent = Set((rules + reached).flatMap(\.identityHeaders).map(RequestRule.folded))
         absent.subtract(["authorization", "cookie"])
         let verified = Set(rules.flatMap(\.identityHeaders).map(RequestRule.folded))
-        for (rule, place) in zip(rules, places) {
+        for (rule, origin) in zip(rules, origins) {
             let isDirect = frontend.trustedProxies.isEmpty
             let excepting = rule.isGuard && isDirect ? rule.exceptingHeaders : []
             if let name = rule.examinedHeaders.first(where: { absent.contains(RequestRule.folded($0)) }) {
                 report.warn(
-                    place,
+                    origin,
                     "never sees \(name), because only a login service may supply it; put the rule after that forwardAuth"
                 )
             } else if let name = rule.examinedHeaders.first(where: RequestRule.isCertificateHeader),
                 !frontend.asksForCertificates, isDirect
             {
                 report.warn(
-                    place, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
+                    origin, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
             } else if let name = excepting.first(where: RequestRule.namesClient) {
-                warnOfForgedClient(name, place)
+                warnOfForgedClient(name, origin)
             } else if let name = excepting.first(where: {
                 RequestRule.namesUser($0) && !verified.contains(RequestRule.folded($0))
             }) {
-                warnOfUnverified(name, place, frontend: frontend.name)
+                warnOfUnverified(name, origin, frontend: frontend.name)
             }
             absent.subtract((rule.forwardAuth?.copiedHeaders ?? []).map(RequestRule.folded))
         }
     }
 
-    mutating func warnOfForgedClient(_ name: String, _ place: Setting) {
-        report.warn(place, "can be bypassed, because any client can send \(name); use from or notFrom")
+    mutating func warnOfForgedClient(_ name: String, _ origin: Setting) {
+        report.warn(origin, "can be bypassed, because any client can send \(name); use from or notFrom")
     }
 
     // MARK: HTTPS
 
-    private mutating func checkHTTPS(_ file: FileFrontend, _ places: [Setting], among all: [Configuration.Frontend]) {
+    private mutating func checkHTTPS(_ file: FileFrontend, _ origins: [Setting], among all: [Configuration.Frontend]) {
         let frontend = file.frontend
         if frontend.tls != nil, frontend.port == 80 {
             report.warn(file.setting, "is the port of plain HTTP, but the frontend has tls; use port 443")
@@ -248,15 +248,15 @@ extension ConfigurationReader {
                 "is the port of HTTPS, but the frontend has no TLS, so browsers can't connect; add tls: true")
         }
         var redirects = frontend.redirects ? [file.element.member("redirect")] : []
-        for (rule, place) in zip(frontend.requestRules, places)
+        for (rule, origin) in zip(frontend.requestRules, origins)
         where rule.isCommon && ["https://{host}", "https://{host}{path}"].contains(rule.redirection?.description) {
-            redirects.append(place)
+            redirects.append(origin)
         }
-        guard case let place?? = redirects.first else { return }
+        guard case let origin?? = redirects.first else { return }
         if frontend.tls != nil, frontend.port == 443 {
-            report.warn(place, "redirects HTTPS to itself in a loop; move the rule to the frontend of port 80")
+            report.warn(origin, "redirects HTTPS to itself in a loop; move the rule to the frontend of port 80")
         } else if !all.contains(where: { $0.tls != nil || $0.port == 443 }) {
-            report.warn(place, "redirects to HTTPS, but no frontend serves it; add one with port: 443, tls: true")
+            report.warn(origin, "redirects to HTTPS, but no frontend serves it; add one with port: 443, tls: true")
         }
     }
 }
@@ -292,7 +292,7 @@ extension RequestRule {
     }
 
     /// Whether this rule sends paths to a backend by their ending alone, also below the prefix that the guard protects.
-    fileprivate func takesEndings(below guarding: RequestRule) -> Bool {
+    fileprivate func routesBySuffix(below guarding: RequestRule) -> Bool {
         guard backend != nil, guarding.rateLimit == nil, conditions.count == 1,
             case .text(.path, let endings) = conditions[0]
         else { return false }
@@ -305,7 +305,7 @@ extension RequestRule {
 
     /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.
     fileprivate func exemptsSource(of rewrite: RequestRule) -> Bool {
-        guard let path = rewrite.prefixChange, !path.isWhole, !path.from.isEmpty, conditions.isEmpty else {
+        guard let path = rewrite.prefixChange, !path.replacesAll, !path.from.isEmpty, conditions.isEmpty else {
             return false
         }
         func isExempt(_ prefix: String) -> Bool {
@@ -349,8 +349,8 @@ extension RuleCondition {
         }
         return own.allSatisfy { pattern in
             wider.contains {
-                $0.fit == .end && [.whole, .end].contains(pattern.fit) && pattern.text.hasSuffix($0.text)
-                    || $0.fit == .segments && pattern.fit == .whole && pattern.text == $0.text
+                $0.fit == .end && [.exact, .end].contains(pattern.fit) && pattern.text.hasSuffix($0.text)
+                    || $0.fit == .segments && pattern.fit == .exact && pattern.text == $0.text
             }
         }
     }

@@ -167,7 +167,7 @@ extension Configuration {
         /// The rule matches every request.
         var isCommon: Bool { conditions.isEmpty && unless.isEmpty }
         /// The rule leaves no request to later rules, routes or the default backend.
-        package var takesAll: Bool { isCommon && isDecision }
+        package var decidesAll: Bool { isCommon && isDecision }
         var changesPath: Bool { strippedPath != nil || newPath != nil }
 
         /// The rule for the data plane.
@@ -201,17 +201,19 @@ extension Configuration {
         }
 
         var pathChange: PathChange? {
-            let prefix = newPath == nil ? strippedPath : (conditions.paths + conditions.wholePaths).first
-            let isWhole = newPath != nil && !conditions.pathPatterns.isEmpty
-            guard let from = isWhole ? "/" : prefix else { return nil }
+            let prefix = newPath == nil ? strippedPath : (conditions.paths + conditions.exactPaths).first
+            let replacesAll = newPath != nil && !conditions.pathPatterns.isEmpty
+            guard let from = replacesAll ? "/" : prefix else { return nil }
             func withoutSlash(_ path: String) -> String { path.hasSuffix("/") ? String(path.dropLast()) : path }
-            let to = newPath.map { isWhole ? $0 : withoutSlash($0) } ?? ""
-            let endsInSegment = !isWhole && newPath != nil && conditions.paths.first?.hasSuffix("*") == true
+            let to = newPath.map { replacesAll ? $0 : withoutSlash($0) } ?? ""
+            let endsInSegment = !replacesAll && newPath != nil && conditions.paths.first?.hasSuffix("*") == true
             let start = endsInSegment ? String(from.dropLast()) : from
             var change = PathChange(from: RequestPath.normalized(start), to: to)
             change.endsInSegment = endsInSegment
             let template = RuleText(to, values: [], hasCaptures: !conditions.patternSettings.isEmpty)
-            if isWhole || !template.captures.isEmpty { (change.template, change.isWhole) = (template, isWhole) }
+            if replacesAll || !template.captures.isEmpty {
+                (change.template, change.replacesAll) = (template, replacesAll)
+            }
             if rewritesLocation { change.locationPrefix = start == "/" ? start : withoutSlash(start) }
             return change
         }
@@ -232,13 +234,13 @@ extension Redirection {
         }
         let text = target.description
         let rest = text.firstRange(of: "://").map { text[$0.upperBound...] }
-        let isWhole = rest.map { $0.contains { "/?#".contains($0) } || $0.contains("{path}") } ?? true
+        let replacesAll = rest.map { $0.contains { "/?#".contains($0) } || $0.contains("{path}") } ?? true
         let namesQuery = text.contains { "?#".contains($0) } || text.contains("{query}")
         // A trailing question mark drops the query.
         if case .text(let end)? = target.pieces.last, end.hasSuffix("?") {
             target.pieces[target.pieces.count - 1] = .text(String(end.dropLast()))
         }
-        self.init(status: status, target: target, keepsPath: !isWhole, keepsQuery: !namesQuery)
+        self.init(status: status, target: target, keepsPath: !replacesAll, keepsQuery: !namesQuery)
     }
 }
 

@@ -112,8 +112,8 @@ extension ConfigurationReader {
 
     private mutating func checkPathChange(_ rule: Configuration.RequestRule, _ fields: Fields) {
         let change = rule.pathChange
-        if let setting = fields.optional("replacePath"), change?.isWhole != true {
-            if rule.conditions.paths.count + rule.conditions.wholePaths.count != 1
+        if let setting = fields.optional("replacePath"), change?.replacesAll != true {
+            if rule.conditions.paths.count + rule.conditions.exactPaths.count != 1
                 || rule.conditions.paths.contains(where: { $0.hasPrefix("*") })
             {
                 report.add(setting, "needs exactly one path or pathIs to replace in the same rule")
@@ -122,7 +122,7 @@ extension ConfigurationReader {
             }
         }
         guard rule.rewritesLocation, let setting = fields.optional("rewriteLocation") else { return }
-        guard let change, !change.isWhole else {
+        guard let change, !change.replacesAll else {
             return report.add(setting, "needs a prefix to put back; add stripPath, or replacePath with path")
         }
         if max(change.locationPrefix?.utf8.count ?? 0, change.to.utf8.count) > PathChange.locationPrefixBytesMax {
@@ -133,7 +133,7 @@ extension ConfigurationReader {
     /// Rejects a redirect whose target matches the same rule.
     private mutating func checkCircle(_ rule: Configuration.RequestRule, _ setting: Setting) {
         guard let target = rule.redirection?.description, target.hasPrefix("/"), !target.contains("{"),
-            rule.unless.isEmpty, rule.conditions.wholePaths.isEmpty, rule.conditions.pathEnds.isEmpty,
+            rule.unless.isEmpty, rule.conditions.exactPaths.isEmpty, rule.conditions.pathEnds.isEmpty,
             rule.conditions.parameters.isEmpty, rule.conditions.pathPatterns.isEmpty
         else { return }
         let path = String(target.prefix { !"?#".contains($0) })

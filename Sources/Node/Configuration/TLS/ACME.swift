@@ -23,7 +23,7 @@ extension Configuration {
         package var directory = production
         package var isStaging = false
         /// The trust roots for a CA whose HTTPS certificate the system doesn't trust.
-        package var authorities: CABundle?
+        package var caBundle: CABundle?
         package var account: ExternalAccount?
         package var dns: DNSCommand?
         package var profile: String?
@@ -43,7 +43,7 @@ extension Configuration {
                 onChange: .harmless.consent(if: .gainsEntry, "replace certificates with ones that browsers reject")
             ).unless { $0.directory == production ? nil : "applies only to Let's Encrypt; remove staging or directory" }
             Key(
-                "caFile", optional: \.authorities, .authorities,
+                "caFile", optional: \.caBundle, .caBundle,
                 "A PEM file with the CAs that verify the ACME server's own HTTPS certificate. By default the system's CAs.",
                 onChange: .trial
             )
@@ -203,17 +203,17 @@ extension ConfigurationReader {
 
     /// Checks the settings that ACME orders depend on.
     mutating func checkACME(_ configuration: Configuration, _ fields: Fields) {
-        guard let place = fields.optional("certificates"), !orderedSites.isEmpty else { return }
+        guard let origin = fields.optional("certificates"), !orderedSites.isEmpty else { return }
         if orderedSites.count > Limits.certificatesMax {
             report.add(
-                place,
+                origin,
                 "\(orderedSites.count) certificates to be ordered; at most \(Limits.certificatesMax): "
                     + "list several names in one certificate"
             )
         }
         if configuration.gossip.keys.isEmpty {
             report.add(
-                place,
+                origin,
                 "ACME needs a gossip key, which encrypts the stored certificates and their keys: run "
                     + "`triad keygen > gossip.key` and add gossip: { keyFile: \"gossip.key\" }")
         }
@@ -221,7 +221,7 @@ extension ConfigurationReader {
             configuration.acme.dns == nil
         {
             report.add(
-                place,
+                origin,
                 "\(wildcard) is a wildcard, which needs the DNS-01 challenge: add acme: { dns: { command: [\"…\"] } }")
         }
     }

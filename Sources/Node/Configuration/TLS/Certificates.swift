@@ -62,7 +62,7 @@ extension Form where Value == String {
 }
 
 extension Form where Value == CABundle {
-    static var authorities: Form {
+    static var caBundle: Form {
         Form("PATH", files: .pem, digested: { .list($0.fingerprints) }) { setting, reader in
             guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
                 return nil
@@ -91,23 +91,23 @@ extension ConfigurationReader {
                 order(entry, fields)
                 return []
             }
-            guard let place = fields.optional("file"), !entry.file.isEmpty else { return [] }
+            guard let origin = fields.optional("file"), !entry.file.isEmpty else { return [] }
             watchedFiles.append(FileState(entry.file))
             guard entry.keyFile == nil, let names = Disk.names(in: entry.file) else {
-                return certificate(entry, at: place).map { [$0] } ?? []
+                return certificate(entry, at: origin).map { [$0] } ?? []
             }
             let found = CertificateFolder.entries(entry.file, names) { Disk.names(in: $0) ?? [] }
             if found.isEmpty {
                 report.add(
-                    place, "the directory \(entry.file) has no certificates (.pem, .crt or .cer files)")
+                    origin, "the directory \(entry.file) has no certificates (.pem, .crt or .cer files)")
             }
-            return found.compactMap { certificate($0, at: place) }
+            return found.compactMap { certificate($0, at: origin) }
         }
     }
 
     /// Records a certificate that the cluster orders through ACME.
     private mutating func order(_ entry: Configuration.CertificateFile, _ fields: Fields) {
-        guard let place = fields.optional("names"), fields.optional("acme") != nil else {
+        guard let origin = fields.optional("names"), fields.optional("acme") != nil else {
             let missing = fields.optional("acme") != nil ? "names" : fields.optional("names") != nil ? "acme" : "file"
             let example = [
                 "names": "the host names: names: [\"shop.example.com\"]",
@@ -120,13 +120,13 @@ extension ConfigurationReader {
         guard var site = entry.order, !entry.names.isEmpty else { return }
         site.names = entry.names
         let isDouble = Set(site.names).count < site.names.count
-        if isDouble { return report.add(place, "lists a name twice") }
+        if isDouble { return report.add(origin, "lists a name twice") }
         let double = site.names.first { name in
             name.firstIndex(of: ".").map { !name.hasPrefix("*") && site.names.contains("*\(name[$0...])") } ?? false
         }
         if let double {
             report.warn(
-                place,
+                origin,
                 "\(double) is already covered by the wildcard, and Let's Encrypt rejects an order with both; remove it"
             )
         }

@@ -15,7 +15,7 @@ extension Configuration {
         var versionMin = TLSVersion.v12
         var ciphers = TLSCiphers()
         var issuesTickets = true
-        var clientAuthorities: CABundle?
+        var clientCABundle: CABundle?
         var isClientCertificateOptional = false
         var forwardsCertificate = false
         var hsts = Duration.zero
@@ -24,7 +24,7 @@ extension Configuration {
         var hasOwnRecords = false
 
         private static let needsClientCA: @Sendable (TLSOptions) -> String? = {
-            $0.clientAuthorities == nil ? "needs clientCA, the CAs that verify client certificates" : nil
+            $0.clientCABundle == nil ? "needs clientCA, the CAs that verify client certificates" : nil
         }
 
         static let keyTable = KeyTable(
@@ -61,7 +61,7 @@ extension Configuration {
                 onChange: .harmless
             )
             Key(
-                "clientCA", optional: \.clientAuthorities, .authorities,
+                "clientCA", optional: \.clientCABundle, .caBundle,
                 "Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file.",
                 onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
@@ -236,9 +236,9 @@ extension ConfigurationReader {
                 "requires mode \"http\"; in mode \"tcp\", sendProxy: \"v2-ssl\" tells servers the certificate's common name"
             )
         }
-        if let authorities = options.clientAuthorities {
+        if let caBundle = options.clientCABundle {
             settings.clientCertificates =
-                options.isClientCertificateOptional ? .optional(authorities) : .required(authorities)
+                options.isClientCertificateOptional ? .optional(caBundle) : .required(caBundle)
         }
         settings.protocols = protocols ?? options.protocols
         if protocols != nil {

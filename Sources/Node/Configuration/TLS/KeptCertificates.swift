@@ -153,7 +153,7 @@ extension Configuration.Backend {
 
 extension Configuration {
     /// Replaces the certificates and TLS settings, and keeps everything else.
-    package mutating func takeCertificates(of fresh: Configuration) {
+    package mutating func adoptCertificates(of fresh: Configuration) {
         certificates = fresh.certificates
         for index in frontends.indices where fresh.frontends.indices.contains(index) {
             frontends[index].settings.tls = fresh.frontends[index].settings.tls

@@ -5,7 +5,7 @@ package import Proxy
 extension Configuration {
     /// The options of `backends[].tls`. `tls: true` selects the defaults.
     struct ServerTLS: Sendable, Equatable {
-        var authorities: CABundle?
+        var caBundle: CABundle?
         var name: String?
         var isVerified = true
         var certificate: String?
@@ -15,7 +15,7 @@ extension Configuration {
             "backends[].tls", "TLS to servers. `tls: true` selects the defaults.", ServerTLS()
         ) {
             Key(
-                "caFile", optional: \.authorities, .authorities,
+                "caFile", optional: \.caBundle, .caBundle,
                 "A PEM file with the CAs that verify the servers' certificates. By default the system's CAs.",
                 onChange: .trial.consent(if: .altered, "trust other servers"))
             Key(
@@ -55,7 +55,7 @@ extension TLSClientSettings {
             switch trust {
             case .system: ["system"]
             case .anyone: ["anyone"]
-            case .authorities(let authorities): authorities.fingerprints
+            case .bundle(let caBundle): caBundle.fingerprints
             }
         return .list([name ?? "", certificate?.fingerprint ?? ""] + trust)
     }
@@ -118,16 +118,16 @@ extension ConfigurationReader {
     fileprivate mutating func clientSettings(_ setting: Setting) -> TLSClientSettings? {
         guard let (options, fields) = object(setting, Configuration.ServerTLS.keyTable) else { return nil }
         var settings = TLSClientSettings(name: options.name)
-        if let authorities = options.authorities { settings.trust = .authorities(authorities) }
+        if let caBundle = options.caBundle { settings.trust = .bundle(caBundle) }
         if !options.isVerified {
-            if options.authorities != nil, let place = fields.optional("verify") {
-                report.add(place, "false can't be combined with caFile; remove one of them")
+            if options.caBundle != nil, let origin = fields.optional("verify") {
+                report.add(origin, "false can't be combined with caFile; remove one of them")
             }
             settings.trust = .anyone
         }
-        if let file = options.certificate, let place = fields.optional("certificate") {
+        if let file = options.certificate, let origin = fields.optional("certificate") {
             let entry = Configuration.CertificateFile(file: file, keyFile: options.keyFile)
-            settings.certificate = certificate(entry, at: place, isServer: false)
+            settings.certificate = certificate(entry, at: origin, isServer: false)
         }
         return checked(settings, at: setting)
     }

@@ -10,8 +10,8 @@ final class AdminPort: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            for (ticket, request) in port.takeAdminRequests() { announce(.request(request, ticket)) }
-            if let denial = port.takeDenials(now: view.now.nanoseconds) { record(.denied, denial, level: .warning) }
+            for (ticket, request) in port.drainAdminRequests() { announce(.request(request, ticket)) }
+            if let denial = port.pollDenials(now: view.now.nanoseconds) { record(.denied, denial, level: .warning) }
         case .configurationChanged(.file): port.access = view.configuration.statusAccess
         default: break
         }

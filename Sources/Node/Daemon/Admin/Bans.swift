@@ -27,7 +27,7 @@ final class Bans: Component {
         switch event {
         case .started, .tick: publish(view)
         case .request(.bans(let request), let ticket): change(request, ticket, view)
-        case .core(.note(let note)) where note.kind == .ban:
+        case .core(.log(let note)) where note.kind == .ban:
             // Thousands of bans must not displace the other events, nor start as many `notify` commands.
             let minute = view.now.nanoseconds / 60_000_000_000
             events = (minute, events.minute == minute ? events.count + 1 : 1)

@@ -33,7 +33,9 @@ final class AgreedCertificates: Component {
             sendDuty(view)
         case .secondElapsed:
             sendDuty(view)
-            for event in scout.takeNews() { record(.certificate, event.text, level: event.isGood ? .info : .warning) }
+            for event in scout.drainOutcomes() {
+                record(.certificate, event.text, level: event.isGood ? .info : .warning)
+            }
         case .tick: publish()
         default: break
         }

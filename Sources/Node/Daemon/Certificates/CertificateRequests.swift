@@ -68,7 +68,7 @@ final class CertificateRequests: Component {
         requests.append(request)
     }
 
-    private func retry(_ request: Request, after problem: DocumentProblem, _ view: NodeView) {
+    private func retry(_ request: Request, after problem: DocumentError, _ view: NodeView) {
         if request.attempt == Self.attemptsMax { return respond(request.ticket, 503, problem.description) }
         begin(request.operation, request.ticket, attempt: request.attempt + 1, view)
     }

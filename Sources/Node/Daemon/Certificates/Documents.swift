@@ -89,7 +89,7 @@ final class Documents: Component {
             {
                 return begin(write.change, for: write.writer, isRetry: true, view)
             }
-            finish(.failure(DocumentProblem(description: reason, isOvertaken: isOvertaken)))
+            finish(.failure(DocumentError(description: reason, isOvertaken: isOvertaken)))
         }
     }
 

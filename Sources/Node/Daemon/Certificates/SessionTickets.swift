@@ -15,10 +15,10 @@ final class SessionTickets: Component {
     private let ring: TLSTicketRing
     private var sharing: TicketSharing
     /// Each note costs a key exchange, and a node's last one supersedes the others.
-    private var received: [MemberID: TicketNote] = [:]
+    private var received: [MemberID: TicketMessage] = [:]
 
     init(ring: TLSTicketRing = Configuration.tickets, now: Instant) {
-        (self.ring, sharing) = (ring, TicketSharing(nodeCount: Limits.seatsMax, ring: ring, now: now))
+        (self.ring, sharing) = (ring, TicketSharing(nodeCount: Limits.memberSlotsMax, ring: ring, now: now))
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
@@ -27,11 +27,11 @@ final class SessionTickets: Component {
             sharing.begin()
             if view.leads, sharing.rotate(now: view.now) { sharing.install(in: ring) }
             for member in view.peers(with: .sharesTickets) { share(with: member, view) }
-        case .bulletin(.tickets(let note), let sender, _): received[sender] = note
+        case .bulletin(.tickets(let message), let sender, _): received[sender] = message
         case .tick where !received.isEmpty:
-            for (member, note) in exchange(&received, with: [:]).sorted(by: { $0.key < $1.key }) {
-                let isNew = sharing.isNew(note, from: member)
-                if sharing.apply(note, from: member, leads: view.leader == member, now: view.now) {
+            for (member, message) in exchange(&received, with: [:]).sorted(by: { $0.key < $1.key }) {
+                let isNew = sharing.isNew(message, from: member)
+                if sharing.apply(message, from: member, leads: view.leader == member, now: view.now) {
                     sharing.install(in: ring)
                 }
                 // The sender has just started and may be the next leader.
@@ -44,7 +44,9 @@ final class SessionTickets: Component {
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) { row[.sharesTickets] = 1 }
 
     private func share(with member: MemberID, _ view: NodeView) {
-        if let note = sharing.note(for: member, leads: view.leads, now: view.now) { send(.tickets(note), to: [member]) }
+        if let message = sharing.message(for: member, leads: view.leads, now: view.now) {
+            send(.tickets(message), to: [member])
+        }
     }
 }
 
@@ -83,25 +85,25 @@ struct TicketSharing {
 
     /// The note for a peer: this node's public key and, on the leader, the ticket keys once the peer's public key is
     /// known.
-    func note(for member: MemberID, leads: Bool, now: Instant) -> TicketNote? {
+    func message(for member: MemberID, leads: Bool, now: Instant) -> TicketMessage? {
         guard let exchange else { return nil }
-        var note = TicketNote(publicKey: exchange.publicKey(for: peers[member.index]))
-        guard leads, !peers[member.index].isEmpty else { return note }
+        var message = TicketMessage(publicKey: exchange.publicKey(for: peers[member.index]))
+        guard leads, !peers[member.index].isEmpty else { return message }
         var writer = ByteWriter()
         writer.varint(UInt64(max(0, changedAt.duration(to: now).milliseconds)))
         for key in keys { writer.raw(key.bytes) }
-        note.sealed = exchange.seal(writer.bytes, for: peers[member.index]) ?? []
-        return note
+        message.sealed = exchange.seal(writer.bytes, for: peers[member.index]) ?? []
+        return message
     }
 
     /// Whether the note comes from a process that this node doesn't know yet.
-    func isNew(_ note: TicketNote, from member: MemberID) -> Bool { peers[member.index] != note.publicKey }
+    func isNew(_ message: TicketMessage, from member: MemberID) -> Bool { peers[member.index] != message.publicKey }
 
     /// Applies a peer's note. Returns true when the ticket keys changed.
     /// - Parameter leads: the sender is the leader; only its keys are adopted.
-    mutating func apply(_ note: TicketNote, from member: MemberID, leads: Bool, now: Instant) -> Bool {
-        peers[member.index] = note.publicKey
-        guard leads, !note.sealed.isEmpty, let bytes = exchange?.open(note.sealed, from: note.publicKey) else {
+    mutating func apply(_ message: TicketMessage, from member: MemberID, leads: Bool, now: Instant) -> Bool {
+        peers[member.index] = message.publicKey
+        guard leads, !message.sealed.isEmpty, let bytes = exchange?.open(message.sealed, from: message.publicKey) else {
             return false
         }
         var reader = ByteReader(bytes)

@@ -11,7 +11,7 @@ import Gossip
 
 struct DuplicateNode: Equatable, Sendable {
     private struct Other: Equatable {
-        var heardAt: UInt64 = 0
+        var lastContactAt: UInt64 = 0
         /// The second boot, and its last sequence number.
         var boot: UInt64 = 0
         var sequence: UInt64 = 0
@@ -21,8 +21,8 @@ struct DuplicateNode: Equatable, Sendable {
     private struct Later: Equatable {
         let boot: UInt64
         /// When a member last heard that boot, and when a member last addressed it.
-        var heardAt: UInt64
-        var toldAt: UInt64
+        var lastContactAt: UInt64
+        var addressedAt: UInt64
     }
 
     /// A duplicate that no member has heard for this long is gone.
@@ -44,47 +44,49 @@ struct DuplicateNode: Equatable, Sendable {
     mutating func forget(_ member: MemberID) { others[member.index] = Other() }
 
     /// Records an accepted datagram from a member.
-    mutating func heard(_ member: MemberID, now: UInt64) { others[member.index].heardAt = now }
+    mutating func recordContact(_ member: MemberID, now: UInt64) { others[member.index].lastContactAt = now }
 
     /// Records a datagram with a boot other than the known one.
-    mutating func note(_ datagram: [UInt8], now: UInt64) {
+    mutating func record(_ datagram: [UInt8], now: UInt64) {
         guard let claim = Envelope.claim(of: datagram), others.indices.contains(claim.sender) else { return }
         let known = others[claim.sender]
         // Replayed datagrams have no new sequence numbers.
         guard claim.boot != known.boot || claim.sequence > known.sequence else { return }
         (others[claim.sender].boot, others[claim.sender].sequence) = (claim.boot, claim.sequence)
-        others[claim.sender].episode.note(now)
+        others[claim.sender].episode.record(now)
     }
 
     /// The boot of a second machine that runs as that member; nil: there is none.
     func second(of member: MemberID, now: UInt64) -> UInt64? {
         let other = others[member.index]
-        return other.episode.isOn(now) && now < other.heardAt + Episode.pause ? other.boot : nil
+        return other.episode.isOn(now) && now < other.lastContactAt + Episode.pause ? other.boot : nil
     }
 
     // MARK: This node
 
     /// Records that a member addresses a later boot of this node.
     /// - Parameter age: how long ago the member heard that boot, if it reported that.
-    mutating func note(later boot: UInt64, age: Duration?, now: UInt64) {
+    mutating func record(later boot: UInt64, age: Duration?, now: UInt64) {
         // The first report counts as a sign of life.
-        var told = later ?? Later(boot: boot, heardAt: now, toldAt: now)
-        if boot > told.boot { told = Later(boot: boot, heardAt: now, toldAt: now) }
-        guard boot == told.boot else { return }
-        told.toldAt = now
+        var reported = later ?? Later(boot: boot, lastContactAt: now, addressedAt: now)
+        if boot > reported.boot { reported = Later(boot: boot, lastContactAt: now, addressedAt: now) }
+        guard boot == reported.boot else { return }
+        reported.addressedAt = now
         let age = UInt64(clamping: age?.nanoseconds ?? .max)
-        if age < now { told.heardAt = max(told.heardAt, now - age) }
-        later = told
+        if age < now { reported.lastContactAt = max(reported.lastContactAt, now - age) }
+        later = reported
     }
 
     /// The later boot that the members listen to instead of this node.
     func later(now: UInt64) -> UInt64? {
-        later.flatMap { now < $0.toldAt + Self.memory ? $0.boot : nil }
+        later.flatMap { now < $0.addressedAt + Self.memory ? $0.boot : nil }
     }
 
     /// The later boot, once no member has heard it for `silence`: the duplicate is gone.
     func former(now: UInt64) -> UInt64? {
-        guard let later, now < later.toldAt + Self.freshness, now >= later.heardAt + Self.silence else { return nil }
+        guard let later, now < later.addressedAt + Self.freshness, now >= later.lastContactAt + Self.silence else {
+            return nil
+        }
         return later.boot
     }
 

@@ -13,9 +13,9 @@ final class Durability: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
-        case .secondElapsed: storage.look(now: view.now.nanoseconds)
+        case .secondElapsed: storage.detectHang(now: view.now.nanoseconds)
         case .core(.persist(_, let ticket)): timedWrite = timedWrite ?? (ticket, view.now)
-        case .ready(.storage): for completion in storage.takeCompletions() { complete(completion, now: view.now) }
+        case .ready(.storage): for completion in storage.drainCompletions() { complete(completion, now: view.now) }
         default: break
         }
     }

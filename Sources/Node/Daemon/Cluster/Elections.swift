@@ -12,7 +12,7 @@ final class Elections: Component {
         switch event {
         case .request(.forceLeader(let node), let ticket): force(node, ticket, view)
         case .fence(.dropped(_, _, .expired)) where view.leads: counters.leaseLapses += 1
-        case .core(.note(let note)):
+        case .core(.log(let note)):
             switch note.kind {
             case .termStarted: counters.campaigns += 1
             case .leaderElected: counters.leaderChanges += 1

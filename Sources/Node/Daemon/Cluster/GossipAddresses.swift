@@ -19,7 +19,7 @@ struct GossipAddresses: Equatable {
     private let me: Int
     private var named: [Named]
     /// By member: the address that it last sent from; nil: nothing was received yet.
-    private var heard: [SocketAddress?]
+    private var lastSources: [SocketAddress?]
     /// By member: where gossip for it goes.
     private(set) var targets: [[SocketAddress]] = []
     /// By member: the local address that this node sends from.
@@ -30,7 +30,7 @@ struct GossipAddresses: Equatable {
     /// - Parameter named: by member.
     init(_ named: [Named], me: MemberID) {
         (self.named, self.me, own) = (named, me.index, named[me.index].file)
-        heard = Array(repeating: nil, count: named.count)
+        lastSources = Array(repeating: nil, count: named.count)
         sources = Array(repeating: own, count: named.count)
         aim()
     }
@@ -38,7 +38,7 @@ struct GossipAddresses: Equatable {
     /// - Parameter newcomers: the member ids that were reassigned to other nodes.
     mutating func name(_ named: [Named], newcomers: [Int]) {
         self.named = named
-        for index in newcomers { (heard[index], sources[index]) = (nil, own) }
+        for index in newcomers { (lastSources[index], sources[index]) = (nil, own) }
         aim()
     }
 
@@ -47,18 +47,18 @@ struct GossipAddresses: Equatable {
     ///   - source: the sender's address; nil when it isn't reliable, as for a datagram that may be a replay.
     ///   - target: the local address that received the datagram.
     /// - Returns: whether an address in use changed.
-    mutating func hear(_ member: MemberID, from source: SocketAddress?, at target: SocketAddress) -> Bool {
+    mutating func recordContact(_ member: MemberID, from source: SocketAddress?, at target: SocketAddress) -> Bool {
         let index = member.index
-        let before = (heard[index], sources[index])
-        if source == named[index].agreed || source == named[index].file { heard[index] = source }
+        let before = (lastSources[index], sources[index])
+        if source == named[index].agreed || source == named[index].file { lastSources[index] = source }
         if target == agreed { (sources[index], own) = (target, target) }
-        if before == (heard[index], sources[index]) { return false }
+        if before == (lastSources[index], sources[index]) { return false }
         aim()
         return true
     }
 
     /// Adopts the agreed address at once in a cluster of one, where no peer can confirm it.
-    mutating func settleAlone(listensAt addresses: [SocketAddress]) {
+    mutating func adoptAlone(listensAt addresses: [SocketAddress]) {
         if peers.isEmpty, addresses.contains(agreed) { own = agreed }
         aim()
     }
@@ -69,7 +69,7 @@ struct GossipAddresses: Equatable {
     var agreed: SocketAddress { named[me].agreed }
 
     /// A member's best known address.
-    func current(_ index: Int) -> SocketAddress { index == me ? own : heard[index] ?? named[index].file }
+    func current(_ index: Int) -> SocketAddress { index == me ? own : lastSources[index] ?? named[index].file }
 
     private mutating func aim() {
         targets = named.indices.map { Self.distinct([current($0), named[$0].agreed, named[$0].file]) }

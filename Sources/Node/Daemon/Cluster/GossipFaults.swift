@@ -14,7 +14,7 @@ struct Episode: Equatable, Sendable {
     private var since: UInt64 = 0
     private var last: UInt64 = 0
 
-    mutating func note(_ now: UInt64) {
+    mutating func record(_ now: UInt64) {
         if last == 0 || now >= last + Self.pause { since = now }
         last = now
     }
@@ -28,7 +28,7 @@ struct GossipFaults: Equatable, Sendable {
         var code: Int32 = 0
         var refused = Episode()
         var reason = DropReason.tooShort
-        var deaf = Episode()
+        var notReceiving = Episode()
     }
 
     /// See Envelope.
@@ -50,7 +50,7 @@ struct GossipFaults: Equatable, Sendable {
             return
         }
         peers[member.index].code = code
-        peers[member.index].failing.note(now)
+        peers[member.index].failing.record(now)
     }
 
     /// Records a rejected datagram. Its sender field is unauthenticated, which is good enough for a diagnostic.
@@ -59,15 +59,15 @@ struct GossipFaults: Equatable, Sendable {
         let sender = Int(datagram[Self.senderOffset])
         guard peers.indices.contains(sender) else { return }
         peers[sender].reason = reason
-        peers[sender].refused.note(now)
+        peers[sender].refused.record(now)
     }
 
     /// Records a hello, which shows that the member hasn't heard this node since this node started.
-    mutating func greeted(by member: MemberID, now: UInt64) { peers[member.index].deaf.note(now) }
+    mutating func greeted(by member: MemberID, now: UInt64) { peers[member.index].notReceiving.record(now) }
 
     /// Records an accepted datagram from a member.
     mutating func understood(_ member: MemberID) {
-        (peers[member.index].refused, peers[member.index].deaf) = (Episode(), Episode())
+        (peers[member.index].refused, peers[member.index].notReceiving) = (Episode(), Episode())
     }
 
     /// Why nothing can be sent to that member (errno).
@@ -81,5 +81,5 @@ struct GossipFaults: Equatable, Sendable {
     }
 
     /// That member sends, and doesn't hear this node.
-    func isDeaf(_ member: MemberID, now: UInt64) -> Bool { peers[member.index].deaf.isOn(now) }
+    func isNotReceiving(_ member: MemberID, now: UInt64) -> Bool { peers[member.index].notReceiving.isOn(now) }
 }

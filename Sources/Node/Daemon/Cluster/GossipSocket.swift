@@ -34,7 +34,7 @@ final class GossipSocket {
     private(set) var duplicates: DuplicateNode
     /// Authenticated datagrams that don't decode, as from another version.
     private(set) var undecodable: UInt64 = 0
-    /// Received bulletins, for `takeBulletins`; bounded by the datagrams of one turn.
+    /// Received bulletins, for `drainBulletins`; bounded by the datagrams of one turn.
     private var bulletins: [(bulletin: Bulletin, from: MemberID, boot: UInt64)] = []
     /// The last accepted datagram. If its duplicate arrives at another local address, that address works too.
     private var last: (datagram: [UInt8], sender: MemberID)?
@@ -60,7 +60,7 @@ final class GossipSocket {
         hasMoved = false
         let failures = ports.listen(at: addresses.listening, to: addresses.accepted)
         let before = addresses
-        addresses.settleAlone(listensAt: ports.addresses)
+        addresses.adoptAlone(listensAt: ports.addresses)
         return addresses == before ? failures : listen()
     }
 
@@ -76,7 +76,7 @@ final class GossipSocket {
     }
 
     /// Applies a change of members or their addresses. Call `listen` afterwards. This node keeps its member id.
-    func seat(_ named: [GossipAddresses.Named], _ naming: Naming) {
+    func setMembers(_ named: [GossipAddresses.Named], _ naming: Naming) {
         let newcomers = named.indices.filter { $0 != envelope.me.index && naming.name($0) != envelope.name($0) }
         for index in newcomers {
             (hellos[index], sent[index], received[index]) = ((0, 0), 0, 0)
@@ -144,10 +144,10 @@ final class GossipSocket {
             counters.bytesReceived += UInt64(datagram.count)
             switch envelope.open(datagram) {
             case .message(let sender, let boot, let payload, let isFromFence):
-                if addresses.hear(sender, from: isFromFence ? nil : source, at: target) { hasMoved = true }
+                if addresses.recordContact(sender, from: isFromFence ? nil : source, at: target) { hasMoved = true }
                 last = (datagram, sender)
                 faults.understood(sender)
-                duplicates.heard(sender, now: clock.now.nanoseconds)
+                duplicates.recordContact(sender, now: clock.now.nanoseconds)
                 received[sender.index] += 1
                 guard let message = Message.decode(payload), !isFromFence || message.isAllowedFromFence else {
                     keepBulletin(isFromFence ? [] : payload, sender, boot)
@@ -156,19 +156,19 @@ final class GossipSocket {
                 guard let message = envelope.countsAlike ? message : message.withoutNumbers else { continue }
                 return (message, sender, boot, isFromFence)
             case .hello(let sender, let boot):
-                if addresses.hear(sender, from: nil, at: target) { hasMoved = true }
+                if addresses.recordContact(sender, from: nil, at: target) { hasMoved = true }
                 faults.greeted(by: sender, now: clock.now.nanoseconds)
-                duplicates.note(datagram, now: clock.now.nanoseconds)
+                duplicates.record(datagram, now: clock.now.nanoseconds)
                 received[sender.index] += 1
                 if isWorthAnAnswer(sender, boot) { transmit(envelope.hello(to: sender, boot: boot), to: sender) }
             case .dropped(let reason):
-                if let last, last.datagram == datagram, addresses.hear(last.sender, from: nil, at: target) {
+                if let last, last.datagram == datagram, addresses.recordContact(last.sender, from: nil, at: target) {
                     hasMoved = true
                 }
                 faults.refused(datagram, reason, now: clock.now.nanoseconds)
-                if reason == .oldBoot { duplicates.note(datagram, now: clock.now.nanoseconds) }
+                if reason == .oldBoot { duplicates.record(datagram, now: clock.now.nanoseconds) }
                 if reason.remedy != nil { refusal = (reason, clock.now.nanoseconds) }
-            case .elsewhere(let boot, let payload): noteLater(boot, payload)
+            case .elsewhere(let boot, let payload): recordLaterBoot(boot, payload)
             case .introduced: continue
             }
         }
@@ -182,14 +182,14 @@ final class GossipSocket {
         return second == envelope.knownBoots[member.index] ? nil : second
     }
 
-    private func noteLater(_ boot: UInt64, _ payload: [UInt8]) {
+    private func recordLaterBoot(_ boot: UInt64, _ payload: [UInt8]) {
         var age: Duration?
         if envelope.countsAlike, case .summary(let summary) = Message.decode(payload),
             summary.known.indices.contains(envelope.me.index)
         {
             age = summary.known[envelope.me.index].age
         }
-        duplicates.note(later: boot, age: age, now: clock.now.nanoseconds)
+        duplicates.record(later: boot, age: age, now: clock.now.nanoseconds)
     }
 
     private func keepBulletin(_ payload: [UInt8], _ sender: MemberID, _ boot: UInt64) {
@@ -201,7 +201,7 @@ final class GossipSocket {
     }
 
     /// The bulletins that `receive` came across since the last call.
-    func takeBulletins() -> [(bulletin: Bulletin, from: MemberID, boot: UInt64)] {
+    func drainBulletins() -> [(bulletin: Bulletin, from: MemberID, boot: UInt64)] {
         defer { bulletins.removeAll(keepingCapacity: true) }
         return bulletins
     }

@@ -60,7 +60,7 @@ final class Membership: Component {
     }
 
     private func applyRoster(_ view: NodeView) {
-        gossip.seat(nodes.gossipAddresses(view.roster), view.configuration.naming(view.roster))
+        gossip.setMembers(nodes.gossipAddresses(view.roster), view.configuration.naming(view.roster))
         listen(view, isNew: true)
     }
 
@@ -82,7 +82,7 @@ final class Membership: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         var fact = MembersFact(node: view.node.id, members: view.roster.nodes.map(\.name))
-        fact.wishes = view.members.compactMap { member in
+        fact.proposals = view.members.compactMap { member in
             view.core.wanted(by: member, now: view.now).map { (view.name(member), $0.map(\.name)) }
         }
         fact.wanted = view.core.wantedByMajority(now: view.now)?.map(\.name)
@@ -90,7 +90,7 @@ final class Membership: Component {
         fact.isMember = view.roster.votes(view.me)
         fact.founders = view.core.awaitedFounders(now: view.now).map(view.name)
         fact.canBegin = view.core.hasMajority(now: view.now)
-        if !fact.wishes.isEmpty || !fact.isMember || !fact.founders.isEmpty { situation.facts.append(fact) }
+        if !fact.proposals.isEmpty || !fact.isMember || !fact.founders.isEmpty { situation.facts.append(fact) }
         if let fact = view.addressFact { situation.facts.append(fact) }
     }
 }
@@ -99,7 +99,7 @@ extension NodeView {
     /// nil: all ports are bound, and all peers reach this node at its agreed address.
     var addressFact: AddressFact? {
         guard let gossip = addresses.gossip else { return nil }
-        let heard = peers.filter { $0.lastHeard.map { $0 < PeerFact.hearingPause } ?? false }
+        let heard = peers.filter { $0.sinceLastContact.map { $0 < PeerFact.hearingPause } ?? false }
         let strangers = heard.map(\.member).filter { gossip.sources[$0.index] != gossip.agreed }
         if strangers.isEmpty, addresses.errors.isEmpty { return nil }
         return AddressFact(
@@ -112,17 +112,17 @@ extension [Configuration.NodeEntry] {
     /// The file's nodes, indexed by member id. Members that the file lacks get their address from the roster.
     func seated(_ roster: Roster) -> Self {
         // One entry for every possible id, since messages may still refer to a member that has left.
-        (0..<Limits.seatsMax).map { index in
+        (0..<Limits.memberSlotsMax).map { index in
             let member = MemberID(index)
             let name = roster.name(member)
-            return first { $0.id == name } ?? Element(id: name, place: roster.address(member))
+            return first { $0.id == name } ?? Element(id: name, encodedAddress: roster.address(member))
         }
     }
 
     /// Like `seated`, but with each node's agreed address.
     func agreed(_ roster: Roster) -> Self {
         seated(roster).enumerated().map { index, node in
-            let agreed = Element(id: node.id, place: roster.address(MemberID(index)))
+            let agreed = Element(id: node.id, encodedAddress: roster.address(MemberID(index)))
             return agreed.address.isEmpty ? node : node.placed(like: agreed)
         }
     }
@@ -140,14 +140,14 @@ extension Configuration {
 
     /// The members that this node's file proposes.
     var wantedNodes: [Roster.Node] {
-        nodes.map { Roster.Node(name: $0.id, address: $0.place) }.sorted { $0.name < $1.name }
+        nodes.map { Roster.Node(name: $0.id, address: $0.encodedAddress) }.sorted { $0.name < $1.name }
     }
 
     /// Indexed by member id; `.nowhere` for an unused id.
     var gossipAddresses: [SocketAddress] { nodes.map { $0.gossipAddress ?? .nowhere } }
 
     func naming(_ roster: Roster) -> Naming {
-        let names = (0..<Limits.seatsMax).map { roster.name(MemberID($0)) }
+        let names = (0..<Limits.memberSlotsMax).map { roster.name(MemberID($0)) }
         return Naming(cluster: cluster, members: names, formerTag: roster.isPlain ? clusterTag(roster) : nil)
     }
 }

@@ -1,6 +1,7 @@
 // PeerDiagnosis: explains why two nodes don't hear each other, why their configurations differ, and why there is no quorum.
 //
-// Each end knows a part of it, so the nodes tell each other whom they don't hear and why (`NodePlace.deafTo`).
+// Each end knows a part of it, so the nodes tell each other whom they don't hear and why
+// (`NodeField.notReceivingFrom`).
 
 import Gossip
 import NodeConfiguration
@@ -36,26 +37,27 @@ final class PeerDiagnosis: Component {
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         guard view.uptime > PeerFact.settlingTime else { return }
         for member in view.otherMembers {
-            let isHeard = view.core.heardAt(member).map { $0.duration(to: view.now) < PeerFact.hearingPause } ?? false
+            let isHeard =
+                view.core.lastContactAt(member).map { $0.duration(to: view.now) < PeerFact.hearingPause } ?? false
             let refusal = gossip.faults.refusal(of: member, now: view.now.nanoseconds)?.code ?? 15
             let heard = gossip.second(of: member, now: view.now.nanoseconds) == nil ? 0 : DropReason.oldBoot.code
-            row[.deafTo] |= (isHeard ? heard : refusal) << UInt64(member.index * PeerFact.deafnessBits)
+            row[.notReceivingFrom] |= (isHeard ? heard : refusal) << UInt64(member.index * PeerFact.deafnessBits)
         }
     }
 
     /// The code that `receiver` has lately reported about `sender`.
     private func code(of sender: MemberID, at receiver: MemberID, _ view: NodeView) -> UInt64 {
-        (view.freshMetrics(of: receiver)?[.deafTo] ?? 0) >> UInt64(sender.index * PeerFact.deafnessBits) & 15
+        (view.freshMetrics(of: receiver)?[.notReceivingFrom] ?? 0) >> UInt64(sender.index * PeerFact.deafnessBits) & 15
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         report.updateNodes(view) { node, member in
             let others = view.members.filter { $0 != member }
-            let hearsAny = others.contains {
+            let reachesAny = others.contains {
                 member == view.me
                     ? view.isAlive($0) : [0, DropReason.oldBoot.code].contains(code(of: $0, at: member, view))
             }
-            node.isIsolated = node.alive && !others.isEmpty && !hearsAny
+            node.isIsolated = node.alive && !others.isEmpty && !reachesAny
         }
     }
 
@@ -75,7 +77,7 @@ final class PeerDiagnosis: Component {
     }
 
     private func vipFact(missing: [PeerFact], _ view: NodeView) -> VIPFact {
-        let (now, owner) = (view.now, view.tenure.owner)
+        let (now, owner) = (view.now, view.roles.owner)
         let isVacant = owner.member == nil && owner.since.duration(to: now) > VIPFact.moveMax
         var fact = VIPFact(
             node: view.node.id, vips: view.configuration.vips.map(\.host), isVacant: isVacant,
@@ -87,7 +89,7 @@ final class PeerDiagnosis: Component {
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
         if let leader = view.leader, isVacant {
             let events = leader == view.me ? view.log.events : view.telemetry.peerEvents.events
-            fact.hindrance =
+            fact.failureReason =
                 events.last { $0.node == view.name(leader) && $0.kind == EventKind.vipFailed.rawValue }?.text
         }
         return fact
@@ -137,13 +139,13 @@ final class PeerDiagnosis: Component {
         if view.links.addressError != nil { return .good }
         if let code = gossip.faults.sendError(to: member, now: now) { return .unsendable(code) }
         if let reason = gossip.faults.refusal(of: member, now: now), reason.charge != nil { return .refused(reason) }
-        if gossip.faults.isDeaf(member, now: now) { return .deafUntold }
+        if gossip.faults.isNotReceiving(member, now: now) { return .notReceivingUnexplained }
         guard peer.isAlive else { return .silent }
         let code = view.uptime > PeerFact.settlingTime ? code(of: view.me, at: member, view) : 0
         // The peer hears this node and also a duplicate of it (DuplicateNodeFact).
         if code == DropReason.oldBoot.code { return .good }
-        if code > 0 { return .deaf(DropReason(rawValue: Int(code) - 1)) }
-        if let heard = peer.lastHeard, heard < PeerFact.hearingPause { return .good }
+        if code > 0 { return .notReceiving(DropReason(rawValue: Int(code) - 1)) }
+        if let heard = peer.sinceLastContact, heard < PeerFact.hearingPause { return .good }
         // With long timeouts, a node that has crashed still counts as alive, but the others don't hear it either.
         return peer.lastAlive.map { $0 < PeerFact.hearingPause / 2 } ?? false ? .onlyByOthers : .silent
     }

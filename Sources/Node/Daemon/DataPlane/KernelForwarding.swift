@@ -72,7 +72,7 @@ final class KernelForwarding: Component {
         let settings = KernelForwarder.Settings(
             me: view.me, gate: view.gateTableName, data: view.configuration.data,
             inspectFirewall: LocalFirewall.commandToForward)
-        do { try machine.startForwarder(settings, plan: plan) } catch { state.report.obstacle = "\(error)" }
+        do { try machine.startForwarder(settings, plan: plan) } catch { state.report.failureReason = "\(error)" }
         state.isRunning = machine.forwarder != nil
     }
 
@@ -84,11 +84,11 @@ final class KernelForwarding: Component {
         let members = view.members
         if let ownership, ownership == (owner, term, members) { return }
         ownership = (owner, term, members)
-        machine.forwarder?.follow(owner: owner, term: term, members: members)
+        machine.forwarder?.update(owner: owner, term: term, members: members)
     }
 
     private func collect(_ view: NodeView) {
-        guard let (report, datagrams) = machine.forwarder?.take() else { return }
+        guard let (report, datagrams) = machine.forwarder?.drainOutput() else { return }
         for (payload, member) in datagrams { send(.mirror(payload), to: [member]) }
         let before = exchange(&state.report, with: report)
         if before.ranking != report.ranking { feed(.informed(report.ranking)) }
@@ -98,8 +98,8 @@ final class KernelForwarding: Component {
         if report.isFinished {
             machine.forgetForwarder()
             (state.isRunning, state.report) = (false, KernelForwarder.Report())
-            state.report.obstacle = report.obstacle
-            if report.obstacle == nil { restartAt = view.now }
+            state.report.failureReason = report.failureReason
+            if report.failureReason == nil { restartAt = view.now }
             feed(.informed(FlowRanking()))
         }
         if before.selection != report.selection || before.isFit != state.report.isFit { emit(.needsTick) }
@@ -118,7 +118,7 @@ final class KernelForwarding: Component {
         let report = state.report
         situation.facts.append(
             KernelFact(
-                obstacle: report.obstacle, warnings: report.warnings + report.flowWarnings,
+                failureReason: report.failureReason, warnings: report.warnings + report.flowWarnings,
                 copyProblem: report.copyProblem, conntrack: report.conntrack, flows: report.own.count,
                 lag: report.own.lag))
     }

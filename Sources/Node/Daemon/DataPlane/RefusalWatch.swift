@@ -23,24 +23,24 @@ struct RefusalWatch {
         let kind: ProxyNotice.Kind
         let reason: String
         /// The frontend of a request, the server of a response.
-        let place: String
+        let origin: String
     }
 
     /// Newest first, one for each cause.
     private(set) var latest: [Refusal] = []
-    private var told: [Cause: Instant] = [:]
+    private var reportedAt: [Cause: Instant] = [:]
 
     /// Records notices, and returns those to log.
     /// - Parameter atMs: the time of day, for people.
     mutating func record(_ notices: [ProxyNotice], now: Instant, atMs: Int64) -> [ProxyNotice] {
-        told = told.filter { $0.value.advanced(by: Self.silence) > now }
+        reportedAt = reportedAt.filter { $0.value.advanced(by: Self.silence) > now }
         return notices.filter { notice in
             let cause = Self.cause(notice)
             latest.removeAll { Self.cause($0.notice) == cause }
             latest.insert(Refusal(atMs: atMs, notice: notice), at: 0)
             if latest.count > Self.latestMax { latest.removeLast() }
-            guard told[cause] == nil else { return false }
-            told[cause] = now
+            guard reportedAt[cause] == nil else { return false }
+            reportedAt[cause] = now
             return true
         }
     }
@@ -48,7 +48,7 @@ struct RefusalWatch {
     private static func cause(_ notice: ProxyNotice) -> Cause {
         Cause(
             kind: notice.kind, reason: notice.reason,
-            place: notice.isAboutClients ? notice.frontend : notice.server)
+            origin: notice.isAboutClients ? notice.frontend : notice.server)
     }
 }
 

@@ -9,7 +9,7 @@ import Proxy
 
 struct WorkerState {
     var areResponsive = true
-    var closedFrontends: [DeafFrontend] = []
+    var closedFrontends: [StalledFrontend] = []
 
     var acceptClients: Bool { areResponsive && closedFrontends.isEmpty }
 }
@@ -68,7 +68,9 @@ final class Workers: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         (situation.node.isPaused, situation.node.isOwner) = (dataPlane.totals[.acceptPaused] > 0, view.servesClients)
-        (situation.node.deafFrontends, situation.node.accessLogProblem) = (state.closedFrontends, dataPlane.logProblem)
+        (situation.node.stalledFrontends, situation.node.accessLogProblem) = (
+            state.closedFrontends, dataPlane.logProblem
+        )
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
@@ -78,7 +80,7 @@ final class Workers: Component {
     }
 
     private func collectFailures(_ view: NodeView) {
-        for (name, isOutlier) in dataPlane.takeSuspicions() {
+        for (name, isOutlier) in dataPlane.drainSuspicions() {
             guard let id = ServerID(name) else { continue }
             feed(.suspect(id))
             guard isOutlier else { continue }
@@ -89,13 +91,13 @@ final class Workers: Component {
                 "\(name) had \(errors ?? 0) errors in a row: this node stops using it, and every node checks it now"
             record(.serverOutlier, text, level: .warning)
         }
-        for notice in refusals.record(dataPlane.takeNotices(), now: view.now, atMs: view.wallMs) {
+        for notice in refusals.record(dataPlane.drainNotices(), now: view.now, atMs: view.wallMs) {
             record(notice.event, notice.text, level: .warning)
         }
     }
 
     private func checkListeners() {
-        let (before, closed) = (state.closedFrontends, dataPlane.deafFrontends())
+        let (before, closed) = (state.closedFrontends, dataPlane.stalledFrontends())
         state.closedFrontends = closed
         if exchange(&reopenings, with: dataPlane.reopenings) < reopenings {
             let text = "another program closed a frontend's listening socket (as ss -K does); it is open again"

@@ -36,12 +36,12 @@ struct LinkHealth: Equatable, Sendable {
 
     /// Records the link's current state.
     /// - Returns: whether the state changed.
-    mutating func note(_ fault: LinkFault?, now: Instant) -> Bool {
+    mutating func record(_ fault: LinkFault?, now: Instant) -> Bool {
         guard fault != self.fault else { return false }
         if self.fault == nil {
-            losses.note(now: now)
+            losses.record(now: now)
         } else if fault == nil {
-            provenAt = now.advanced(by: losses.trial(Self.proofMin, atMost: Self.proofMax, now: now))
+            provenAt = now.advanced(by: losses.holdDown(Self.proofMin, atMost: Self.proofMax, now: now))
         }
         self.fault = fault
         return true

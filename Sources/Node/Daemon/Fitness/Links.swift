@@ -62,7 +62,7 @@ final class Links: Component {
         state.interfaces = found.compactMap { $0?.index }
         for index in links.indices {
             let (name, fault) = (links[index].name, found[index].map(\.fault) ?? .missing)
-            guard links[index].health.note(fault, now: now) else { continue }
+            guard links[index].health.record(fault, now: now) else { continue }
             let text = fault.map { "\($0.text(name)): clients can't reach this node there" }
             record(.network, text ?? "\(name) has its link again", level: fault == nil ? .info : .error)
         }

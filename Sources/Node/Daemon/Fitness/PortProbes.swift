@@ -43,7 +43,7 @@ struct PortProbes: Sendable {
     }
 
     /// - Parameter isOpen: the answer was a SYN-ACK, not a reset.
-    mutating func note(_ target: SocketAddress, isOpen: Bool) {
+    mutating func record(_ target: SocketAddress, isOpen: Bool) {
         guard ports[target] != nil else { return }
         if isOpen {
             ports[target] = Port(counts: true, result: .answers, ticksLeft: Self.ticksPerSecond)
@@ -52,7 +52,7 @@ struct PortProbes: Sendable {
         }
     }
 
-    /// Advances by one tick. Call `note` for the pending answers first.
+    /// Advances by one tick. Call `record` for the pending answers first.
     /// - Parameter isSkipped: whether a probe would prove nothing, as when this machine has the address itself.
     /// - Returns: the targets to probe now.
     mutating func advance(isSkipped: (SocketAddress) -> Bool) -> [SocketAddress] {

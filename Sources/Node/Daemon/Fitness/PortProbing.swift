@@ -52,7 +52,7 @@ final class PortProbing: Component {
         case .tick:
             firewall.collect(now: view.now)
             if view.now >= nextRound { probe(view) }
-        case .problemsFound(let findings): verdict.note(busy: findings.busy, now: view.now)
+        case .problemsFound(let findings): verdict.record(busy: findings.busy, now: view.now)
         case .bulletin(.probes(let report), _, _) where report.isReset: reset(now: view.now)
         case .bulletin(.probes(let report), let sender, _) where view.now >= resetUntil:
             if report.wanted != received[sender]?.report.wanted ?? [] { nextSecond = view.now }
@@ -85,7 +85,7 @@ final class PortProbing: Component {
         nextRound = now.advanced(by: PortProbes.tick)
         received = received.filter { view.isAlive($0.key) && view.isFresh($0.value.at) }
         for socket in sockets.values {
-            for (target, isOpen) in socket.answers() { probes.note(target, isOpen: isOpen) }
+            for (target, isOpen) in socket.answers() { probes.record(target, isOpen: isOpen) }
         }
         let hasMoved = exchange(&subject, with: (view.owner, view.core.term)) != subject
         let isSecond = now >= nextSecond
@@ -156,13 +156,13 @@ final class PortProbing: Component {
             view.links.areUp && !view.workers.closedFrontends.contains { $0.name == target.frontend }
         }
         let isEstablished =
-            view.core.holdsAddress && view.tenure.owner.member == view.me
-            && view.tenure.owner.since.duration(to: view.now).milliseconds >= Self.graceSeconds.owner * 1000
+            view.core.holdsAddress && view.roles.owner.member == view.me
+            && view.roles.owner.since.duration(to: view.now).milliseconds >= Self.graceSeconds.owner * 1000
             && view.platformFacts.allSatisfy { $0.isRoutedHere(forSeconds: Self.graceSeconds.platform) }
         let evidence = PortVerdict.Evidence(
             node: view.node.id, own: own, targets: served, ownedTerm: isEstablished ? view.core.term : nil,
             reports: reports.sorted { $0.node < $1.node }, firewall: firewall.causes)
-        verdict.judge(evidence, now: view.now)
+        verdict.evaluate(evidence, now: view.now)
         if verdict.facts.isEmpty { firewall.forget() } else { firewall.refresh(now: view.now) { neededPorts(view) } }
         if before != verdict.facts { emit(.collectFacts) }
     }

@@ -51,24 +51,24 @@ struct PortVerdict: Sendable {
     var blocked: [SocketAddress] { blocks.keys.sorted { ($0.port, $0.high, $0.low) < ($1.port, $1.high, $1.low) } }
 
     /// Records the frontends that accepted clients in the last second, or are at a connection limit.
-    mutating func note(busy: Set<String>, now: Instant) {
+    mutating func record(busy: Set<String>, now: Instant) {
         for frontend in failing.keys where busy.contains(frontend) { failing[frontend] = now }
     }
 
-    mutating func judge(_ evidence: Evidence, now: Instant) {
+    mutating func evaluate(_ evidence: Evidence, now: Instant) {
         blocks = blocks.filter { block in evidence.targets.contains { $0.address == block.key } }
         let before = failing
         failing = [:]
         facts = evidence.targets.compactMap { target in
-            guard let term = evidence.ownedTerm else { return judgeAsStandby(target, evidence, now: now) }
+            guard let term = evidence.ownedTerm else { return evaluateAsStandby(target, evidence, now: now) }
             let acceptedAt = before[target.frontend] ?? nil
-            let fact = judgeAsOwner(target, evidence, term: term, acceptedAt: acceptedAt, now: now)
+            let fact = evaluateAsOwner(target, evidence, term: term, acceptedAt: acceptedAt, now: now)
             if fact != nil { failing.updateValue(acceptedAt, forKey: target.frontend) }
             return fact
         }
     }
 
-    private mutating func judgeAsOwner(
+    private mutating func evaluateAsOwner(
         _ target: Target, _ evidence: Evidence, term: UInt64, acceptedAt: Instant?, now: Instant
     ) -> PortFact? {
         let probes = evidence.probes(of: target.address, term: term)
@@ -96,7 +96,7 @@ struct PortVerdict: Sendable {
         return fact
     }
 
-    private mutating func judgeAsStandby(_ target: Target, _ evidence: Evidence, now: Instant) -> PortFact? {
+    private mutating func evaluateAsStandby(_ target: Target, _ evidence: Evidence, now: Instant) -> PortFact? {
         guard let block = blocks[target.address] else { return nil }
         var fact = evidence.fact(target, .suspect)
         let own = evidence.probes(of: evidence.own.at(target.address.port))

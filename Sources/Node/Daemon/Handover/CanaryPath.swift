@@ -60,7 +60,7 @@ struct CanaryPath {
     }
 }
 
-/// A node's part in canaries, which it sends to its peers once a second (`NodePlace.canary`). Older versions send none
+/// A node's part in canaries, which it sends to its peers once a second (`NodeField.canary`). Older versions send none
 /// of it.
 struct CanaryFlags: OptionSet {
     let rawValue: UInt64

@@ -193,7 +193,7 @@ extension NodeView {
     }
 
     /// On the VIP's owner: the nodes that could take diverted connections, or why none can.
-    var canaryTargets: (members: [MemberID], obstacle: String) {
+    var canaryTargets: (members: [MemberID], skipReason: String) {
         if let splitError { return ([], splitError) }
         var members = otherMembers
         func isMet(_ condition: (MemberID) -> Bool) -> Bool {

@@ -152,7 +152,8 @@ final class FlowSharing: Component {
         for member in members {
             let isServing = view.core.mayServeFlows(member, now: now) || view.canaryFlags(of: member).contains(.serving)
             peers.observe(
-                member, boot: view.boots[member.index], isServing: isServing, heardAt: view.core.heardAt(member),
+                member, boot: view.boots[member.index], isServing: isServing,
+                lastContactAt: view.core.lastContactAt(member),
                 now: now)
         }
         if view.isOwnedElsewhere { return peers.leaveToOwner(now: now) }

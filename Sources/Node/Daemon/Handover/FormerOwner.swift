@@ -101,7 +101,7 @@ final class FormerOwner: Component {
         } else if view.core.keepsFlows || view.canaryPath.accepting.isActive || view.canaryPath.serving != nil {
             role = .serving(owner: view.leader.flatMap { view.configuration.nodes[$0.index].gossipAddress })
         }
-        guard let error = outbound.follow(role, vips: view.vips.addresses, now: view.now),
+        guard let error = outbound.update(role, vips: view.vips.addresses, now: view.now),
             error != exchange(&loggedRoutingError, with: error)
         else { return }
         log(.warning, "programs on this node can't reach the VIP's owner while it drains or serves a canary: \(error)")

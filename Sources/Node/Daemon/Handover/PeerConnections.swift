@@ -50,16 +50,16 @@ struct PeerConnections {
 
     /// - Returns: the version to acknowledge.
     mutating func receive(_ delta: FlowDelta, from member: MemberID, boot: UInt64, now: Instant) -> UInt64 {
-        follow(member, boot: boot, now: now)
+        track(member, boot: boot, now: now)
         peers[member, default: Peer(boot: boot)].flows.receive(delta)
         return peers[member]?.flows.version ?? 0
     }
 
     /// - Parameters:
     ///   - isServing: packets for the VIPs reach the member.
-    ///   - heardAt: when its last datagram arrived.
-    mutating func observe(_ member: MemberID, boot: UInt64, isServing: Bool, heardAt: Instant?, now: Instant) {
-        follow(member, boot: boot, now: now)
+    ///   - lastContactAt: when its last datagram arrived.
+    mutating func observe(_ member: MemberID, boot: UInt64, isServing: Bool, lastContactAt: Instant?, now: Instant) {
+        track(member, boot: boot, now: now)
         guard var peer = peers[member] else { return }
         defer { peers[member] = peer }
         if isServing { lost.removeAll { $0.member == member && $0.boot == boot } }
@@ -70,7 +70,7 @@ struct PeerConnections {
         let cutOffAt = peer.cutOffAt ?? now
         peer.cutOffAt = cutOffAt
         guard !peer.isLost, cutOffAt.duration(to: now) >= Timing.rerouting,
-            min(cutOffAt, heardAt ?? cutOffAt).duration(to: now) >= Timing.grace
+            min(cutOffAt, lastContactAt ?? cutOffAt).duration(to: now) >= Timing.grace
         else { return }
         peer.isLost = true
         lose(peer, of: member, now: now)
@@ -91,7 +91,7 @@ struct PeerConnections {
     /// While another node owns the VIP: forgets the connections that it has had time to tickle.
     mutating func leaveToOwner(now: Instant) { lost.removeAll { $0.since.duration(to: now) >= Timing.standby } }
 
-    private mutating func follow(_ member: MemberID, boot: UInt64, now: Instant) {
+    private mutating func track(_ member: MemberID, boot: UInt64, now: Instant) {
         guard let known = peers[member]?.boot, known != boot, let peer = peers.removeValue(forKey: member) else {
             return
         }

@@ -112,13 +112,13 @@ struct UnackedBytes {
     /// at 60. Then INET_DIAG_INFO, a tcp_info: the round trip in microseconds at 68, the bytes not sent at 144 (Linux
     /// 4.6 and later).
     static func recipient(_ body: ArraySlice<UInt8>) -> Recipient? {
-        guard Netlink.word(body.dropFirst(60)) > 0 else { return nil }
+        guard Netlink.uint32(body.dropFirst(60)) > 0 else { return nil }
         let metrics = Netlink.attributes(body.dropFirst(72)).first { $0.kind == 2 }?.value ?? []
         var recipient = Recipient(cookie: Array(body.part(44, count: 8)))
-        recipient.lacksBytes = Netlink.word(metrics.dropFirst(144)) > 0
+        recipient.lacksBytes = Netlink.uint32(metrics.dropFirst(144)) > 0
         recipient.isAskedAgain = body.byte(3) != 0
         // On a path with long queues, a response takes seconds.
-        recipient.timeout = max(recipient.timeout, .microseconds(Netlink.word(metrics.dropFirst(68)) *| 4))
+        recipient.timeout = max(recipient.timeout, .microseconds(Netlink.uint32(metrics.dropFirst(68)) *| 4))
         return recipient
     }
 }

@@ -90,7 +90,7 @@ final class GossipPorts: DatagramPorts {
         var (datagram, source) = ([UInt8](), SocketAddress.nowhere)
         for port in open {
             // The call may return the ICMP error of an earlier datagram (a peer is down) instead: retry.
-            asking: for _ in 0...Limits.seatsMax {
+            asking: for _ in 0...Limits.memberSlotsMax {
                 // One byte more than allowed, to detect oversized datagrams.
                 switch System.receive(
                     port.descriptor, into: &datagram, atMost: Limits.datagramBytesMax + 1, from: &source)

@@ -85,7 +85,7 @@ final class LinuxMachine: Machine {
             case .statusListener, .statusConnection:
                 statusPort.handle(token, readiness, now: System.bootNanoseconds(), reactor: inputs.reactor)
             case .fence: fenceLink?.ready(on: inputs.reactor, now: .now)
-            case .scout: scout.hear(now: System.bootNanoseconds())
+            case .scout: scout.receive(now: System.bootNanoseconds())
             case .gateway: gateway?.handle()
             case .tasks: inputs.finishedTasks.drain()
             case .links: discardLinkNotifications()
@@ -186,7 +186,7 @@ final class LinuxMachine: Machine {
     func route(to host: SocketAddress) -> LinkCheck.Route? { routes?.route(to: host) }
 
     func has(_ addresses: [SocketAddress]) -> Bool {
-        guard var watch = try? AddressWatch(), let entries = try? watch.look() else { return false }
+        guard var watch = try? AddressWatch(), let entries = try? watch.listAddresses() else { return false }
         return addresses.allSatisfy { wanted in entries.contains { $0.address.hasSameHost(as: wanted) } }
     }
 
@@ -195,7 +195,7 @@ final class LinuxMachine: Machine {
     }
 
     func sampleProcessor() -> ProcessorFact {
-        processor.look()
+        processor.poll()
         return processor.fact
     }
 

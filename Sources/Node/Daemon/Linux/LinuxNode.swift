@@ -78,7 +78,7 @@ final class LinuxNode {
             if let exit = loop.exit { return finish(exit) }
             machine.wait(until: loop.deadline, onWake: loop.wake) { source in
                 guard source == .signals else { return loop.handle(.ready(source)) }
-                for signal in SignalDescriptor.take(signals) {
+                for signal in SignalDescriptor.drain(signals) {
                     loop.handle(signal == SIGHUP ? .reloadSignal : signal == SIGUSR1 ? .reopenLogSignal : .stopSignal)
                 }
             }
@@ -113,7 +113,7 @@ struct SystemClock: NodeClock {
 private struct LocalInstallation: Installation {
     var binaryPath: String { InstalledBinary.path }
 
-    func binaryVersion() throws(NodeProblem) -> String { try InstalledBinary.version() }
+    func binaryVersion() throws(PeerRequestError) -> String { try InstalledBinary.version() }
 
     func startupError(_ configuration: Configuration, node: String) -> String? {
         StartupCheck.error(configuration, node: node)

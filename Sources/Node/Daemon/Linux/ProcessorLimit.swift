@@ -22,7 +22,7 @@ struct ProcessorLimit {
     /// The number of throttled periods per second that is harmless.
     private static let standstillsMax = 2
     /// A shortage is reported for this many samples.
-    private static let looksKept = 10
+    private static let samplesKept = 10
 
     /// Cumulative counters.
     private struct Counts {
@@ -41,11 +41,11 @@ struct ProcessorLimit {
     private var limit: Double?
     private var share = Self.firstShare
     private var counts: Counts?
-    private var looksSinceShort = Self.looksKept
+    private var samplesSinceShortage = Self.samplesKept
     private var stolenShares: [Double] = []
 
     /// Once a second.
-    mutating func look() {
+    mutating func poll() {
         let group = folders.compactMap(Self.limit).min { $0.processors < $1.processors }
         var now = Counts(standstills: group?.standstills ?? 0, rested: ProcessorShare.restedNanoseconds)
         (now.stolen, now.ticks) = Self.stolen(Self.text("/proc/stat"))
@@ -57,18 +57,18 @@ struct ProcessorLimit {
 
     private mutating func adapt(_ now: Counts, since before: Counts) {
         let ticks = Double(max(now.ticks - before.ticks, 1))
-        stolenShares = stolenShares.suffix(Self.looksKept - 1) + [Double(max(now.stolen - before.stolen, 0)) / ticks]
+        stolenShares = stolenShares.suffix(Self.samplesKept - 1) + [Double(max(now.stolen - before.stolen, 0)) / ticks]
         let standstills = now.standstills - before.standstills
         // Grow more slowly near the quota.
         let change = standstills > 0 ? 0.8 : share < Self.firstShare ? 1.02 : 1.002
         share = min(max(share * change, Self.shares.lowerBound), Self.shares.upperBound)
         let isShort = standstills > Self.standstillsMax || now.rested - before.rested > Self.restMax
-        looksSinceShort = isShort ? 0 : min(looksSinceShort + 1, Self.looksKept)
+        samplesSinceShortage = isShort ? 0 : min(samplesSinceShortage + 1, Self.samplesKept)
     }
 
     var fact: ProcessorFact {
         ProcessorFact(
-            isShort: looksSinceShort < Self.looksKept, limit: limit ?? Double(Self.processors),
+            isShort: samplesSinceShortage < Self.samplesKept, limit: limit ?? Double(Self.processors),
             standstills: counts?.standstills ?? 0,
             stolen: stolenShares.reduce(0, +) / Double(max(stolenShares.count, 1)))
     }

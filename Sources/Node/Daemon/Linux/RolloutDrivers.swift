@@ -17,7 +17,7 @@ final class HTTPPeerTransport: PeerTransport {
 
     func send(_ call: PeerCall) { if !task.start({ (call, call.post()) }) { refused.append(call) } }
 
-    func takeResult() -> (call: PeerCall, result: PeerResult)? {
+    func nextResult() -> (call: PeerCall, result: PeerResult)? {
         task.take() ?? refused.popFirst().map { ($0, .failure(.busy)) }
     }
 }
@@ -25,7 +25,7 @@ final class HTTPPeerTransport: PeerTransport {
 struct HTTPPeerHistories: PeerHistories {
     func content(
         _ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration
-    ) throws(NodeProblem) -> [UInt8] {
+    ) throws(PeerRequestError) -> [UInt8] {
         let (wallMs, random) = (System.wallMilliseconds(), UInt64.random(in: 0...UInt64.max))
         let call = try PeerCall(.content(hash, kind), to: peer, configuration, wallMs: wallMs, random: random)
         return if case .content(let bytes) = try call.post().get() { bytes } else { [] }
@@ -59,7 +59,7 @@ struct LinuxInspector: MachineInspector {
         ProposedVIPCheck.conflict(of: vips, members: members)
     }
 
-    func checkBinary(file: String?, data: String) throws(NodeProblem) {
+    func checkBinary(file: String?, data: String) throws(PeerRequestError) {
         if let file { try InstalledBinary.checkSettings(in: file) }
         try InstalledBinary.checkData(in: data)
     }

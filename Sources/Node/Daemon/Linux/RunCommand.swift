@@ -21,19 +21,19 @@ package enum RunCommand {
             "SIGTERM and SIGINT hand over the VIP, drain connections and exit 0. A second signal skips the drain.",
             "SIGHUP reloads the configuration; an invalid file changes nothing. SIGUSR1 reopens the access log.",
         ]
-    ) { (arguments) throws(UsageProblem) in
+    ) { (arguments) throws(UsageError) in
         if let directory = arguments["directory"] {
             let folder = NodeFolder(directory)
             if folder.node != nil { return run(folder) }
-            throw UsageProblem("\(folder.path) has no node: create one with `triad init` or `triad join`")
+            throw UsageError("\(folder.path) has no node: create one with `triad init` or `triad join`")
         }
         guard let config = arguments["config"] else {
-            throw UsageProblem("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR")
+            throw UsageError("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR")
         }
         let folder = NodeFolder(of: config)
         if let node = arguments["node"] { return run(config: config, node: node) }
         guard folder.file == Disk.absolute(config), let node = folder.node else {
-            throw UsageProblem("--node ID is missing (or set TRIAD_NODE)")
+            throw UsageError("--node ID is missing (or set TRIAD_NODE)")
         }
         WaitingNode.wait(in: folder)
         return run(config: config, node: node)

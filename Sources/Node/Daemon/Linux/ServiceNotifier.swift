@@ -42,7 +42,7 @@ struct ServiceNotifier {
         watchdogInterval = microseconds.flatMap { isMine && $0 > 0 ? .microseconds($0 / 3) : nil }
     }
 
-    /// When `elapse` has something to do; nil: never.
+    /// When `tick` has something to do; nil: never.
     var deadline: Instant? {
         guard descriptor >= 0, watchdogInterval != nil || !pending.isEmpty else { return nil }
         return nextSign
@@ -65,7 +65,7 @@ struct ServiceNotifier {
     }
 
     /// Sends the line for `systemctl status`, if it changed.
-    mutating func tell(_ text: String) {
+    mutating func sendStatus(_ text: String) {
         guard text != status else { return }
         status = text
         say("STATUS=\(text)")
@@ -73,7 +73,7 @@ struct ServiceNotifier {
 
     /// Sends queued messages and the watchdog ping when they are due.
     /// - Parameter isHealthy: false suppresses the ping.
-    mutating func elapse(now: Instant, isHealthy: Bool) {
+    mutating func tick(now: Instant, isHealthy: Bool) {
         guard let deadline, now >= deadline else { return }
         nextSign = now.advanced(
             by: min(watchdogInterval ?? Limit.retry, pending.isEmpty ? .seconds(3600) : Limit.retry))

@@ -26,8 +26,8 @@ enum WaitingNode {
         for number in [SIGTERM, SIGINT] { signal(number) { _ in _exit(0) } }
         var service = ServiceNotifier(now: Instant.now)
         service.ready()
-        service.tell("waiting to be added to the cluster")
-        var (ticket, told): (UInt64, String?) = (0, nil)
+        service.sendStatus("waiting to be added to the cluster")
+        var (ticket, logged): (UInt64, String?) = (0, nil)
         var port = WaitingPort(configuration, host: newcomer.address)
         defer { port?.close() }
         while true {
@@ -37,25 +37,25 @@ enum WaitingNode {
                     try folder.keep(file.others)
                     try folder.write(file.text, node: newcomer.id, newcomer: nil)
                     return
-                } catch { tell("the cluster's file can't be written: \(error)", &told) }
+                } catch { logChange("the cluster's file can't be written: \(error)", &logged) }
             } else if case .waits(let next, let problem) = outcome.answer {
                 ticket = next
-                tell(
+                logChange(
                     problem.isEmpty
                         ? "it waits for another machine to join (`triad invite` on a node prints the command)"
-                        : problem, &told)
+                        : problem, &logged)
             } else {
-                tell("no node of the cluster responds: \(outcome.problem)", &told)
+                logChange("no node of the cluster responds: \(outcome.problem)", &logged)
             }
             let text =
-                "\(newcomer.id) has joined the cluster \(configuration.cluster), but isn't a member yet: \(told ?? "")"
+                "\(newcomer.id) has joined the cluster \(configuration.cluster), but isn't a member yet: \(logged ?? "")"
             if port?.respond(text, forMs: pauseMs) == nil { usleep(pauseMs * 1_000) }
         }
     }
 
-    private static func tell(_ text: String, _ told: inout String?) {
-        if told != text { Console.error("this node isn't in the cluster yet: \(text)") }
-        told = text
+    private static func logChange(_ text: String, _ logged: inout String?) {
+        if logged != text { Console.error("this node isn't in the cluster yet: \(text)") }
+        logged = text
     }
 
     /// Polls the nodes in order, so that all waiting machines end up at the same one.
@@ -64,7 +64,7 @@ enum WaitingNode {
     ) -> (answer: PresenceResponse?, problem: String) {
         var problem = ""
         for node in configuration.nodes {
-            service.elapse(now: Instant.now, isHealthy: true)
+            service.tick(now: Instant.now, isHealthy: true)
             do { return (try JoinCall.answer(to: presence, of: node, in: configuration), "") } catch {
                 problem = "\(node.id): \(error)"
             }
@@ -105,10 +105,10 @@ private struct WaitingPort: ~Copyable {
                 let (token, readiness) = reactor.event(at: index)
                 server.handle(token, readiness, now: now, reactor: reactor)
             }
-            for view in server.takeViews(where: { _ in true }) {
+            for view in server.drainViews(where: { _ in true }) {
                 server.respond(view, StatusResponse(503, text), now: now)
             }
-            for (ticket, _) in server.takeAdminRequests() { server.answer(ticket, status: 503, text: text, now: now) }
+            for (ticket, _) in server.drainAdminRequests() { server.answer(ticket, status: 503, text: text, now: now) }
             server.tick(now: now, reactor: reactor)
         }
     }

@@ -46,7 +46,7 @@ final class ControlLoop {
         if let deadline = peek({ $0.core.deadline }), now >= deadline { perform(.feed(.tick)) }
         // A second pass lets the earlier components react to the later ones. More passes could starve the input.
         for _ in 0..<2 {
-            if peek({ $0.updateTenure() }) { schedule.noteChange() }
+            if peek({ $0.updateRoles() }) { schedule.recordChange() }
             guard schedule.beginFullTurn(now: now) else { break }
             if now >= nextSecond { beginSecond() }
             deliverInOrder(.tick)
@@ -63,7 +63,7 @@ final class ControlLoop {
         case .ready(.gossip): return receiveDatagrams()
         // Flow replication is too frequent for a tick each time.
         case .ready(.kernel), .bulletin(.mirror, _, _): break
-        default: schedule.noteChange()
+        default: schedule.recordChange()
         }
         deliver(event)
         drain()
@@ -94,7 +94,7 @@ final class ControlLoop {
 
     private func beginSecond() {
         nextSecond = view.now.advanced(by: .seconds(1))
-        view.leaseLow = view.tenure.takeLeaseLow()
+        view.leaseLow = view.roles.resetLeaseLow()
         perform(.feed(.wallClock(drivers.clock.wallMs)))
         deliverInOrder(.secondElapsed)
     }
@@ -168,7 +168,7 @@ final class ControlLoop {
             drivers.machine.fence?.finish()
             exit = reason
         }
-        schedule.noteChange()
+        schedule.recordChange()
     }
 
     private func publish(_ event: StatusEvent?) { if let event { deliver(.recorded(event)) } }
@@ -200,9 +200,9 @@ final class ControlLoop {
     // MARK: The core
 
     private func feed(_ event: Event) {
-        schedule.note(event)
+        schedule.record(event)
         peek { view in
-            if let left = view.core.leaseRemaining(now: view.now) { view.tenure.noteLease(left) }
+            if let left = view.core.leaseRemaining(now: view.now) { view.roles.recordLease(left) }
             view.core.step(event, now: view.now)
             // The promises must be safe before anything is sent.
             drivers.machine.keepPromises(of: view.core)
@@ -211,15 +211,15 @@ final class ControlLoop {
     }
 
     private func carryOut(core effect: Effect) {
-        schedule.note(effect)
+        schedule.record(effect)
         switch effect {
         case .send(let message, let member): return gossip.send(message, to: member)
         case .hold(let until, let term, let order): return hold(until: until, term: term, order: order)
         case .persist(let operations, let ticket): drivers.storage.submit(operations, ticket: ticket)
         case .drop, .yield: heldTerm = nil
         // `Bans` limits the rate of its events.
-        case .note(let note) where note.kind != .ban:
-            publish(view.log.note(note))
+        case .log(let note) where note.kind != .ban:
+            publish(view.log.record(note))
             if note.kind == .vipAcquired { publish(view.recordMove()) }
         default: break
         }
@@ -228,12 +228,12 @@ final class ControlLoop {
 
     private func hold(until: Instant, term: UInt64, order: UInt64) {
         if exchange(&heldTerm, with: term) != term {
-            schedule.noteChange()
+            schedule.recordChange()
             deliver(.acquiringVIP)
         }
         guard let fence = drivers.machine.fence else { return }
         fence.peers(boots: gossip.knownBoots)
-        fence.inquire(peek { $0.vips.neverOwned })
+        fence.probeConflicts(peek { $0.vips.neverOwned })
         fence.hold(until: until, term: term, order: order, release: Message.released(term: term).encode())
     }
 
@@ -257,7 +257,7 @@ final class ControlLoop {
             drain()
         }
         if gossip.hasMoved { handle(.gossipMoved) }
-        for (bulletin, sender, boot) in gossip.takeBulletins() where sender != view.me {
+        for (bulletin, sender, boot) in gossip.drainBulletins() where sender != view.me {
             handle(.bulletin(bulletin, from: sender, boot: boot))
         }
         recoverFromUnknownBoot()
@@ -293,16 +293,16 @@ final class ControlLoop {
 
 extension NodeView {
     /// - Returns: whether the leader or the owner has changed.
-    fileprivate mutating func updateTenure() -> Bool {
-        let (before, owner) = ((tenure.leader, tenure.owner), owner)
-        let heardAt = owner.flatMap { $0 == me ? nil : core.heardAt($0) }
-        tenure.observe(leader: leader, owner: owner, ownerHeardAt: heardAt, now: now)
-        return before != (tenure.leader, tenure.owner)
+    fileprivate mutating func updateRoles() -> Bool {
+        let (before, owner) = ((roles.leader, roles.owner), owner)
+        let lastContactAt = owner.flatMap { $0 == me ? nil : core.lastContactAt($0) }
+        roles.observe(leader: leader, owner: owner, ownerContactAt: lastContactAt, now: now)
+        return before != (roles.leader, roles.owner)
     }
 
     /// Records the failover time when this node has just acquired the VIP.
     fileprivate mutating func recordMove() -> StatusEvent? {
-        guard let move = tenure.takeMove(now: now) else { return nil }
+        guard let move = roles.completeMove(now: now) else { return nil }
         let (from, span) = (name(move.from), JSONWriter.text(move.after.milliseconds, decimals: 0))
         return log.add(.vipMoved, "\(from) → \(node.id): \(span)ms after \(from) was last heard with the VIP")
     }

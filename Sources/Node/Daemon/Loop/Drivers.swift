@@ -58,9 +58,9 @@ protocol StorageDriver: AnyObject {
     var durableBoot: UInt64 { get }
     var lacksRoom: Bool { get }
     func submit(_ operations: [StorageOperation], ticket: UInt64)
-    func takeCompletions() -> [Storage.Completion]
+    func drainCompletions() -> [Storage.Completion]
     func raiseBoot(above known: UInt64)
-    func look(now: UInt64)
+    func detectHang(now: UInt64)
     func slowestWrite(now: UInt64) -> Duration
 }
 
@@ -70,26 +70,26 @@ protocol StatusPortDriver: AnyObject {
     var denied: UInt64 { get }
     var turnedAway: UInt64 { get }
     var hasViewers: Bool { get }
-    func takeAdminRequests() -> [(AdminTicket, AdminRequest)]
+    func drainAdminRequests() -> [(AdminTicket, AdminRequest)]
     func answer(_ ticket: AdminTicket, _ response: StatusResponse, now: UInt64)
     func hasDisconnected(_ ticket: AdminTicket) -> Bool
     func origin(of ticket: AdminTicket) -> RequestOrigin?
-    func takeViews(where isWanted: (StatusView) -> Bool) -> [StatusView]
+    func drainViews(where isWanted: (StatusView) -> Bool) -> [StatusView]
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64)
     func publish(_ events: [StatusEvent], now: UInt64)
     func show(_ frame: [UInt8], now: UInt64)
-    func takeDenials(now: UInt64) -> String?
+    func pollDenials(now: UInt64) -> String?
 }
 
 /// Carries requests to other nodes' status ports. Each call gets exactly one result.
 protocol PeerTransport: AnyObject {
     func send(_ call: PeerCall)
-    func takeResult() -> (call: PeerCall, result: PeerResult)?
+    func nextResult() -> (call: PeerCall, result: PeerResult)?
 }
 
 protocol DataPlaneDriver: AnyObject, Sendable {
     var workers: Int { get }
-    var connectionPlaces: Int { get }
+    var connectionSlots: Int { get }
     var connectionsServable: Int { get }
     var connections: Int { get }
     var totals: Tally<WorkerMetric> { get }
@@ -97,7 +97,7 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     var reopenings: Int { get }
     var logProblem: String? { get }
     var bans: AddressSet { get set }
-    func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyProblem)
+    func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyError)
     func publish(_ table: ServerTable)
     func renew(_ lease: SessionLease)
     func answer(_ challenges: [HTTPChallenge])
@@ -106,9 +106,9 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func closeIdle()
     func abandon(_ addresses: [SocketAddress])
     func isResponsive() -> Bool
-    func deafFrontends() -> [DeafFrontend]
-    func takeSuspicions() -> [(id: String, isOutlier: Bool)]
-    func takeNotices() -> [ProxyNotice]
+    func stalledFrontends() -> [StalledFrontend]
+    func drainSuspicions() -> [(id: String, isOutlier: Bool)]
+    func drainNotices() -> [ProxyNotice]
     func reopenLog()
     func stop()
 }
@@ -117,18 +117,18 @@ protocol ScoutDriver: AnyObject {
     var process: Int32? { get }
     var views: Prober.Views { get }
     var failedRuns: Set<String> { get }
-    var leftOut: Quarantine { get }
+    var quarantine: Quarantine { get }
     func setTargets(_ servers: [ProbeTarget], machine: MachineChecks)
     func probeNow(_ id: String)
     func recheckMachine()
-    func takeChanges() -> [ProbeChange]
+    func drainChanges() -> [ProbeChange]
     func lookUp(_ wanted: Set<HostName>, asking resolvers: [SocketAddress])
-    func takeAnswers() -> [HostName: NameAnswer]?
+    func pollAnswers() -> [HostName: NameAnswer]?
     func order(_ duty: CertificateOrders.Duty, _ documents: [Document], gossipKeys: [[UInt8]])
     func nextChange() -> DocumentChange?
-    func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>)
-    func takeNews() -> [CertificateOrders.News]
-    func takeEnds() -> [String]
+    func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentError>)
+    func drainOutcomes() -> [CertificateOrders.Outcome]
+    func drainCrashes() -> [String]
     func retry(_ name: String) -> [String]
 }
 
@@ -140,7 +140,7 @@ protocol FenceDriver: AnyObject {
     func forward(to route: FlowRoute?)
     func split(_ order: SplitOrder, until: Instant)
     func use(_ vips: [FenceAddress], new: [Int])
-    func inquire(_ vips: [Int])
+    func probeConflicts(_ vips: [Int])
     func peers(boots: [UInt64])
     func reconfigure(members: [SocketAddress], naming: Naming?, keys: [[UInt8]])
     func nextAnswer() -> FenceAnswer?
@@ -149,15 +149,15 @@ protocol FenceDriver: AnyObject {
 
 protocol ForwarderDriver: AnyObject {
     func use(_ plan: ForwardingPlan)
-    func follow(owner: MemberID?, term: UInt64, members: [MemberID])
+    func update(owner: MemberID?, term: UInt64, members: [MemberID])
     func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64)
-    func take() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)])
+    func drainOutput() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)])
     func stop(keepsFlows: Bool)
 }
 
 protocol OutboundDriver: AnyObject {
     var leadsToOwner: Bool { get }
-    func follow(_ role: OutboundRouting.Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String?
+    func update(_ role: OutboundRouting.Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String?
     func finish(_ vips: [FenceAddress], now: Instant)
 }
 
@@ -215,7 +215,7 @@ protocol ConnectionTable: Sendable {
 /// What a restart of this node would find. These calls block, so they run in background tasks.
 protocol Installation: Sendable {
     var binaryPath: String { get }
-    func binaryVersion() throws(NodeProblem) -> String
+    func binaryVersion() throws(PeerRequestError) -> String
     /// Why the node wouldn't start on this machine with a valid configuration.
     func startupError(_ configuration: Configuration, node: String) -> String?
 }

@@ -60,7 +60,7 @@ struct EventLog {
     func finish() { syslog?.stop(waits: true) }
 
     /// Records and logs an event of the cluster core.
-    mutating func note(_ note: Note) -> StatusEvent? {
+    mutating func record(_ note: LogEvent) -> StatusEvent? {
         add(EventKind(note.kind), note.text, level: note.kind == .forced ? .error : .info, atMs: note.atMs)
     }
 
@@ -89,10 +89,10 @@ struct EventLog {
     var counts: [EventCount] { EventKind.allCases.map { EventCount(kind: $0, count: counted[$0] ?? 0) } }
 
     /// The last `limit` events, numbered from 1, for the other nodes.
-    func latest(_ limit: Int) -> [NewsItem] {
+    func latest(_ limit: Int) -> [PeerEvent] {
         let latest = events.suffix(limit)
         return latest.enumerated().map { index, event in
-            NewsItem(
+            PeerEvent(
                 sequence: count - UInt64(latest.count - 1 - index), atMs: UInt64(max(0, event.atMs)), kind: event.kind,
                 text: event.text)
         }

@@ -86,7 +86,7 @@ indirect enum NodeEvent {
     case serversPublished(isRebuilt: Bool)
     case reloadFinished(problem: String?)
     case installFailed(String)
-    case candidatePrepared(session: UInt64, Result<Candidate, ChangeProblem>)
+    case candidatePrepared(session: UInt64, Result<Candidate, ChangeError>)
     case certificateFilesChanged
     /// `NodeView.certificates` has changed.
     case agreedCertificatesChanged

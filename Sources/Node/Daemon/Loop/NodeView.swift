@@ -17,7 +17,7 @@ final class Outputs {
     let reachesGateway = Output(true)
     let vips = Output(VIPState())
     let gateProblem = Output(String?.none)
-    let platforms = Output([AddressCourse?]())
+    let platforms = Output([PlatformRouting?]())
     let ports = Output(PortState())
     let checks = Output(LeadershipCheckState())
     let move = Output(MoveState())
@@ -46,7 +46,7 @@ struct NodeView {
     var file: FileProposal
     var boot: UInt64
     var log: EventLog
-    var tenure: Tenure
+    var roles: RoleHistory
     /// The least time that was left of this node's lease in the last second.
     var leaseLow: Duration?
     var turns = TurnMeter()
@@ -58,7 +58,7 @@ struct NodeView {
     init(_ start: NodeStart, _ outputs: Outputs, _ drivers: Drivers) {
         (self.outputs, clock, gossip, keyring) = (outputs, drivers.clock, start.gossip, start.keyring)
         (me, core, configuration, file) = (start.me, start.core, start.configuration, start.file)
-        (startedAt, now, boot, tenure) = (start.now, start.now, drivers.storage.boot, Tenure(now: start.now))
+        (startedAt, now, boot, roles) = (start.now, start.now, drivers.storage.boot, RoleHistory(now: start.now))
         log = EventLog(node: configuration.nodes[me.index].id, configuration.log, clock, write: drivers.writeLog)
     }
 
@@ -69,7 +69,7 @@ struct NodeView {
     var reachesGateway: Bool { outputs.reachesGateway.wrappedValue }
     var vips: VIPState { outputs.vips.wrappedValue }
     var gateProblem: String? { outputs.gateProblem.wrappedValue }
-    var platforms: [AddressCourse?] { outputs.platforms.wrappedValue }
+    var platforms: [PlatformRouting?] { outputs.platforms.wrappedValue }
     var ports: PortState { outputs.ports.wrappedValue }
     var checks: LeadershipCheckState { outputs.checks.wrappedValue }
     var move: MoveState { outputs.move.wrappedValue }

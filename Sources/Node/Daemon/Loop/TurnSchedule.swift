@@ -16,9 +16,9 @@ struct TurnSchedule {
     private var staleAt = Instant(nanoseconds: 0)
     private var hasChanged = false
 
-    mutating func noteChange() { hasChanged = true }
+    mutating func recordChange() { hasChanged = true }
 
-    mutating func note(_ event: Event) {
+    mutating func record(_ event: Event) {
         switch event {
         // New entries and commits show in the core's effects.
         case .tick, .informed, .message(.append, _, _), .message(.appendReply, _, _): break
@@ -26,7 +26,7 @@ struct TurnSchedule {
         }
     }
 
-    mutating func note(_ effect: Effect) {
+    mutating func record(_ effect: Effect) {
         switch effect {
         case .send, .hold: break
         default: hasChanged = true

@@ -107,7 +107,7 @@ private struct WatchedList: Sendable {
 
     /// - Returns: whether the list has new content. A file that changes meanwhile is reported again later.
     mutating func reread(_ state: FileState) -> Bool {
-        let result = Result { () throws(AddressFile.Problem) in try AddressFile.read(file.path) }
+        let result = Result { () throws(AddressFile.LoadError) in try AddressFile.read(file.path) }
         guard FileState(file.path) == state else { return false }
         read = state
         do { (file.list.set, problem) = (try result.get(), nil) } catch { problem = error.text }

@@ -15,7 +15,7 @@ final class ConfigurationLoader: Sendable {
         /// The configuration in use with new certificates, from the cluster or from files.
         case certificates(PreparedConfiguration, areAgreed: Bool)
         case unchangedCertificates(error: String?)
-        case candidate(session: UInt64, Result<Candidate, ChangeProblem>)
+        case candidate(session: UInt64, Result<Candidate, ChangeError>)
     }
 
     private let used: Configuration
@@ -24,7 +24,7 @@ final class ConfigurationLoader: Sendable {
     private let connectionsMax: Int
 
     init(_ used: Configuration, _ dataPlane: any DataPlaneDriver) {
-        (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionPlaces)
+        (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionSlots)
     }
 
     func readFile(after previous: FileProposal, _ keyring: Keyring) -> Outcome {
@@ -49,7 +49,7 @@ final class ConfigurationLoader: Sendable {
             after.gossip.keys = used.gossip.keys
             return Candidate(after, agreed: used, workers: workers)
         }
-        return .candidate(session: session, result.mapError { ChangeProblem(description: "\($0)") })
+        return .candidate(session: session, result.mapError { ChangeError(description: "\($0)") })
     }
 
     /// Rereads the certificates that the configuration in use names.
@@ -67,7 +67,7 @@ final class ConfigurationLoader: Sendable {
                 error: unreadable ?? Self.text(problems.explained(by: used.source.namedFiles)))
         case .success(let fresh):
             var after = used
-            after.takeCertificates(of: fresh)
+            after.adoptCertificates(of: fresh)
             // A standby sees no SNI names but may have to serve all of them soon. Only the owner knows which are in use.
             let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
             let asked = Configuration.askedNames.lately
@@ -91,7 +91,7 @@ final class ConfigurationLoader: Sendable {
     }
 
     private func certificates(of after: Configuration, areAgreed: Bool) -> Outcome {
-        let changes = String(after.certificateNews(after: used).cut(toBytes: EventLog.textBytesMax))
+        let changes = String(after.certificateChanges(after: used).cut(toBytes: EventLog.textBytesMax))
         return .certificates(PreparedConfiguration(after, workers: workers, changes: changes), areAgreed: areAgreed)
     }
 
@@ -117,7 +117,7 @@ final class PreparedConfiguration: Sendable {
 
 extension Configuration {
     /// Describes how the served certificates differ from those of `before`, for an event.
-    func certificateNews(after before: Configuration) -> String {
+    func certificateChanges(after before: Configuration) -> String {
         let (old, new) = (before.servedCertificates, servedCertificates)
         let (known, served) = (Set(old.map(\.fingerprint)), Set(new.map(\.fingerprint)))
         let fresh = new.filter { !known.contains($0.fingerprint) }

@@ -68,7 +68,7 @@ final class Reload: Component {
         case .reloadSignal:
             state.requested += 1
             announce(.reloadFile)
-        case .started, .reloadFinished: if let problem = keyring.takeProblem() { log(.warning, problem) }
+        case .started, .reloadFinished: if let problem = keyring.pollError() { log(.warning, problem) }
         case .reloadFile: waiting.insert(.file)
         case .certificateFilesChanged: waiting.insert(.certificateFiles)
         case .agreedCertificatesChanged: waiting.insert(.agreedCertificates)
@@ -113,7 +113,7 @@ final class Reload: Component {
                 break
             }
             if task.start({ loader.prepareCandidate(session.id) { try text(hash) } }) { return }
-            announce(.candidatePrepared(session: session.id, .failure(ChangeProblem(description: noThread))))
+            announce(.candidatePrepared(session: session.id, .failure(ChangeError(description: noThread))))
         case .certificateFiles:
             ownersDigest = view.ownersDigest
             if task.start({ [ownersDigest] in loader.readCertificates(ownersDigest: ownersDigest) }) { return }

@@ -12,7 +12,7 @@ import NodeSupport
 final class Restartability: Component {
     private struct Inspection: Sendable {
         var fact = RestartFact()
-        var version = Result<String, NodeProblem>.success(Version.text)
+        var version = Result<String, PeerRequestError>.success(Version.text)
         /// The binary, and then the files that a start reads.
         var files: [FileState] = []
     }
@@ -44,7 +44,7 @@ final class Restartability: Component {
             if let inspection = task.take() {
                 last = inspection
                 watcher.watch(inspection.files)
-                if fact.obstacle != nil { inspectAt = inspectAt ?? view.now.advanced(by: Self.retry) }
+                if fact.failureReason != nil { inspectAt = inspectAt ?? view.now.advanced(by: Self.retry) }
             }
             if let inspectAt, view.now >= inspectAt, inspect(view) { self.inspectAt = nil }
         default: break
@@ -62,7 +62,7 @@ final class Restartability: Component {
         var fact = last.fact
         switch last.version {
         case .success(let version): fact.installed = version == Version.text ? nil : version
-        case .failure(let error): fact.obstacle = error.description
+        case .failure(let error): fact.failureReason = error.description
         }
         return fact
     }
@@ -77,7 +77,7 @@ final class Restartability: Component {
             }
             let isSameBinary = files.first == last.files.first && (try? last.version.get()) != nil
             let version =
-                isSameBinary ? last.version : Result { () throws(NodeProblem) in try installation.binaryVersion() }
+                isSameBinary ? last.version : Result { () throws(PeerRequestError) in try installation.binaryVersion() }
             return Inspection(fact: installation.restartFact(used, node: node), version: version, files: files)
         }
     }
@@ -90,9 +90,9 @@ extension Installation {
         if case .failure(let problems) = loaded {
             let error = problems.all.first?.description
             loaded = Configuration.read(used.source.text, of: NodeFile(used).usual)
-            if case .success = loaded { fact.fileError = error } else { fact.obstacle = error }
+            if case .success = loaded { fact.fileError = error } else { fact.failureReason = error }
         }
-        if case .success(let configuration) = loaded { fact.obstacle = startupError(configuration, node: node) }
+        if case .success(let configuration) = loaded { fact.failureReason = startupError(configuration, node: node) }
         return fact
     }
 

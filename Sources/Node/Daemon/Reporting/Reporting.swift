@@ -35,7 +35,7 @@ final class Reporting: Component {
             isPageStale = true
         case .bulletin(.metrics(let rows), let sender, let boot):
             let servers = rows.filter { !$0.name.isEmpty }
-            if !servers.isEmpty { reporter.note(servers, from: sender.index, boot: boot, at: view.now) }
+            if !servers.isEmpty { reporter.record(servers, from: sender.index, boot: boot, at: view.now) }
         case .factsCollected(let situation):
             reporter.close(
                 ServerSecond(
@@ -55,20 +55,20 @@ final class Reporting: Component {
     private func serve(_ view: NodeView) {
         // A new event stream starts with all events so far, and must get each only once.
         if !unpublished.isEmpty { port.publish(exchange(&unpublished, with: []), now: view.now.nanoseconds) }
-        for brief in port.takeViews(where: \.isBrief) {
+        for brief in port.drainViews(where: \.isBrief) {
             let response = brief == .ready ? StatusView.ready(view.unready) : brief.start(with: view.log.events)
             port.respond(brief, response, now: view.now.nanoseconds)
         }
         guard !reporter.isBusy else { return }
-        let isStale = isPageStale || max(view.tenure.leader.since, view.tenure.owner.since) > pageShownAt
+        let isStale = isPageStale || max(view.roles.leader.since, view.roles.owner.since) > pageShownAt
         let isShown = isStale && view.now >= pageShownAt.advanced(by: .milliseconds(100)) && port.hasViewers
         if isShown { (isPageStale, pageShownAt) = (false, view.now) }
-        batch = (port.takeViews { _ in true }, isShown)
+        batch = (port.drainViews { _ in true }, isShown)
         if !batch.views.isEmpty || isShown { emit(.collectStatus(StatusReport(view))) }
     }
 
     private func collect(_ view: NodeView) {
-        let results = reporter.take()
+        let results = reporter.drainResults()
         for payload in results.bulletins { emit(.send(payload, to: view.otherMembers)) }
         for (wanted, response) in results.answers { port.respond(wanted, response, now: view.now.nanoseconds) }
         if let frame = results.frame { port.show(frame, now: view.now.nanoseconds) }
@@ -77,7 +77,7 @@ final class Reporting: Component {
         announce(.problemsFound(findings))
         // A node that has just started has yet to hear the others and to check servers.
         guard view.uptime > PeerFact.settlingTime else { return }
-        for change in problems.news(findings.problems, now: view.now) {
+        for change in problems.logLines(findings.problems, now: view.now) {
             let level: LogLevel = change.level == .outage ? .error : change.level == .warning ? .warning : .info
             record(change.level == nil ? .problemOver : .problem, change.text, level: level)
         }
@@ -110,19 +110,19 @@ extension StatusReport {
             state: State(
                 index: view.core.appliedIndex, digest: Self.hex(view.core.table.digest),
                 configDigest: view.configuration.digest, wireVersion: view.core.wireVersion))
-        func seconds(_ holding: Tenure.Holding, _ metric: NodePlace) -> Double? {
+        func seconds(_ holding: RoleHistory.Holding, _ metric: NodeField) -> Double? {
             view.telemetry.metrics.span(holding, metric, now: view.now).map { $0.milliseconds / 1000 }
         }
         vips = view.configuration.vips.map {
             VIP(
                 address: $0.address, interface: $0.interface, owner: view.owner.map(view.name),
-                lastOwner: view.tenure.lastOwner.map(view.name).flatMap { $0.isEmpty ? nil : $0 },
-                heldHere: view.core.holdsAddress, sinceSeconds: seconds(view.tenure.owner, .ownsMs))
+                lastOwner: view.roles.lastOwner.map(view.name).flatMap { $0.isEmpty ? nil : $0 },
+                heldHere: view.core.holdsAddress, sinceSeconds: seconds(view.roles.owner, .ownsMs))
         }
-        (leaderSinceSeconds, nodes) = (seconds(view.tenure.leader, .leadsMs), Self.nodes(view))
+        (leaderSinceSeconds, nodes) = (seconds(view.roles.leader, .leadsMs), Self.nodes(view))
         (events, eventCounts, logLinesDropped) = (view.log.events, view.log.counts, view.log.linesDropped)
         (unserved, control) = (view.unserved, view.turns.longest)
-        configurationFile = view.configuration.source.place ?? view.configuration.file
+        configurationFile = view.configuration.source.readPath ?? view.configuration.file
     }
 
     /// Lets a component add its fields to the entry of each node.
@@ -140,7 +140,7 @@ extension StatusReport {
             return Peer(
                 id: view.name(peer.member), url: view.configuration.statusURL(of: peer.member) + "/",
                 alive: peer.isAlive,
-                lastHeardMs: peer.lastHeard.map { Int($0.milliseconds) }, rttMs: peer.roundTrip?.milliseconds,
+                lastHeardMs: peer.sinceLastContact.map { Int($0.milliseconds) }, rttMs: peer.roundTrip?.milliseconds,
                 role: (peer.isAlive && !isReplaced ? peer.role?.shown : nil) ?? "unknown", index: peer.applied ?? 0,
                 configDigest: peer.configuration.map(hex) ?? "",
                 configDiffers: view.configuration.sectionsDiffering(from: peer.sections).map(\.rawValue),

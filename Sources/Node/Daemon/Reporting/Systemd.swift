@@ -16,8 +16,8 @@ final class Systemd: Component {
         // After STOPPING=1 systemd would wait for a restarting process to exit.
         case .reloadFile, .stopping(isRestart: true, _): service.reloading()
         case .stopping(_, let timeout): service.stopping(within: timeout)
-        case .secondElapsed: service.tell(status(view))
-        case .tick: service.elapse(now: view.now, isHealthy: view.workers.areResponsive)
+        case .secondElapsed: service.sendStatus(status(view))
+        case .tick: service.tick(now: view.now, isHealthy: view.workers.areResponsive)
         default: break
         }
     }

@@ -7,8 +7,8 @@ import NodeSupport
 
 struct TelemetryState {
     /// The totals of each node. The reporter keeps the metrics per server.
-    var metrics = ClusterMetrics(nodeCount: Limits.seatsMax)
-    var peerEvents = ClusterNews(nodeCount: Limits.seatsMax)
+    var metrics = ClusterMetrics(nodeCount: Limits.memberSlotsMax)
+    var peerEvents = PeerEvents(nodeCount: Limits.memberSlotsMax)
     /// Why no server of a backend serves clients, by the last second's metrics.
     var unserved: String?
     /// The parts of each other node's list of problems, with the time when the last part was received.
@@ -22,7 +22,7 @@ final class Telemetry: Component {
     private let gossip: GossipSocket
     private let machine: any Machine
     @Output private var state: TelemetryState
-    private var losses = Array(repeating: LossMeter(), count: Limits.seatsMax)
+    private var losses = Array(repeating: LossMeter(), count: Limits.memberSlotsMax)
     private var processor: ProcessorFact?
     /// A frontend that most clients can't connect to.
     private var shutOut: String?
@@ -40,7 +40,7 @@ final class Telemetry: Component {
             (processor, mustSendEvents) = (machine.sampleProcessor(), true)
             emit(.collectMetrics)
         case .metricsCollected(var row):
-            state.metrics.take([row.row], from: view.me.index, boot: view.boot, now: view.now)
+            state.metrics.record([row.row], from: view.me.index, boot: view.boot, now: view.now)
             state.metrics.sample(now: view.now)
             for member in view.otherMembers {
                 row[.datagramsSent] = gossip.sent[member.index]
@@ -49,7 +49,7 @@ final class Telemetry: Component {
         case .recorded: mustSendEvents = true
         case .tick where mustSendEvents:
             mustSendEvents = false
-            guard let payload = Bulletin.news(latestOf: view.log.latest(Self.eventsPerDatagramMax)) else { return }
+            guard let payload = Bulletin.events(latestOf: view.log.latest(Self.eventsPerDatagramMax)) else { return }
             emit(.send(payload, to: view.otherMembers))
         case .problemsFound(let findings):
             (state.unserved, shutOut) = (findings.unserved, findings.shutOut)
@@ -75,27 +75,27 @@ final class Telemetry: Component {
         switch bulletin {
         case .metrics(let rows):
             guard let row = rows.first(where: { $0.name.isEmpty }) else { return }
-            state.metrics.take([row], from: sender.index, boot: boot, now: view.now)
+            state.metrics.record([row], from: sender.index, boot: boot, now: view.now)
             let totals = NodeRow(row)
-            losses[sender.index].note(sent: totals[.datagramsSent], received: gossip.received[sender.index])
+            losses[sender.index].record(sent: totals[.datagramsSent], received: gossip.received[sender.index])
             feed(.speaks(sender, boot: boot, version: max(WireVersion.oldest, Int(clamping: totals[.wireVersion]))))
         case .outages(let texts): state.problems[sender] = ([0: texts.map { Problem(.outage, $0) }], view.now)
         case .problems(let problems, let part, let count):
             var parts = state.problems[sender].flatMap { view.isFresh($0.at) ? $0.parts : nil } ?? [:]
             parts[part] = problems
             state.problems[sender] = (parts.filter { $0.key < count }, view.now)
-        case .news(let items): state.peerEvents.take(items, from: sender.index, id: view.name(sender), boot: boot)
+        case .events(let items): state.peerEvents.record(items, from: sender.index, id: view.name(sender), boot: boot)
         default: break
         }
     }
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         func milliseconds(_ span: Duration?) -> UInt64 { UInt64(max(0, span?.milliseconds ?? 0)) }
-        func held(_ holding: Tenure.Holding) -> UInt64 {
+        func held(_ holding: RoleHistory.Holding) -> UInt64 {
             holding.member == view.me ? max(1, milliseconds(holding.since.duration(to: view.now))) : 0
         }
         (row[.uptimeMs], row[.leaseLowMs]) = (milliseconds(view.uptime), milliseconds(view.leaseLow))
-        (row[.leadsMs], row[.ownsMs]) = (held(view.tenure.leader), held(view.tenure.owner))
+        (row[.leadsMs], row[.ownsMs]) = (held(view.roles.leader), held(view.roles.owner))
         (row[.version], row[.wireVersion], row[.readsProblems]) = (Version.number, UInt64(WireVersion.current), 1)
         (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
         row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0
@@ -105,20 +105,20 @@ final class Telemetry: Component {
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for member in view.members {
             guard let row = view.freshMetrics(of: member) else { continue }
-            var (processor, fact) = (row.processor, HeardFact(node: view.name(member)))
+            var (processor, fact) = (row.processor, PeerProblemsFact(node: view.name(member)))
             processor.node = view.name(member)
             situation.facts.append(processor)
             fact.reported = view.problems(of: member)
             let (frontends, index) = (view.configuration.frontends, Int(clamping: row[.shutOut]) - 1)
             if frontends.indices.contains(index) { fact.shutOut = frontends[index].name }
-            if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.heard.append(fact) }
+            if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.peerProblems.append(fact) }
         }
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         let (metrics, now) = (state.metrics, view.now)
         report.updateNodes(view) { node, member in
-            node.word = metrics.word(of: member.index, now: now)
+            node.sample = metrics.sample(of: member.index, now: now)
             if member == view.me { return }
             (node.loss, node.disagrees) = (losses[member.index].loss, view.disagrees(member))
             node.version = Version.text(of: view.metrics(of: member)?[.version] ?? 0)
@@ -132,17 +132,17 @@ final class Telemetry: Component {
 
 extension NodeView {
     /// The totals that a node last sent, however long ago.
-    func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.whole(of: member.index)?.metrics }
+    func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.totals(of: member.index)?.metrics }
 
     func freshMetrics(of member: MemberID) -> NodeRow? {
-        telemetry.metrics.whole(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
+        telemetry.metrics.totals(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
     }
 
     /// Whether a bulletin that arrived at this time still counts.
     func isFresh(_ receivedAt: Instant) -> Bool { receivedAt.duration(to: now) <= ClusterMetrics.freshFor }
 
     /// The other members whose version has a capability. Older versions would count its bulletins as undecodable.
-    func peers(with capability: NodePlace) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }
+    func peers(with capability: NodeField) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }
 
     /// The problems that a peer reports about itself.
     func problems(of member: MemberID) -> [Problem] {

@@ -45,7 +45,9 @@ final class Examinations: Component {
         var timeout = Self.scoutTimeout
         switch step {
         case .open(let probe, let next):
-            guard opening.start({ probe.run() }) else { return run(query, with: NodeProblem.busy.description, next) }
+            guard opening.start({ probe.run() }) else {
+                return run(query, with: PeerRequestError.busy.description, next)
+            }
             timeout = FileProbe.timeout
         case .resolve: break
         case .check(let servers, let machine, _): announce(.check(servers, machine, for: .examination))

@@ -48,7 +48,7 @@ final class PeerCalls: Component {
         case .answer(let query, let result): if case .peer(let ticket) = query.sender { reply(to: ticket, result) }
         case .tick:
             while let (ticket, response) = sealing.take() { emit(.respond(ticket, response)) }
-            while let (call, result) = transport.takeResult() { complete(call, result, view) }
+            while let (call, result) = transport.nextResult() { complete(call, result, view) }
             if !stale.isEmpty { retryStale(view) }
         default: break
         }
@@ -57,9 +57,9 @@ final class PeerCalls: Component {
     // MARK: Outgoing
 
     private func call(_ query: Query, isRetry: Bool, _ view: NodeView) {
-        do throws(NodeProblem) {
+        do throws(PeerRequestError) {
             guard let peer = view.peerEndpoints.first(where: { $0.id == query.node }) else {
-                throw NodeProblem(description: "it isn't a member any more")
+                throw PeerRequestError(description: "it isn't a member any more")
             }
             let call = try PeerCall(
                 query.request, to: peer, view.configuration, wallMs: view.wallMs, random: clock.uniqueID())

@@ -64,12 +64,12 @@ final class Queries: Component {
 
     private func checkBinary(_ query: Query, _ view: NodeView) {
         if let problem = view.addressFact?.problems.first {
-            return announce(.answer(query, .failure(NodeProblem(description: problem.text))))
+            return announce(.answer(query, .failure(PeerRequestError(description: problem.text))))
         }
-        inBackground(query, view) { [installation] node throws(NodeProblem) in
+        inBackground(query, view) { [installation] node throws(PeerRequestError) in
             let (version, used) = (try installation.binaryVersion(), node.configuration)
-            if let error = installation.restartFact(used, node: node.id).obstacle {
-                throw NodeProblem(description: "it wouldn't start again: \(error)")
+            if let error = installation.restartFact(used, node: node.id).failureReason {
+                throw PeerRequestError(description: "it wouldn't start again: \(error)")
             }
             let file = node.fileDigest() == node.running ? used.file : nil
             try node.inspectors.machine.checkBinary(file: file, data: used.data)
@@ -78,10 +78,11 @@ final class Queries: Component {
     }
 
     private func inBackground(
-        _ query: Query, _ view: NodeView, _ work: @escaping @Sendable (NodeSnapshot) throws(NodeProblem) -> PeerResponse
+        _ query: Query, _ view: NodeView,
+        _ work: @escaping @Sendable (NodeSnapshot) throws(PeerRequestError) -> PeerResponse
     ) {
         let node = view.snapshot(inspectors)
-        let isStarted = task.start { (query, Result { () throws(NodeProblem) in try work(node) }) }
+        let isStarted = task.start { (query, Result { () throws(PeerRequestError) in try work(node) }) }
         if !isStarted { announce(.answer(query, .failure(.busy))) }
     }
 

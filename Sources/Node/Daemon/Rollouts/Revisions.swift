@@ -71,7 +71,7 @@ final class Revisions: Component {
         case .answer(let query, let result):
             guard query.sender == .follower, case .asking(let awaited) = phase else { return }
             if case .success(.progress(let progress)) = result { input.peerProgress?.append(progress) }
-            if awaited > 1 { phase = .asking(awaited: awaited - 1) } else { follow(view) }
+            if awaited > 1 { phase = .asking(awaited: awaited - 1) } else { reconcile(view) }
         case .reloadFinished(let problem):
             needsPass = true
             finishReload(problem, view)
@@ -114,14 +114,14 @@ final class Revisions: Component {
     private func beginPass(prunes: Bool, _ view: NodeView) {
         (snapshot, hadQuorum, needsPass) = (view.snapshot(inspectors), view.hasQuorum, false)
         (input.prunes, input.reloadProblem, input.peerProgress) = (prunes, view.reload.problem, nil)
-        follow(view)
+        reconcile(view)
     }
 
-    private func follow(_ view: NodeView) {
+    private func reconcile(_ view: NodeView) {
         guard let node = snapshot else { return }
         let isStarted = task.start { [follower, input, now = view.now] in
             var follower = follower ?? RevisionFollower(node)
-            let next = follower.follow(node, input, now: now)
+            let next = follower.reconcile(node, input, now: now)
             return (follower, next)
         }
         if isStarted { phase = .following } else { endPass(hasFailed: true, view) }

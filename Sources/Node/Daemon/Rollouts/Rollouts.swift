@@ -145,7 +145,7 @@ final class Rollouts: Component {
         let isStarted = jobs.start { [node = view.snapshot(inspectors)] in
             do { return (id, try work(node)) } catch { return (id, .event(effect.failure(error, on: node.id))) }
         }
-        let busy = ChangeProblem(status: 503, description: NodeProblem.busy.description)
+        let busy = ChangeError(status: 503, description: PeerRequestError.busy.description)
         if !isStarted { announce(.procedure(id, effect.failure(busy, on: view.node.id))) }
     }
 
@@ -162,8 +162,8 @@ extension ProcedureEffect {
     fileprivate func failure(_ error: any Error, on node: String) -> ProcedureEvent {
         switch self {
         case .writeReversal(_, let version, _, _): .writeFailed(version: version, reason: "\(error)")
-        case .propose: .proposed(.failure(ChangeProblem(error, on: node)))
-        default: .drafted(.failure(ChangeProblem(error, on: node)))
+        case .propose: .proposed(.failure(ChangeError(error, on: node)))
+        default: .drafted(.failure(ChangeError(error, on: node)))
         }
     }
 }

@@ -20,7 +20,7 @@ final class Autoscaling: Component {
                 decision.interrupt()
                 continue
             }
-            decision.note(load, rules, now: view.now)
+            decision.record(load, rules, now: view.now)
             let (current, serving) = (view.core.table.scaling(of: backend.name)?.desired, serving(index, view))
             guard let (count, reason) = decision.decide(current: current, serving: serving, rules, now: view.now),
                 view.leads

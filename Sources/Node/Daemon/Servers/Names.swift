@@ -27,7 +27,7 @@ final class Names: Component {
         case .resolve(let names, let requester):
             proposed[requester] = names
             lookUp(view)
-        case .ready(.scout): if let fresh = scout.takeAnswers() { apply(fresh, view) }
+        case .ready(.scout): if let fresh = scout.pollAnswers() { apply(fresh, view) }
         // Repeated until the log has the addresses.
         case .namesResolved, .secondElapsed:
             reportServersWithoutAddress(view)
@@ -77,8 +77,8 @@ final class Names: Component {
     }
 
     private func proposeAddresses(_ view: NodeView) {
-        let changed = view.configuration.places(by: answers, view.core.table)
-        let rotated = turns.places(
+        let changed = view.configuration.relocations(by: answers, view.core.table)
+        let rotated = turns.relocations(
             of: view.configuration, by: answers, view.core.table, nowMs: view.now.nanoseconds / 1_000_000
         ) { scout.views[$0.description]?.verdict == .down }
         if !changed.isEmpty || !rotated.isEmpty { feed(.locate(changed + rotated)) }
@@ -105,21 +105,21 @@ extension Configuration {
 
     /// The changes that the leader must propose: servers whose address changed, and servers that no name resolves to
     /// any more.
-    func places(by answers: [HostName: NameAnswer], _ table: BackendTable) -> [LocatedServer] {
-        var places: [LocatedServer] = []
+    func relocations(by answers: [HostName: NameAnswer], _ table: BackendTable) -> [LocatedServer] {
+        var relocations: [LocatedServer] = []
         var kept: Set<ServerID> = []
         for backend in backends {
-            func place(_ name: String, _ addresses: [SocketAddress]) {
+            func relocate(_ name: String, _ addresses: [SocketAddress]) {
                 let id = ServerID(backend: backend.name, server: name)
                 kept.insert(id)
                 let known = table[id]?.address
                 if let first = addresses.first, !addresses.contains(where: { $0.description == known }) {
-                    places.append(LocatedServer(id, address: first.description))
+                    relocations.append(LocatedServer(id, address: first.description))
                 }
             }
             for server in backend.servers {
                 guard let name = server.hostName, answers[name]?.isGone != true else { continue }
-                place(server.id, answers[name]?.latest ?? [])
+                relocate(server.id, answers[name]?.latest ?? [])
             }
             guard let name = backend.discovery, answers[name]?.isGone != true else { continue }
             guard let answer = answers[name], !answer.recent.isEmpty else {
@@ -129,11 +129,11 @@ extension Configuration {
                     table.added.map(\.id).filter { $0.backend == backend.name && !named.contains($0.server) })
                 continue
             }
-            for address in answer.recent.prefix(Self.locatedMax) { place(address.serverID, [address]) }
+            for address in answer.recent.prefix(Self.locatedMax) { relocate(address.serverID, [address]) }
         }
         for record in table.records where record.origin == .name && !kept.contains(record.id) {
-            places.append(LocatedServer(record.id, address: nil))
+            relocations.append(LocatedServer(record.id, address: nil))
         }
-        return places
+        return relocations
     }
 }

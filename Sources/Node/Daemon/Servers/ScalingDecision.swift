@@ -30,7 +30,7 @@ struct ScalingDecision: Sendable {
     mutating func interrupt() { load = nil }
 
     /// Adds a load sample. Call it once a second.
-    mutating func note(_ load: Double, _ rules: ScalingRules, now: Instant) {
+    mutating func record(_ load: Double, _ rules: ScalingRules, now: Instant) {
         if let last = samples.last, last.at.duration(to: now) > Self.gapMax {
             samples = []
             since = nil
@@ -60,22 +60,22 @@ struct ScalingDecision: Sendable {
         if wanted?.count != current { wanted = (current, now) }
         guard let load else { return nil }
         let need = rules.needed(for: load)
-        let told =
+        let reported =
             "\(JSONWriter.text(load, decimals: load < 10 ? 1 : 0)) \(rules.share.unit), \(rules.share.perServer) per server"
         guard let current else {
             // The first decision starts from the servers that are already serving.
-            return (rules.clamped(Swift.max(need, serving)), "starting from \(serving) serving: \(told)")
+            return (rules.clamped(Swift.max(need, serving)), "starting from \(serving) serving: \(reported)")
         }
         if current < rules.min { return (rules.min, "the configured minimum is \(rules.min)") }
         if current > rules.max { return (rules.max, "the configured maximum is \(rules.max)") }
         let rested = wanted.map { $0.since.duration(to: now) } ?? .zero
         guard rested >= rules.upCoolDown else { return nil }
         let more = rules.clamped(need)
-        if more > current { return (more, told) }
+        if more > current { return (more, reported) }
         guard let since, since.duration(to: now) >= rules.coolDown + rules.window else { return nil }
         let recent = samples.reversed().prefix { $0.at.duration(to: now) <= rules.coolDown }
         let fewer = rules.clamped(recent.reduce(0) { Swift.max($0, $1.enough) })
         let span = Quantity.text(rules.coolDown)
-        return fewer < current ? (fewer, "\(told): \(fewer) would have been enough for the last \(span)") : nil
+        return fewer < current ? (fewer, "\(reported): \(fewer) would have been enough for the last \(span)") : nil
     }
 }

@@ -27,8 +27,8 @@ final class Scouting: Component {
             let all = ScoutRequester.allCases.compactMap { work[$0] }
             scout.setTargets(all.flatMap(\.targets), machine: all.reduce(MachineChecks()) { $0.adding($1.machine) })
         case .ready(.scout):
-            for text in scout.takeEnds() { record(.scoutDied, text, level: .error) }
-            let changes = scout.takeChanges()
+            for text in scout.drainCrashes() { record(.scoutDied, text, level: .error) }
+            let changes = scout.drainChanges()
             if changes.isEmpty { return }
             announce(.healthChanged(changes))
             let observations = changes.compactMap { change in
@@ -47,7 +47,7 @@ final class Scouting: Component {
     private func retry(_ name: String, _ ticket: AdminTicket) {
         let found = scout.retry(name)
         if found.isEmpty {
-            let known = scout.leftOut.works.isEmpty ? "nothing" : scout.leftOut.works.joined(separator: ", ")
+            let known = scout.quarantine.works.isEmpty ? "nothing" : scout.quarantine.works.joined(separator: ", ")
             return respond(ticket, 404, "\(name.printable) isn't quarantined on this node; quarantined: \(known)")
         }
         let text = "re-enabled: \(found.joined(separator: ", "))"
@@ -55,11 +55,13 @@ final class Scouting: Component {
         respond(ticket, 200, text)
     }
 
-    override func addStatus(to report: inout StatusReport, _ view: NodeView) { report.leftOut = scout.leftOut.works }
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        report.quarantined = scout.quarantine.works
+    }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         (situation.checks, situation.node.echoProblem) = (scout.views, echoError)
-        situation.facts.append(QuarantineFact(works: scout.leftOut.works))
+        situation.facts.append(QuarantineFact(works: scout.quarantine.works))
     }
 }
 

@@ -157,8 +157,7 @@ final class Servers: Component {
     // MARK: New settings
 
     /// The data plane goes first, since only it can find that a port can't be bound. If that fails, nothing changes.
-    private func install(_ prepared: PreparedConfiguration, file: FileProposal?, _ view: NodeView) throws(ProxyProblem)
-    {
+    private func install(_ prepared: PreparedConfiguration, file: FileProposal?, _ view: NodeView) throws(ProxyError) {
         if file == nil {
             try dataPlane.apply(prepared.proxy, nil)
         } else {
@@ -185,7 +184,7 @@ final class Servers: Component {
 
     // MARK: The candidate
 
-    private func enterCanary(_ result: Result<Candidate, ChangeProblem>, _ view: NodeView) {
+    private func enterCanary(_ result: Result<Candidate, ChangeError>, _ view: NodeView) {
         guard !view.leads, !view.core.isForced else { return state.canary.loading = .left("it became the leader") }
         do {
             let candidate = try result.get()

@@ -8,7 +8,7 @@ final class FenceControl: Component {
     private let machine: any Machine
     /// Why the fence couldn't install the gate (its nftables rules), if the gate is wanted.
     @Output private var gateProblem: String?
-    private var problems = FenceNews()
+    private var problems = FenceProblems()
 
     init(_ machine: any Machine, _ output: Output<String?>) { (self.machine, _gateProblem) = (machine, output) }
 
@@ -21,7 +21,7 @@ final class FenceControl: Component {
             handle(answer, view)
             announce(.ready(.fence))
         case .core(.forward(let route)): machine.fence?.forward(to: route)
-        case .tick: machine.fence?.inquire(probedVIPs(view))
+        case .tick: machine.fence?.probeConflicts(probedVIPs(view))
         case .configurationChanged(.members):
             machine.fence?.reconfigure(
                 members: view.configuration.gossipAddresses, naming: view.configuration.naming(view.roster),
@@ -36,7 +36,7 @@ final class FenceControl: Component {
             // An idle fence would remove the last VIP if another program on this machine added it.
             machine.fence?.finish()
             machine.replaceFence(nil)
-            (problems, gateProblem) = (FenceNews(), nil)
+            (problems, gateProblem) = (FenceProblems(), nil)
             feed(.fence(.gate(isUsable: false)))
             feed(.fence(.recovered))
         default: break
@@ -57,11 +57,11 @@ final class FenceControl: Component {
             lineGrace: configuration.gossip.electionTimeoutMin / 5)
         (settings.naming, settings.lease) = (configuration.naming(view.roster), configuration.gossip.lease)
         machine.replaceFence(settings)
-        machine.fence?.inquire(view.vips.neverOwned)
+        machine.fence?.probeConflicts(view.vips.neverOwned)
     }
 
     private func handle(_ answer: FenceAnswer, _ view: NodeView) {
-        if let text = problems.note(answer, now: view.now) { log(.warning, text) }
+        if let text = problems.record(answer, now: view.now) { log(.warning, text) }
         switch answer {
         case .ready, .hindered, .split: break
         case .gate(let isUsable, let reason):
@@ -81,7 +81,7 @@ final class FenceControl: Component {
         case .warning(let text): log(.warning, text)
         case .contested(let text):
             // A cloud platform's network answers ARP for every address, which is no conflict.
-            guard !view.configuration.hasPlatform, let text = problems.note(contest: text, now: view.now) else {
+            guard !view.configuration.hasPlatform, let text = problems.record(contest: text, now: view.now) else {
                 return
             }
             record(.vipContested, text, level: .error)

@@ -47,7 +47,7 @@ struct OwnedVIPs {
     private var unknownIndices: [Int] { vips.indices.filter { !known.contains(vips[$0]) } }
 
     /// Applies a new list of VIPs. A removed VIP no longer counts as owned.
-    mutating func follow(_ vips: [String]) {
+    mutating func update(_ vips: [String]) {
         if vips == self.vips { return }
         self.vips = vips
         known.formIntersection(vips)
@@ -67,7 +67,7 @@ struct OwnedVIPs {
 
     /// A failed write is harmless: the VIPs are probed again after the next start.
     /// - Returns: the blocking write of the file, once after each change.
-    mutating func takeWrite() -> (@Sendable () -> Void)? {
+    mutating func nextWrite() -> (@Sendable () -> Void)? {
         guard exchange(&isUnsaved, with: false) else { return nil }
         let (path, bytes) = (path, Array(known.sorted().map { "\($0)\n" }.joined().utf8))
         return { try? Disk().replace(path, with: bytes) }

@@ -14,16 +14,16 @@ final class Platforms: Component {
     private let environment = Environment.all
     /// One per VIP; nil for a VIP that moves by ARP alone.
     private var links: [PlatformLink?] = []
-    @Output private var states: [AddressCourse?]
+    @Output private var states: [PlatformRouting?]
 
-    init(_ tasks: any WorkRunner, _ output: Output<[AddressCourse?]>) { (self.tasks, _states) = (tasks, output) }
+    init(_ tasks: any WorkRunner, _ output: Output<[PlatformRouting?]>) { (self.tasks, _states) = (tasks, output) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         // Scripts are passed addresses and interfaces.
         case .configurationChanged(.vips), .configurationChanged(.members): rebuild(view)
         case .tick where links.contains { $0 != nil }:
-            let stage: AddressCourse.Stage =
+            let stage: PlatformRouting.Stage =
                 view.core.holdsAddress ? .owns : view.leads ? .leads : view.node.votesOnly ? .votes : .standsBy
             for link in links.compactMap(\.self) {
                 for change in link.update(stage, now: view.now) { report(change, of: link.vip) }
@@ -46,14 +46,16 @@ final class Platforms: Component {
         for link in before where !links.contains(where: { $0 === link }) { _ = link.update(.votes, now: view.now) }
     }
 
-    private func report(_ change: AddressCourse.News, of vip: String) {
+    private func report(_ change: PlatformRouting.Event, of vip: String) {
         switch change {
         case .arrived(let after):
             // Scripts look for "leads VIP here".
             record(
                 .network, "the platform's route leads \(vip) here after \(StatusText.span(after.milliseconds / 1000))")
         case .strayed(let destination):
-            record(.network, "reclaiming \(vip): the platform routed it \(destination.report().place)", level: .warning)
+            record(
+                .network, "reclaiming \(vip): the platform routed it \(destination.report().destinationText)",
+                level: .warning)
         }
     }
 
@@ -75,28 +77,28 @@ final class PlatformLink {
 
     let vip: String
     var script: PlatformScript
-    private(set) var state = AddressCourse()
+    private(set) var state = PlatformRouting()
     private let generation = Generation()
-    private let task: BackgroundTask<(AddressCourse.Call, AddressCourse.Answer)>
+    private let task: BackgroundTask<(PlatformRouting.Call, PlatformRouting.Answer)>
 
     init(vip: String, _ script: PlatformScript, _ tasks: any WorkRunner) {
         (self.vip, self.script, task) = (vip, script, BackgroundTask("platform", on: tasks))
     }
 
     /// Starts any call that is due, and returns the changes since the last call.
-    func update(_ stage: AddressCourse.Stage, now: Instant) -> [AddressCourse.News] {
+    func update(_ stage: PlatformRouting.Stage, now: Instant) -> [PlatformRouting.Event] {
         state.vipCount = script.vipCount
         state.enter(stage, now: now)
-        let number = state.tenure
+        let number = state.generation
         if generation.number.exchange(number, ordering: .relaxed) != number { task.discard() }
-        if let (call, answer) = task.take() { state.hear(answer, to: call, now: now) }
+        if let (call, answer) = task.take() { state.receive(answer, to: call, now: now) }
         if !task.isPending, let (call, timeout) = state.begin(now: now) {
             let isStarted = task.start { [script, generation] in
                 (call, script.ask(call, within: timeout) { generation.number.load(ordering: .relaxed) == number })
             }
-            if !isStarted { state.hear(.refused("no thread can be started for \(script.path)"), to: call, now: now) }
+            if !isStarted { state.receive(.refused("no thread can be started for \(script.path)"), to: call, now: now) }
         }
-        return state.takeNews()
+        return state.drainEvents()
     }
 }
 
@@ -107,15 +109,15 @@ extension NodeView {
         return zip(configuration.vips, platforms).map { vip, state in
             PlatformFact(
                 vip: vip.host, node: node.id, platform: state?.stage == .owns ? state?.report(now: now) : nil,
-                obstacle: state?.stage == .standsBy ? state?.problem : nil)
+                failureReason: state?.stage == .standsBy ? state?.problem : nil)
         }
     }
 }
 
-extension AddressCourse {
+extension PlatformRouting {
     func report(now: Instant) -> StatusReport.VIP.Platform {
         let seconds = since.duration(to: now).milliseconds / 1000
-        return place?.report(sinceSeconds: seconds, problem: problem)
+        return destination?.report(sinceSeconds: seconds, problem: problem)
             ?? .init(leads: .unknown, sinceSeconds: seconds, problem: problem)
     }
 }

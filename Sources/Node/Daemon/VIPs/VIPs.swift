@@ -47,7 +47,7 @@ final class VIPs: Component {
             readLog(view)
             propose(view)
             saving.take()
-            if !saving.isPending, let write = owned.takeWrite() { saving.start(write) }
+            if !saving.isPending, let write = owned.nextWrite() { saving.start(write) }
         default: break
         }
     }
@@ -57,7 +57,7 @@ final class VIPs: Component {
         var configuration = view.configuration
         let list = vips.inUse(interfaces: view.node.interfaces)
         configuration.vips = list
-        owned.follow(list.map(\.host))
+        owned.update(list.map(\.host))
         // A cloud platform's network answers ARP for every address, so its VIPs can't be probed.
         state = VIPState(
             hosts: list.compactMap { SocketAddress(address: $0.host, port: 0) },

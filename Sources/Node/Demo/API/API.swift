@@ -17,14 +17,14 @@ package enum API {
             "/slow?bytes=N&seconds=T, which sends N bytes over T seconds, or /echo, a WebSocket echo service.",
             "SIGUSR1 toggles a failure mode in which every request gets 500.",
         ],
-        run: { arguments throws(UsageProblem) in
+        run: { arguments throws(UsageError) in
             guard let number = try arguments.integer("id", in: 0...1_000_000) else {
-                throw UsageProblem("--id N is missing")
+                throw UsageError("--id N is missing")
             }
             let port = try arguments.integer("port", in: 1...65535) ?? 8080
             let host = arguments["address"] ?? "0.0.0.0"
             guard let address = SocketAddress(address: host, port: UInt16(port)) else {
-                throw UsageProblem("--address \(host): expected an IP address")
+                throw UsageError("--address \(host): expected an IP address")
             }
             return serve(number, at: address)
         })
@@ -42,7 +42,7 @@ package enum API {
             do throws(SystemError) {
                 server = try APIServer(number: number, address: address)
             } catch {
-                throw LabProblem("cannot listen on \(address): \(error)")
+                throw LabError("cannot listen on \(address): \(error)")
             }
             LabSystem.say("API #\(number) on \(address)\n", to: STDERR_FILENO)
             server.run()

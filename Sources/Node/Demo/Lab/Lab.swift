@@ -50,7 +50,7 @@ final class Lab {
     ) throws {
         self.nodes = nodes
         for tool in ["ip", "unshare"] where LabSystem.find(tool) == nil {
-            throw LabProblem("\(tool) is missing: install \(tool == "ip" ? "iproute2" : "util-linux")")
+            throw LabError("\(tool) is missing: install \(tool == "ip" ? "iproute2" : "util-linux")")
         }
         directory = try LabSystem.makeTemporaryDirectory("triad-lab", inMemory: inMemory)
         holder = try Holder(directory, forGood: forGood)
@@ -87,9 +87,9 @@ final class Lab {
     ) throws -> Double {
         let start = System.bootNanoseconds()
         while !(try condition()) {
-            if interruption() { throw LabProblem("interrupted") }
+            if interruption() { throw LabError("interrupted") }
             if Double(System.bootNanoseconds() - start) > seconds * 1e9 {
-                throw LabProblem("timed out after \(seconds.formatted)s waiting for: \(what)")
+                throw LabError("timed out after \(seconds.formatted)s waiting for: \(what)")
             }
             LabSystem.pause(milliseconds: 10)
         }
@@ -167,7 +167,7 @@ final class Lab {
         observer = process
         try wait("the observer sees the link") {
             guard isRunning(process) else {
-                throw LabProblem("the observer exited: \(LabSystem.readText(process.errors) ?? "")")
+                throw LabError("the observer exited: \(LabSystem.readText(process.errors) ?? "")")
             }
             return answersSoFar().completeTo > 0
         }
@@ -220,7 +220,7 @@ final class Lab {
         let lost = (LabSystem.readText(monitor.errors) ?? "").split(separator: "\n").filter {
             $0 != Self.namelessNamespace
         }
-        if !lost.isEmpty { throw LabProblem("the ownership record is incomplete: \(lost.joined(separator: "; "))") }
+        if !lost.isEmpty { throw LabError("the ownership record is incomplete: \(lost.joined(separator: "; "))") }
         return OwnershipRecord(
             changes: events.compactMap { event in
                 guard event.address == "\(network.vip)/\(network.vipPrefix)", let number = event.namespace,
@@ -259,9 +259,9 @@ final class Lab {
         private let isForGood: Bool
         private var isOver = false
 
-        init(_ directory: String, forGood: Bool) throws(LabProblem) {
+        init(_ directory: String, forGood: Bool) throws(LabError) {
             var ends: [Int32] = [0, 0]
-            if clinux_pipe_nonblocking(&ends) < 0 { throw LabProblem(call: "pipe") }
+            if clinux_pipe_nonblocking(&ends) < 0 { throw LabError(call: "pipe") }
             defer { System.close(ends[0]) }
             // `cat` needs blocking reads.
             _ = fcntl(ends[0], F_SETFL, 0)
@@ -285,11 +285,11 @@ final class Lab {
             }
             guard let inner else {
                 System.close(ends[1])
-                throw LabProblem(
+                throw LabError(
                     "cannot create a PID namespace: \(LabSystem.readText(errors) ?? "unshare did not start")")
             }
             namespace = open("/proc/\(inner)/ns/pid", O_RDONLY | O_CLOEXEC)
-            if namespace < 0 { throw LabProblem(call: "/proc/\(inner)/ns/pid") }
+            if namespace < 0 { throw LabError(call: "/proc/\(inner)/ns/pid") }
             pipe = ends[1]
             self.pid = pid
             isForGood = forGood
@@ -298,10 +298,10 @@ final class Lab {
 
         deinit { end() }
 
-        func spawn(_ spawn: LabSystem.Spawn, in host: LabHost) throws(LabProblem) -> pid_t {
-            try LabSystem.inside(host.descriptor) { () throws(LabProblem) in
+        func spawn(_ spawn: LabSystem.Spawn, in host: LabHost) throws(LabError) -> pid_t {
+            try LabSystem.inside(host.descriptor) { () throws(LabError) in
                 if isForGood { return try LabSystem.spawn(spawn) }
-                return try LabSystem.insideProcesses(namespace) { () throws(LabProblem) in try LabSystem.spawn(spawn) }
+                return try LabSystem.insideProcesses(namespace) { () throws(LabError) in try LabSystem.spawn(spawn) }
             }
         }
 

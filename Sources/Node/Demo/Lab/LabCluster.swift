@@ -77,7 +77,7 @@ final class LabCluster {
         self.options = options
         if options.mayBeGated { try lab.observe() }
         let keygen = try lab.run(["keygen"], on: LabNetwork.clientName)
-        guard keygen.code == 0 else { throw LabProblem("triad keygen: \(keygen.errors)") }
+        guard keygen.code == 0 else { throw LabError("triad keygen: \(keygen.errors)") }
         if options.isSecure { try makeCertificate() }
         for node in lab.nodes {
             try LabSystem.makeDirectory(directory(node))
@@ -96,7 +96,7 @@ final class LabCluster {
         ]
         let openssl = try lab.start("openssl", command, on: LabNetwork.clientName, log: certificate)
         guard try lab.waitForEnd(openssl, seconds: 15) == 0 else {
-            throw LabProblem(
+            throw LabError(
                 "cannot create a certificate for HTTPS: \(LabSystem.readText(openssl.errors) ?? "") (install openssl)")
         }
     }
@@ -175,7 +175,7 @@ final class LabCluster {
         try lab.wait("\(node) responds on its status port") {
             if status(node) != nil { return true }
             guard lab.isRunning(try process(node)) else {
-                throw LabProblem(
+                throw LabError(
                     "\(node) exited during startup:\n\(LabSystem.readText("\(lab.directory)/\(node).log") ?? "")")
             }
             return false
@@ -183,7 +183,7 @@ final class LabCluster {
     }
 
     private func process(_ node: String) throws -> LabProcess {
-        guard let process = nodes[node] else { throw LabProblem("\(node) was never started") }
+        guard let process = nodes[node] else { throw LabError("\(node) was never started") }
         return process
     }
 
@@ -261,7 +261,7 @@ final class LabCluster {
     }
 
     func signalAPI(_ number: Int, _ signal: Int32) throws {
-        guard let process = apis[number] else { throw LabProblem("API #\(number) was never started") }
+        guard let process = apis[number] else { throw LabError("API #\(number) was never started") }
         lab.signal(process, signal, group: true)
     }
 
@@ -337,8 +337,8 @@ final class LabCluster {
                         && view.term == first.term && condition(view)
                 }
             }
-        } catch let problem as LabProblem {
-            throw LabProblem("\(problem); last seen: \(last)")
+        } catch let problem as LabError {
+            throw LabError("\(problem); last seen: \(last)")
         }
     }
 

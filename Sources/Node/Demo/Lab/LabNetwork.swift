@@ -20,7 +20,7 @@ final class LabHost {
     /// An open descriptor of the network namespace.
     let descriptor: Int32
 
-    init(name: String, addresses: [String]) throws(LabProblem) {
+    init(name: String, addresses: [String]) throws(LabError) {
         self.name = name
         self.addresses = addresses
         descriptor = try LabSystem.makeNetworkNamespace()
@@ -63,7 +63,7 @@ final class LabNetwork {
     }
 
     /// - Parameter directory: for scratch files.
-    init(nodes: [String], directory: String, isIPv6: Bool = false) throws(LabProblem) {
+    init(nodes: [String], directory: String, isIPv6: Bool = false) throws(LabError) {
         self.directory = directory
         self.isIPv6 = isIPv6
         bridge = try LabHost(name: "switch", addresses: [])
@@ -80,12 +80,12 @@ final class LabNetwork {
         try wire()
     }
 
-    func host(_ name: String) throws(LabProblem) -> LabHost {
-        guard let host = hosts.first(where: { $0.name == name }) else { throw LabProblem("no host \(name)") }
+    func host(_ name: String) throws(LabError) -> LabHost {
+        guard let host = hosts.first(where: { $0.name == name }) else { throw LabError("no host \(name)") }
         return host
     }
 
-    private func wire() throws(LabProblem) {
+    private func wire() throws(LabError) {
         var lines = ["link add br0 type bridge", "link set lo up", "link set br0 up"]
         for (index, host) in hosts.enumerated() {
             let peer = "peer name eth0 address \(Self.station(index)) netns \(host.path)"
@@ -115,49 +115,49 @@ final class LabNetwork {
     }
 
     /// Runs a batch of `ip` commands on a host, and throws if one fails. An IPv6 network uses `ip -6`.
-    func ip(_ lines: [String], in host: LabHost) throws(LabProblem) {
+    func ip(_ lines: [String], in host: LabHost) throws(LabError) {
         let script = "\(directory)/ip.batch"
         let errors = "\(directory)/ip.errors"
         try LabSystem.write(script, lines.joined(separator: "\n") + "\n")
         try LabSystem.write(errors, "")
-        let pid = try LabSystem.inside(host.descriptor) { () throws(LabProblem) in
+        let pid = try LabSystem.inside(host.descriptor) { () throws(LabError) in
             try LabSystem.spawn(.init(command: ["ip", isIPv6 ? "-6" : "-4", "-batch", script], errors: errors))
         }
         guard LabSystem.exitCode(pid, wait: true) == 0 else {
-            throw LabProblem("ip in \(host.name): \(LabSystem.readText(errors) ?? "failed")")
+            throw LabError("ip in \(host.name): \(LabSystem.readText(errors) ?? "failed")")
         }
     }
 
     /// Runs an `nft` script on a host, and throws if it fails.
-    func nft(_ script: String, in host: LabHost) throws(LabProblem) {
+    func nft(_ script: String, in host: LabHost) throws(LabError) {
         let path = "\(directory)/nft.batch"
         let errors = "\(directory)/nft.errors"
         try LabSystem.write(path, script)
         try LabSystem.write(errors, "")
-        let pid = try LabSystem.inside(host.descriptor) { () throws(LabProblem) in
+        let pid = try LabSystem.inside(host.descriptor) { () throws(LabError) in
             try LabSystem.spawn(.init(command: ["nft", "-f", path], errors: errors))
         }
         guard LabSystem.exitCode(pid, wait: true) == 0 else {
-            throw LabProblem("nft in \(host.name): \(LabSystem.readText(errors) ?? "failed")")
+            throw LabError("nft in \(host.name): \(LabSystem.readText(errors) ?? "failed")")
         }
     }
 
     // MARK: faults
 
     /// Pulls or plugs the cable between a host and the switch.
-    func setLink(_ name: String, up: Bool) throws(LabProblem) {
+    func setLink(_ name: String, up: Bool) throws(LabError) {
         try ip(["link set \(Self.port(name)) \(up ? "up" : "down")"], in: bridge)
     }
 
     /// Drops everything that `from` sends to `to`, silently and in that direction only.
-    func cut(from: String, to: String) throws(LabProblem) {
+    func cut(from: String, to: String) throws(LabError) {
         let (source, receiver) = (try host(from), try host(to))
         try cut(addresses: source.addresses, at: receiver)
         cuts.append((from, to))
     }
 
     /// Drops what a host receives from some addresses.
-    func cut(addresses: [String], at receiver: LabHost) throws(LabProblem) {
+    func cut(addresses: [String], at receiver: LabHost) throws(LabError) {
         if !hasRules.contains(receiver.name) {
             // The table of local addresses comes first by default; the drops must come before it.
             // A former owner has rules of its own at that priority (`OutboundRouting`), so the deletion is specific.
@@ -168,13 +168,13 @@ final class LabNetwork {
     }
 
     /// Undoes `cut(addresses:at:)`.
-    func heal(addresses: [String], at receiver: LabHost) throws(LabProblem) {
+    func heal(addresses: [String], at receiver: LabHost) throws(LabError) {
         try ip(addresses.map { "rule del pref 1 iif eth0 from \($0)/\(vipPrefix) blackhole" }, in: receiver)
     }
 
     /// Randomly drops a percentage of the gossip that a host receives; 0 turns this off. The rule has its own nftables
     /// table, which Triad must not touch. Needs `nft`.
-    func lose(percent: Int, at name: String) throws(LabProblem) {
+    func lose(percent: Int, at name: String) throws(LabError) {
         let chain =
             "chain in { type filter hook input priority -300; udp dport 7946 numgen random mod 100 < \(percent) drop; }"
         // Declare the table first, so that deleting it succeeds even if it didn't exist.
@@ -183,7 +183,7 @@ final class LabNetwork {
     }
 
     /// Cuts both directions between every host of one group and every host of the other.
-    func partition(_ group: [String], from others: [String]) throws(LabProblem) {
+    func partition(_ group: [String], from others: [String]) throws(LabError) {
         for one in group {
             for other in others {
                 try cut(from: one, to: other)
@@ -193,7 +193,7 @@ final class LabNetwork {
     }
 
     /// Undoes every cut between hosts.
-    func heal() throws(LabProblem) {
+    func heal() throws(LabError) {
         while let cut = cuts.popLast() {
             try heal(addresses: try host(cut.from).addresses, at: try host(cut.to))
         }

@@ -28,7 +28,7 @@ extension LabScenarios {
         outcome.notes.append("\(lab.nodes.count) nodes restarted in \(Int(seconds.rounded()))s")
         if cutOff > 0 { outcome.notes.append("WebSockets closed at the end of the drain: \(cutOff)") }
         if !troubles.isEmpty { outcome.notes.append("problems: \(troubles.sorted().joined(separator: ", "))") }
-        judge(&outcome, .nothing(moves: 1))
+        verify(&outcome, .nothing(moves: 1))
         return outcome
     }
 
@@ -40,7 +40,7 @@ extension LabScenarios {
         try lab.wait("\(node) ends", seconds: 60) { cluster.hasEnded(node) }
         let end = System.bootNanoseconds()
         guard cluster.exitCode(node) == 0 else {
-            throw LabProblem("\(node) exited with code \(cluster.exitCode(node) ?? -1)")
+            throw LabError("\(node) exited with code \(cluster.exitCode(node) ?? -1)")
         }
         if let upgrade = options.upgrade {
             cluster.binaries[node] = cluster.binary(node) == upgrade ? cluster.options.binary : upgrade

@@ -147,15 +147,15 @@ final class LabScenarios {
         try cluster.waitForOwner(besides: leader)
         try cluster.waitForAgreement("a leader after \(leader)", among: others)
         var outcome = try outcome(scenario, from: from, goOn: 0.5)
-        if cluster.options.isSecure { judgeSessions(&outcome, before, others.compactMap { cluster.status($0) }) }
-        outcome.notes.append(TakeOver(cluster, old: leader, at: from, log: try lab.answers()).text)
-        judge(&outcome, .outage(limitMs, moves: 1))
+        if cluster.options.isSecure { verifySessions(&outcome, before, others.compactMap { cluster.status($0) }) }
+        outcome.notes.append(FailoverPhases(cluster, old: leader, at: from, log: try lab.answers()).text)
+        verify(&outcome, .outage(limitMs, moves: 1))
         try bringBack(leader)
         return outcome
     }
 
     /// Checks that clients resume their TLS sessions on the new leader, without full handshakes.
-    private func judgeSessions(_ outcome: inout LabOutcome, _ before: [LabStatus], _ after: [LabStatus]) {
+    private func verifySessions(_ outcome: inout LabOutcome, _ before: [LabStatus], _ after: [LabStatus]) {
         func sum(_ views: [LabStatus], _ count: (LabStatus) -> Int) -> Int { views.reduce(0) { $0 + count($1) } }
         let handshakes = sum(after, \.handshakes) - sum(before, \.handshakes)
         let resumed = sum(after, \.resumed) - sum(before, \.resumed)
@@ -174,7 +174,7 @@ final class LabScenarios {
         try cluster.waitUntilSettled()
         var outcome = try outcome(.freeze, from: from, goOn: 1)
         // Exactly one move: the resumed node must not answer for the VIP again because of stale state.
-        judge(&outcome, .outage(options.crashMs, moves: 1))
+        verify(&outcome, .outage(options.crashMs, moves: 1))
         return outcome
     }
 
@@ -187,7 +187,7 @@ final class LabScenarios {
         try cluster.thaw(leader)
         try cluster.waitUntilSettled()
         var outcome = try outcome(.stall, from: from, goOn: 1)
-        judge(&outcome, .outage(options.crashMs, moves: 1))
+        verify(&outcome, .outage(options.crashMs, moves: 1))
         let cut = outcome.window.causes.filter { cause in
             ["reset", "closed", "reconnected", "dropped"].contains { cause.name.hasSuffix($0) }
         }
@@ -206,7 +206,7 @@ final class LabScenarios {
         try lab.network.heal()
         try cluster.waitUntilSettled()
         var outcome = try outcome(.cutOff, from: from, goOn: 0.5)
-        judge(&outcome, .outage(options.crashMs, moves: 1))
+        verify(&outcome, .outage(options.crashMs, moves: 1))
         return outcome
     }
 
@@ -220,7 +220,7 @@ final class LabScenarios {
             try cluster.waitUntilSettled()
         }
         var outcome = try outcome(.cutLink, from: from, goOn: 0.5)
-        judge(&outcome, .nothing())
+        verify(&outcome, .nothing())
         return outcome
     }
 
@@ -237,7 +237,7 @@ final class LabScenarios {
             outcome.broken.append("the leader changed: term \(before ?? 0) to \(after?.term ?? 0)")
         }
         outcome.notes.append(lapses(outcome.window))
-        judge(&outcome, .outage(.infinity, moves: 0))
+        verify(&outcome, .outage(.infinity, moves: 0))
         return outcome
     }
 
@@ -247,7 +247,7 @@ final class LabScenarios {
         try lab.network.cut(addresses: servers, at: try lab.network.host(leader))
         try cluster.waitForOwner(besides: leader)
         var outcome = try outcome(.noServer, from: from, goOn: 0.5)
-        judge(&outcome, .outage(4000, moves: 1))
+        verify(&outcome, .outage(4000, moves: 1))
         // A node that became leader this way keeps leadership for ten seconds, whichever servers it reaches.
         quietUntil = System.bootNanoseconds() + 11_000_000_000
         try lab.network.heal(addresses: servers, at: try lab.network.host(leader))
@@ -265,7 +265,7 @@ final class LabScenarios {
             let other = lab.nodes.first { $0 != leader } ?? leader
             let start = System.bootNanoseconds()
             let answer = try cluster.operate(["handover"], at: other)
-            guard answer.code == 0 else { throw LabProblem("triad handover: \(answer.errors)") }
+            guard answer.code == 0 else { throw LabError("triad handover: \(answer.errors)") }
             try cluster.waitForOwner(besides: leader)
             longestMs = max(longestMs, Double(System.bootNanoseconds() - start) / 1e6)
             try cluster.waitForAgreement("a leader after \(leader)") { $0.leader != leader }
@@ -277,7 +277,7 @@ final class LabScenarios {
         if let median = gaps.isEmpty ? nil : gaps[gaps.count / 2] {
             outcome.notes.append("median time without an owner \(DemoWindow.ms(median))")
         }
-        judge(&outcome, .nothing(moves: options.handovers))
+        verify(&outcome, .nothing(moves: options.handovers))
         return outcome
     }
 
@@ -298,10 +298,10 @@ final class LabScenarios {
             try goOn(until: min(end, System.bootNanoseconds() + 100_000_000))
         }
         var outcome = try outcome(.terminate, from: from, to: max(moved, System.bootNanoseconds() - 100_000_000))
-        judge(&outcome, .nothing(moves: 1))
+        verify(&outcome, .nothing(moves: 1))
         try lab.wait("\(leader) ends", seconds: 30) { cluster.hasEnded(leader) }
         try lab.wait("the idle client's connection is closed") { !listener.results().isEmpty }
-        let told = try cluster.stop(listener).first?.outcome.word ?? "nothing"
+        let told = try cluster.stop(listener).first?.outcome.name ?? "nothing"
         outcome.notes.append("an idle client's connection ends with: \(told)")
         // Other clients notice only when their timeout expires. Wait, so that this doesn't count in the next run.
         let noticed = System.bootNanoseconds() + 4_000_000_000
@@ -362,13 +362,13 @@ final class LabScenarios {
     }
 
     func outcome(_ scenario: LabScenario, from: UInt64, to: UInt64) throws -> LabOutcome {
-        guard let clients else { throw LabProblem("\(scenario.rawValue) needs clients") }
+        guard let clients else { throw LabError("\(scenario.rawValue) needs clients") }
         let window = try clients.window(from: from, to: to)
         let taken = window.changes.changes.first { $0.owns && $0.at > from && $0.node != window.ownerBefore }
         return LabOutcome(scenario: scenario, window: window, movedMs: taken.map { Double($0.at - from) / 1e6 })
     }
 
-    func judge(_ outcome: inout LabOutcome, _ promise: DemoWindow.Allowance) {
+    func verify(_ outcome: inout LabOutcome, _ promise: DemoWindow.Allowance) {
         let window = outcome.window
         let stalledMs = HiccupMeter.shared.stalledMs(from: window.from, to: window.to)
         if stalledMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stalledMs))") }
@@ -405,7 +405,7 @@ extension DemoWindow.Allowance {
 }
 
 /// The phases of a failover in milliseconds, from the new leader's log and the observer's log; nil: not observed.
-struct TakeOver {
+struct FailoverPhases {
     /// Until a follower campaigns: its election timeout, and the pre-vote.
     private(set) var detection: Double?
     /// Until the node is elected, which includes writing each vote to disk.

@@ -44,13 +44,13 @@ enum LabHTTP {
         _ path: String, of address: SocketAddress, from host: LabHost, timeoutMs: Int = 500
     ) -> (status: Int, body: [UInt8])? {
         let request = clientRequest(path, host: "\(address)")
-        return try? LabSystem.inside(host.descriptor) { () throws(LabProblem) in
-            do throws(HTTPProblem) {
+        return try? LabSystem.inside(host.descriptor) { () throws(LabError) in
+            do throws(HTTPError) {
                 let answer = try HTTPCall(timeoutMs: timeoutMs).send(
                     request, to: address, over: nil, deadline: System.deadline(afterMs: timeoutMs))
                 return (answer.status, answer.body)
             } catch {
-                throw LabProblem(error.description)
+                throw LabError(error.description)
             }
         }
     }

@@ -11,7 +11,7 @@ import NodeSupport
 import Proxy
 
 /// A lab error, with a message for the user.
-struct LabProblem: Error, CustomStringConvertible {
+struct LabError: Error, CustomStringConvertible {
     let description: String
 
     init(_ description: String) { self.description = description }
@@ -117,24 +117,24 @@ enum LabSystem {
     static func readText(_ path: String) -> String? { read(path).map { String(decoding: $0, as: UTF8.self) } }
 
     /// - Parameter mode: the permissions of a new file, before the umask.
-    static func write(_ path: String, _ text: String, mode: mode_t = 0o600) throws(LabProblem) {
+    static func write(_ path: String, _ text: String, mode: mode_t = 0o600) throws(LabError) {
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
-        if descriptor < 0 { throw LabProblem(call: "cannot write \(path)") }
+        if descriptor < 0 { throw LabError(call: "cannot write \(path)") }
         defer { System.close(descriptor) }
         say(text, to: descriptor)
     }
 
-    static func makeDirectory(_ path: String) throws(LabProblem) {
-        if mkdir(path, 0o700) < 0 { throw LabProblem(call: "cannot create the directory \(path)") }
+    static func makeDirectory(_ path: String) throws(LabError) {
+        if mkdir(path, 0o700) < 0 { throw LabError(call: "cannot create the directory \(path)") }
     }
 
     /// A new directory that only this user can enter.
     /// - Parameter inMemory: use tmpfs, which a busy disk can't slow down, instead of TMPDIR or /tmp.
-    static func makeTemporaryDirectory(_ name: String, inMemory: Bool) throws(LabProblem) -> String {
+    static func makeTemporaryDirectory(_ name: String, inMemory: Bool) throws(LabError) -> String {
         let ordinary = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
         let parent = inMemory && access("/dev/shm", W_OK) == 0 ? "/dev/shm" : ordinary
         var template = "\(parent)/\(name)-XXXXXX".utf8CString.map { $0 }
-        if mkdtemp(&template) == nil { throw LabProblem(call: "cannot create a directory in \(parent)") }
+        if mkdtemp(&template) == nil { throw LabError(call: "cannot create a directory in \(parent)") }
         return String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
@@ -180,9 +180,9 @@ enum LabSystem {
     }
 
     /// Starts a child in the calling thread's namespaces.
-    static func spawn(_ spawn: Spawn) throws(LabProblem) -> pid_t {
+    static func spawn(_ spawn: Spawn) throws(LabError) -> pid_t {
         guard let name = spawn.command.first, let path = find(name) else {
-            throw LabProblem("\(spawn.command.first ?? ""): not found on PATH (\(searchPath))")
+            throw LabError("\(spawn.command.first ?? ""): not found on PATH (\(searchPath))")
         }
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
@@ -220,7 +220,7 @@ enum LabSystem {
         defer { if isRaised { setpriority(which, 0, ordinary) } }
         var pid: pid_t = 0
         let code = posix_spawn(&pid, path, &actions, &attributes, &arguments, &environment)
-        if code != 0 { throw LabProblem("\(name): \(System.explain(code))") }
+        if code != 0 { throw LabError("\(name): \(System.explain(code))") }
         return pid
     }
 
@@ -265,26 +265,26 @@ enum LabSystem {
 
     /// Runs the closure with this thread in another network namespace, then comes back.
     static func inside<Value>(
-        _ namespace: Int32, _ body: () throws(LabProblem) -> Value
-    ) throws(LabProblem) -> Value { try visit(namespace, "net", clinux_enter_network_namespace, body) }
+        _ namespace: Int32, _ body: () throws(LabError) -> Value
+    ) throws(LabError) -> Value { try visit(namespace, "net", clinux_enter_network_namespace, body) }
 
     /// Puts this thread's future children in another PID namespace. This may be irreversible.
-    static func enterProcesses(_ namespace: Int32) throws(LabProblem) {
-        if clinux_enter_process_namespace(namespace) < 0 { throw LabProblem(call: "setns") }
+    static func enterProcesses(_ namespace: Int32) throws(LabError) {
+        if clinux_enter_process_namespace(namespace) < 0 { throw LabError(call: "setns") }
     }
 
     /// Puts the children that the closure starts in another PID namespace.
     static func insideProcesses<Value>(
-        _ namespace: Int32, _ body: () throws(LabProblem) -> Value
-    ) throws(LabProblem) -> Value { try visit(namespace, "pid", clinux_enter_process_namespace, body) }
+        _ namespace: Int32, _ body: () throws(LabError) -> Value
+    ) throws(LabError) -> Value { try visit(namespace, "pid", clinux_enter_process_namespace, body) }
 
     private static func visit<Value>(
-        _ namespace: Int32, _ kind: String, _ enter: (Int32) -> Int32, _ body: () throws(LabProblem) -> Value
-    ) throws(LabProblem) -> Value {
+        _ namespace: Int32, _ kind: String, _ enter: (Int32) -> Int32, _ body: () throws(LabError) -> Value
+    ) throws(LabError) -> Value {
         let home = open("/proc/thread-self/ns/\(kind)", O_RDONLY | O_CLOEXEC)
-        if home < 0 { throw LabProblem(call: "/proc/thread-self/ns/\(kind)") }
+        if home < 0 { throw LabError(call: "/proc/thread-self/ns/\(kind)") }
         defer { System.close(home) }
-        if enter(namespace) < 0 { throw LabProblem(call: "setns") }
+        if enter(namespace) < 0 { throw LabError(call: "setns") }
         defer { comeBack(home, enter) }
         return try body()
     }
@@ -295,31 +295,31 @@ enum LabSystem {
     }
 
     /// A new network namespace, alive while the descriptor is open or a process is in it.
-    static func makeNetworkNamespace() throws(LabProblem) -> Int32 {
+    static func makeNetworkNamespace() throws(LabError) -> Int32 {
         let home = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC)
-        if home < 0 { throw LabProblem(call: "/proc/thread-self/ns/net") }
+        if home < 0 { throw LabError(call: "/proc/thread-self/ns/net") }
         defer { System.close(home) }
-        if clinux_unshare_network() < 0 { throw LabProblem(call: "cannot create a network namespace") }
+        if clinux_unshare_network() < 0 { throw LabError(call: "cannot create a network namespace") }
         defer { comeBack(home, clinux_enter_network_namespace) }
         let descriptor = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC)
-        if descriptor < 0 { throw LabProblem(call: "/proc/thread-self/ns/net") }
+        if descriptor < 0 { throw LabError(call: "/proc/thread-self/ns/net") }
         return descriptor
     }
 
     /// Moves this process to a new network namespace without links.
-    static func leaveNetwork() throws(LabProblem) {
-        if clinux_unshare_network() < 0 { throw LabProblem(call: "cannot create a network namespace") }
+    static func leaveNetwork() throws(LabError) {
+        if clinux_unshare_network() < 0 { throw LabError(call: "cannot create a network namespace") }
     }
 
     /// Becomes root of a new user namespace, which allows creating network namespaces without privileges. Call it
     /// before starting any thread.
-    static func becomeRootOfOwn() throws(LabProblem) {
+    static func becomeRootOfOwn() throws(LabError) {
         let user = getuid()
         let group = getgid()
-        if clinux_unshare_user() < 0 { throw LabProblem(call: "cannot create a user namespace") }
+        if clinux_unshare_user() < 0 { throw LabError(call: "cannot create a user namespace") }
         try write("/proc/self/setgroups", "deny")
         try write("/proc/self/uid_map", "0 \(user) 1")
         try write("/proc/self/gid_map", "0 \(group) 1")
-        if getuid() != 0 { throw LabProblem("the kernel refused to map this user to root in a user namespace") }
+        if getuid() != 0 { throw LabError("the kernel refused to map this user to root in a user namespace") }
     }
 }

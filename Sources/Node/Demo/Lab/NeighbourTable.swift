@@ -10,11 +10,11 @@ final class NeighbourTable {
     private let socket: Int32
     private let interface: UInt32
 
-    init(interface name: String) throws(LabProblem) {
-        guard let found = Subprocess.interface(name) else { throw LabProblem("interface \(name) doesn't exist") }
+    init(interface name: String) throws(LabError) {
+        guard let found = Subprocess.interface(name) else { throw LabError("interface \(name) doesn't exist") }
         interface = UInt32(found.index)
         socket = clinux_netlink_socket(0, 0)  // NETLINK_ROUTE
-        if socket < 0 { throw LabProblem(call: "netlink") }
+        if socket < 0 { throw LabError(call: "netlink") }
     }
 
     deinit { System.close(socket) }

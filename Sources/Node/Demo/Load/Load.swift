@@ -29,7 +29,7 @@ package enum Load {
             "Prints the responses per server every second, and finally the failures by cause, latencies and outages.",
             "Exits with 1 if any request failed or none could be sent.",
         ],
-        run: { arguments throws(UsageProblem) in run(try options(arguments)) })
+        run: { arguments throws(UsageError) in run(try options(arguments)) })
 
     private static func run(_ options: LoadOptions) -> Int32 {
         do {
@@ -51,7 +51,7 @@ package enum Load {
         }
     }
 
-    static func options(_ given: Arguments) throws(UsageProblem) -> LoadOptions {
+    static func options(_ given: Arguments) throws(UsageError) -> LoadOptions {
         var options = try url(given.required("URL"))
         if let name = given["host"] {
             options.host = name
@@ -66,18 +66,18 @@ package enum Load {
         options.forgetsOn = given["forget-neighbour"]
         options.isClosedLoop = given.has("closed-loop")
         if options.isClosedLoop, options.usesNewConnections {
-            throw UsageProblem(
+            throw UsageError(
                 "--closed-loop needs keep-alive connections and can't be combined with --new-connections")
         }
         return options
     }
 
     /// Parses `http://ADDRESS[:PORT][/PATH]` or `https://…`. The only host name accepted is localhost.
-    static func url(_ text: String) throws(UsageProblem) -> LoadOptions {
+    static func url(_ text: String) throws(UsageError) -> LoadOptions {
         let isSecure = text.hasPrefix("https://")
         let rest = text.firstRange(of: "://").map { text[$0.upperBound...] } ?? text[...]
         guard isSecure || text.hasPrefix("http://") || rest == text else {
-            throw UsageProblem("\(text): the URL must begin with http:// or https://")
+            throw UsageError("\(text): the URL must begin with http:// or https://")
         }
         let authority = rest.prefix { $0 != "/" && $0 != "?" }
         let path = rest.dropFirst(authority.count)
@@ -93,11 +93,11 @@ package enum Load {
         guard let target = SocketAddress(address: bare, port: isSecure ? 443 : 80) ?? SocketAddress(host),
             target.port > 0
         else {
-            throw UsageProblem(
+            throw UsageError(
                 "\(text): expected http://ADDRESS[:PORT][/PATH] with an IP address; pass the host name with --host")
         }
         guard path.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw UsageProblem("\(text): the path must be ASCII")
+            throw UsageError("\(text): the path must be ASCII")
         }
         options.target = target
         return options

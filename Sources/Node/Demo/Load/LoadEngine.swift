@@ -106,7 +106,7 @@ struct LoadEngine: ~Copyable {
         var log: Int32 = -1
         if let path = options.log {
             log = Glibc.open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0o644)
-            if log < 0 { throw LabProblem(call: "cannot write \(path)") }
+            if log < 0 { throw LabError(call: "cannot write \(path)") }
         }
         let neighbours = try options.forgetsOn.map { try NeighbourTable(interface: $0) }
         self.neighbours = neighbours
@@ -159,7 +159,7 @@ struct LoadEngine: ~Copyable {
                 let (token, readiness) = reactor.event(at: index)
                 if token.kind == Kind.signal {
                     isStopping = true
-                    takeSignal()
+                    consumeSignal()
                 } else if connections[token.slot].generation == token.generation {
                     handle(token.slot, readiness)
                 }
@@ -168,7 +168,7 @@ struct LoadEngine: ~Copyable {
     }
 
     /// Consumes the signal and unblocks it, so that a second Ctrl-C ends the process immediately.
-    private func takeSignal() {
+    private func consumeSignal() {
         reactor.unregister(signals)
         var set = LabSystem.signalSet([SIGINT, SIGTERM])
         var number: Int32 = 0
@@ -182,14 +182,14 @@ struct LoadEngine: ~Copyable {
         let now = System.bootNanoseconds()
         active += 1
         let slot: Int
-        if !options.usesNewConnections, open >= options.connections, let used = takeIdle() {
+        if !options.usesNewConnections, open >= options.connections, let used = acquireIdle() {
             slot = used
         } else if let fresh = free.popLast() ?? grow() {
             slot = fresh
             connections[slot].served = 0
         } else {
             active -= 1
-            note(LoadResult(start: now, end: now, outcome: .local, who: nil), request)
+            record(LoadResult(start: now, end: now, outcome: .local, who: nil), request)
             return
         }
         connections[slot].request = request
@@ -206,7 +206,7 @@ struct LoadEngine: ~Copyable {
         }
     }
 
-    private mutating func takeIdle() -> Int? {
+    private mutating func acquireIdle() -> Int? {
         while let first = idle.first {
             idle.removeFirst()
             let connection = connections[first.slot]
@@ -292,7 +292,7 @@ struct LoadEngine: ~Copyable {
     /// The connection ended or failed.
     private mutating func lost(_ slot: Int, _ outcome: LoadOutcome) {
         let connection = connections[slot]
-        if connection.state == .idle { noteDropped() }
+        if connection.state == .idle { recordDropped() }
         guard connection.state == .waiting else { return close(slot) }
         if outcome == .closed, connections[slot].response.end() == .done { return answered(slot) }
         if connection.served > 0, !connection.isSecondTry, !connection.response.hasBegun {
@@ -312,7 +312,7 @@ struct LoadEngine: ~Copyable {
         let success: LoadOutcome = connection.isSecondTry ? .reconnected : .answered
         let outcome = (200..<400).contains(code) ? success : .status(code)
         active -= 1
-        note(
+        record(
             LoadResult(
                 start: connection.start, end: System.bootNanoseconds(), outcome: outcome, who: connection.response.who),
             connection.request)
@@ -331,7 +331,7 @@ struct LoadEngine: ~Copyable {
     private mutating func end(_ slot: Int, _ outcome: LoadOutcome) {
         let connection = connections[slot]
         active -= 1
-        note(
+        record(
             LoadResult(start: connection.start, end: System.bootNanoseconds(), outcome: outcome, who: nil),
             connection.request)
         close(slot)
@@ -380,18 +380,18 @@ struct LoadEngine: ~Copyable {
 
     // MARK: reports
 
-    private mutating func note(_ result: LoadResult, _ request: Int) {
+    private mutating func record(_ result: LoadResult, _ request: Int) {
         metrics.add(result, number: request)
         if logDescriptor >= 0 { logText += result.line }
         if result.outcome.isSuccess {
             LoadMetrics.count(result.who ?? "?", in: &second)
         } else {
-            LoadMetrics.count(result.outcome.word, in: &secondFailures)
+            LoadMetrics.count(result.outcome.name, in: &secondFailures)
         }
     }
 
     /// Records that the peer closed an idle keep-alive connection. No request was lost, so this isn't a failure.
-    private mutating func noteDropped() {
+    private mutating func recordDropped() {
         let now = System.bootNanoseconds()
         metrics.dropped += 1
         if logDescriptor >= 0 { logText += LoadResult(start: now, end: now, outcome: .dropped, who: nil).line }

@@ -31,7 +31,7 @@ enum LoadOutcome: Equatable, Sendable {
     var isSuccess: Bool { self == .answered || self == .reconnected }
 
     /// The outcome's name in summaries and logs.
-    var word: String {
+    var name: String {
         switch self {
         case .answered: "ok"
         case .reconnected: "reconnected"
@@ -58,7 +58,7 @@ struct LoadResult: Equatable, Sendable {
     var who: String?
 
     /// `START END OUTCOME WHO`, as `--log` writes it.
-    var line: String { "\(start) \(end) \(outcome.word) \(who ?? "-")\n" }
+    var line: String { "\(start) \(end) \(outcome.name) \(who ?? "-")\n" }
 
     /// Parses a line of `--log`; fails if it is malformed.
     init?(line: Substring) {
@@ -66,15 +66,15 @@ struct LoadResult: Equatable, Sendable {
         guard words.count == 4, let start = UInt64(words[0]), let end = UInt64(words[1]) else { return nil }
         self.start = start
         self.end = end
-        let word = String(words[2])
+        let name = String(words[2])
         let plain: [LoadOutcome] = [
             .answered, .reconnected, .refused, .unreachable, .connectTimeout, .answerTimeout, .reset, .closed,
             .handshake, .malformed, .dropped, .local,
         ]
-        if let outcome = plain.first(where: { $0.word == word }) {
+        if let outcome = plain.first(where: { $0.name == name }) {
             self.outcome = outcome
         } else {
-            guard word.hasPrefix("http-"), let code = Int(word.dropFirst(5)) else { return nil }
+            guard name.hasPrefix("http-"), let code = Int(name.dropFirst(5)) else { return nil }
             outcome = .status(code)
         }
         who = words[3] == "-" ? nil : String(words[3])
@@ -203,7 +203,7 @@ struct LoadMetrics: Sendable {
             lastSuccess = max(lastSuccess ?? 0, result.end)
         } else {
             failed += 1
-            Self.count(result.outcome.word, in: &causes)
+            Self.count(result.outcome.name, in: &causes)
         }
         while pending.count <= number - pendingFirst { pending.append(nil) }
         pending[number - pendingFirst] = result

@@ -42,7 +42,7 @@ package enum Streams {
             .value("patience", "MS", "fails a stream after MS milliseconds without data (default 3000)"),
         ],
         hidden: true,
-        run: { given throws(UsageProblem) in
+        run: { given throws(UsageError) in
             let url = try Load.url(given.required("URL"))
             var options = StreamOptions(
                 target: url.target, isSecure: url.isSecure, host: url.host, log: given.required("log"))
@@ -115,7 +115,7 @@ struct StreamEngine: ~Copyable {
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM])) ?? -1
         try reactor.registerForReading(signals, Token(kind: Kind.signal, slot: 0))
         let log = Glibc.open(options.log, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0o644)
-        if log < 0 { throw LabProblem(call: "cannot write \(options.log)") }
+        if log < 0 { throw LabError(call: "cannot write \(options.log)") }
         self.log = log
         self.connector = connector
         self.reactor = reactor
@@ -135,7 +135,7 @@ struct StreamEngine: ~Copyable {
     mutating func run() -> Bool {
         while true {
             let now = System.bootNanoseconds()
-            for slot in clients.indices { elapse(slot, now) }
+            for slot in clients.indices { tick(slot, now) }
             flushLog()
             let count = reactor.wait(timeoutMs: 5)
             for index in 0..<count {
@@ -149,7 +149,7 @@ struct StreamEngine: ~Copyable {
         }
     }
 
-    private mutating func elapse(_ slot: Int, _ now: UInt64) {
+    private mutating func tick(_ slot: Int, _ now: UInt64) {
         if clients[slot].state == .echoing, now >= clients[slot].nextFrameAt { sendFrame(slot, now) }
         guard now >= clients[slot].deadline else { return }
         switch clients[slot].state {
@@ -274,7 +274,7 @@ struct StreamEngine: ~Copyable {
                     frame.payload == Array("frame \(first.number)".utf8)
                 else { return end(slot, .malformed) }
                 clients[slot].awaited.removeFirst()
-                note(clients[slot], from: first.at, .answered)
+                record(clients[slot], from: first.at, .answered)
             }
         }
     }
@@ -287,7 +287,7 @@ struct StreamEngine: ~Copyable {
             // The outage begins with the first frame that wasn't echoed, or now if all were.
             began = clients[slot].awaited.first?.at ?? System.bootNanoseconds()
         }
-        note(clients[slot], from: began, outcome)
+        record(clients[slot], from: began, outcome)
         if clients[slot].channel.isThere { clients[slot].channel.close() }
         clients[slot].channel = .none
         clients[slot].generation &+= 1
@@ -295,7 +295,7 @@ struct StreamEngine: ~Copyable {
         clients[slot].deadline = System.bootNanoseconds() + Self.restNs
     }
 
-    private mutating func note(_ client: Client, from start: UInt64, _ outcome: LoadOutcome) {
+    private mutating func record(_ client: Client, from start: UInt64, _ outcome: LoadOutcome) {
         if !outcome.isSuccess { failed += 1 }
         text += LoadResult(start: start, end: System.bootNanoseconds(), outcome: outcome, who: client.name).line
     }

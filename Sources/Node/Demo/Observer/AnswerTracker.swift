@@ -52,7 +52,7 @@ struct AnswerTracker {
 
     /// Ends the runs of stations that haven't answered within the grace period.
     /// - Parameter sent: when the latest probe was sent. Time without probes doesn't count against a station.
-    mutating func elapse(sent: UInt64) {
+    mutating func tick(sent: UInt64) {
         runs.removeAll { run in
             guard sent >= run.lastSent + Self.graceNs else { return false }
             lines.append("- \(run.station) \(run.lastProbe) \(run.lastSent) \(run.lastAt)")
@@ -64,7 +64,7 @@ struct AnswerTracker {
 
     mutating func complete(at: UInt64, probes: Int) { lines.append("t \(at) \(probes)") }
 
-    mutating func takeLines() -> [String] {
+    mutating func drainLines() -> [String] {
         defer { lines.removeAll(keepingCapacity: true) }
         return lines
     }

@@ -22,10 +22,10 @@ package enum Observer {
             .value("every", "MICROSECONDS", "set the interval between probes (default 1000)"),
         ],
         hidden: true,
-        run: { given throws(UsageProblem) in
+        run: { given throws(UsageError) in
             let address = given.required("ADDRESS")
             guard let target = SocketAddress(address: address, port: 0) else {
-                throw UsageProblem("\"\(address)\": expected an IP address")
+                throw UsageError("\"\(address)\": expected an IP address")
             }
             let every = try given.integer("every", in: 200...1_000_000) ?? 1000
             return observe(target, on: given.required("interface"), log: given.required("log"), everyUs: every)
@@ -35,15 +35,15 @@ package enum Observer {
     private static func observe(_ target: SocketAddress, on name: String, log path: String, everyUs: Int) -> Int32 {
         do {
             guard let interface = Subprocess.interface(name) else {
-                throw LabProblem("interface \(name) doesn't exist")
+                throw LabError("interface \(name) doesn't exist")
             }
             let log = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0o644)
-            if log < 0 { throw LabProblem(call: "cannot write \(path)") }
+            if log < 0 { throw LabError(call: "cannot write \(path)") }
             let bytes = interface.hardware
             let frames = ProbeFrames(
                 target: target, hardware: [bytes.0, bytes.1, bytes.2, bytes.3, bytes.4, bytes.5])
             let socket = clinux_packet_listener(interface.index, frames.ethernetType)
-            if socket < 0 { throw LabProblem(call: "packet socket") }
+            if socket < 0 { throw LabError(call: "packet socket") }
             _ = clinux_raise_priority()
             var watch = Watch(frames: frames, socket: socket, interface: interface.index, log: log)
             watch.run(every: UInt64(everyUs) * 1000)
@@ -90,7 +90,7 @@ package enum Observer {
                 // On one machine, the reply has arrived by the time the call returns.
                 readReplies()
                 probe += 1
-                tracker.elapse(sent: now)
+                tracker.tick(sent: now)
                 if now >= reportAt {
                     // Replies still in flight belong to probes within the grace period.
                     tracker.complete(at: now - AnswerTracker.graceNs, probes: probe)
@@ -124,7 +124,7 @@ package enum Observer {
         }
 
         private mutating func write() {
-            let lines = tracker.takeLines()
+            let lines = tracker.drainLines()
             if !lines.isEmpty { LabSystem.say(lines.joined(separator: "\n") + "\n", to: log) }
         }
 

@@ -7,7 +7,7 @@
 import Gossip
 
 struct AddressProbe: Sendable {
-    enum Step: Equatable, Sendable { case ask, judge }
+    enum Step: Equatable, Sendable { case ask, evaluate }
 
     /// Send times, relative to the first probe. There are several because one may be lost.
     private static let asks: [Duration] = [.zero, .milliseconds(150), .milliseconds(350)]
@@ -30,7 +30,7 @@ struct AddressProbe: Sendable {
 
     mutating func end() { beginsAt = nil }
 
-    /// Returns the step that is due, if any. `judge` is the last step.
+    /// Returns the step that is due, if any. `evaluate` is the last step.
     mutating func next(now: Instant) -> Step? {
         guard let deadline, now >= deadline else { return nil }
         if asked < Self.asks.count {
@@ -38,6 +38,6 @@ struct AddressProbe: Sendable {
             return .ask
         }
         end()
-        return .judge
+        return .evaluate
     }
 }

@@ -33,7 +33,7 @@ struct Announcer: ~Copyable {
     }
 
     /// Sends one probe for the VIP, and one for an unused address to detect proxy ARP.
-    func inquire(_ vip: FenceAddress) {
+    func probeConflicts(_ vip: FenceAddress) {
         let unused = ConflictWatch.unused.filter { $0.isIPv6 == vip.address.isIPv6 }
         _ = send(on: vip.interface) { hardware in
             (unused + [vip.address]).map { Frames.probing($0, hardware: hardware) }

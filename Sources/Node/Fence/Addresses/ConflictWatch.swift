@@ -25,7 +25,7 @@ package struct ConflictWatch: ~Copyable {
     /// A packet socket for each IP version (true for IPv6). They stay open when the VIPs change, because closing one blocks
     /// for 10 ms or more.
     private var listeners: [Bool: Int32] = [:]
-    /// By VIP: the Ethernet address of another machine that claimed it since `takeClaim`.
+    /// By VIP: the Ethernet address of another machine that claimed it since `pollClaim`.
     private var claims: [[UInt8]?] = []
     private var proxies: Set<[UInt8]> = []
 
@@ -55,13 +55,13 @@ package struct ConflictWatch: ~Copyable {
     }
 
     /// The Ethernet address of another machine that claimed this VIP on its interface since the last call.
-    mutating func takeClaim(_ vip: Int) -> [UInt8]? {
-        for listener in listeners.values { hear(listener) }
+    mutating func pollClaim(_ vip: Int) -> [UInt8]? {
+        for listener in listeners.values { receive(listener) }
         defer { claims[vip] = nil }
         return claims[vip].flatMap { proxies.contains($0) ? nil : $0 }
     }
 
-    private mutating func hear(_ listener: Int32) {
+    private mutating func receive(_ listener: Int32) {
         var frame = [UInt8](repeating: 0, count: 128)
         for _ in 0..<Self.framesPerTurn {
             var index: Int32 = 0

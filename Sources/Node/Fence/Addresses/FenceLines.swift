@@ -50,16 +50,16 @@ package enum FenceLines {
     /// Adds the route to the VIP's subnet; nil if the VIP is configured as a host address.
     static func subnet(_ vip: FenceAddress) -> String? {
         guard vip.prefix < vip.kernelPrefix else { return nil }
-        let way = "route replace \(wayToSubnet(vip))"
-        return way + (vip.address.isIPv6 ? " expires \(routeSeconds6)" : " scope link src \(vip.address.host)")
+        let subnetRoute = "route replace \(routeToSubnet(vip))"
+        return subnetRoute + (vip.address.isIPv6 ? " expires \(routeSeconds6)" : " scope link src \(vip.address.host)")
     }
 
     /// Removes the IPv4 subnet route, which would otherwise outlive a change of the VIP's configured prefix.
     static func clearSubnet(_ vip: FenceAddress) -> [String] {
-        vip.address.isIPv6 || vip.prefix == vip.kernelPrefix ? [] : ["route del \(wayToSubnet(vip))"]
+        vip.address.isIPv6 || vip.prefix == vip.kernelPrefix ? [] : ["route del \(routeToSubnet(vip))"]
     }
 
-    private static func wayToSubnet(_ vip: FenceAddress) -> String {
+    private static func routeToSubnet(_ vip: FenceAddress) -> String {
         let network = Network.first(of: vip.address, prefix: vip.prefix).host
         return "\(network)/\(vip.prefix) dev \(vip.interface) metric \(subnetMetric)"
     }

@@ -27,7 +27,7 @@ extension KernelSettings {
     /// - Parameters:
     ///   - isNameless: the interface has no address of its own.
     ///   - drops: the reverse path filter has recently dropped packets.
-    static func hindrances(of vip: FenceAddress, isNameless: Bool, drops: Bool) -> [String] {
+    static func reachabilityWarnings(of vip: FenceAddress, isNameless: Bool, drops: Bool) -> [String] {
         if vip.address.isIPv6 { return [] }
         var found: [String] = []
         let announces = effective("arp_announce", vip.interface)
@@ -61,7 +61,7 @@ extension KernelSettings {
 struct FilterDrops: Sendable {
     private var count: Int?
 
-    mutating func look() -> Bool {
+    mutating func poll() -> Bool {
         guard let bytes = try? Disk().read("/proc/net/netstat", limit: 1 << 16) else { return false }
         let now = Self.count(in: String(decoding: bytes, as: UTF8.self))
         defer { count = now }

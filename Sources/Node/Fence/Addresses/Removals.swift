@@ -10,7 +10,7 @@ struct Removals: Sendable {
 
     private var count = 0
     private var lastAt = Instant(nanoseconds: 0)
-    private var toldAt: Instant?
+    private var reportedAt: Instant?
 
     /// Call when the VIP was re-added. Returns the report to send, if any.
     mutating func restored(_ vip: String, _ now: Instant) -> FenceAnswer? {
@@ -18,8 +18,8 @@ struct Removals: Sendable {
         lastAt = now
         count += 1
         if count <= Self.saidMax { return .restored(vip) }
-        if let toldAt, toldAt.duration(to: now) < Self.pause { return nil }
-        toldAt = now
+        if let reportedAt, reportedAt.duration(to: now) < Self.pause { return nil }
+        reportedAt = now
         return .hindered(
             "another program on this machine keeps removing \(vip): look for keepalived, a network manager or a "
                 + "script (`ip monitor address` shows when it happens)")

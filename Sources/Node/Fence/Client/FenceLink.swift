@@ -20,14 +20,14 @@ package final class FenceLink {
 
     /// How long to wait for the exit status of a fence that has closed its socket.
     private static let endingMax: Duration = .milliseconds(50)
-    private static let endingLook: Duration = .milliseconds(2)
+    private static let exitPollInterval: Duration = .milliseconds(2)
 
     private struct Ending {
         let process: Int32
         /// Index of the `died` report in `answers`.
         let index: Int
         let by: Instant
-        var lookAt: Instant
+        var pollAt: Instant
     }
 
     private var settings: FenceSettings
@@ -84,7 +84,7 @@ package final class FenceLink {
         }
         isReady = false
         waiting = [.hello(settings), .peers(boots: boots)]
-        if !newVIPs.isEmpty { waiting.append(.inquire(newVIPs)) }
+        if !newVIPs.isEmpty { waiting.append(.probeConflicts(newVIPs)) }
         if forwardTo != nil { waiting.append(.forward(to: forwardTo)) }
         flush()
     }
@@ -145,7 +145,7 @@ package final class FenceLink {
     }
 
     /// Sets the configured VIPs for this fence and its successors. Only changes are sent.
-    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `inquire`.
+    /// - Parameter new: indices of the VIPs that the cluster has never owned; see `probeConflicts`.
     package func use(_ vips: [FenceAddress], new: [Int]) {
         if vips == settings.vips { return }
         settings.vips = vips
@@ -155,10 +155,10 @@ package final class FenceLink {
 
     /// Makes the fence probe for address conflicts before it adds these VIPs, which the cluster has never owned. Resent
     /// to a restarted fence.
-    package func inquire(_ vips: [Int]) {
+    package func probeConflicts(_ vips: [Int]) {
         if vips == newVIPs { return }
         newVIPs = vips
-        put(.inquire(vips))
+        put(.probeConflicts(vips))
     }
 
     /// Sets the members' boot IDs by index, as returned by `Envelope.knownBoots`. Only changes are sent.
@@ -187,7 +187,7 @@ package final class FenceLink {
         while let descriptor = child?.descriptor {
             switch Subprocess.read(descriptor, max: FenceAnswer.bytesMax) {
             case .bytes(let bytes):
-                if let answer = FenceAnswer.decoded(bytes) { note(answer) }
+                if let answer = FenceAnswer.decoded(bytes) { record(answer) }
             case .nothing: return
             case .ended, .failed: return died(on: reactor, now)
             }
@@ -205,7 +205,7 @@ package final class FenceLink {
 
     /// When `tick` is due; nil if there is nothing to do until the fence sends a report.
     package var deadline: Instant? {
-        if let ending { return ending.lookAt }
+        if let ending { return ending.pollAt }
         if child == nil { return finishing ? nil : startAt }
         // Every command other than a hold must reach the fence, so retry soon.
         return waiting.isEmpty ? nil : retryAt
@@ -224,7 +224,7 @@ package final class FenceLink {
 
     // MARK: private
 
-    private func note(_ answer: FenceAnswer) {
+    private func record(_ answer: FenceAnswer) {
         switch answer {
         case .ready:
             // Not `lastOrder`: later orders were sent to the fence that has just become ready.
@@ -265,7 +265,7 @@ package final class FenceLink {
         lostOrder = lastOrder
         heldTerm = nil
         ending = Ending(
-            process: ended.process, index: answers.count, by: now.advanced(by: Self.endingMax), lookAt: now)
+            process: ended.process, index: answers.count, by: now.advanced(by: Self.endingMax), pollAt: now)
         answers.append(.died(lastError))
         lastError = ""
         // Restart at once, subject to `restartPause`: the dead fence's addresses must be cleaned up.
@@ -277,7 +277,7 @@ package final class FenceLink {
         guard let last = ending, case .died(let words) = answers[last.index] else { return }
         let end = Subprocess.end(of: last.process)
         guard end != nil || now >= last.by else {
-            ending?.lookAt = now.advanced(by: Self.endingLook)
+            ending?.pollAt = now.advanced(by: Self.exitPollInterval)
             return
         }
         ending = nil

@@ -10,7 +10,7 @@ import NodeSupport
 import ProxySystem
 
 package enum FencePreflight {
-    package struct Problem: Equatable, Sendable {
+    package struct Finding: Equatable, Sendable {
         /// The problem and its remedy.
         package let text: String
         /// True if the VIP can't be owned. Otherwise failover is only slower, or the problem can be fixed later.
@@ -21,12 +21,12 @@ package enum FencePreflight {
     /// - Parameter searchPath: PATH. Only tests override it.
     package static func check(
         vips: [FenceAddress], gate: GateUse, searchPath: String = Subprocess.searchPath
-    ) -> [Problem] {
+    ) -> [Finding] {
         if vips.isEmpty { return [] }
-        var problems: [Problem] = []
+        var problems: [Finding] = []
         if Subprocess.find("ip", in: searchPath) == nil {
             problems.append(
-                Problem(
+                Finding(
                     text:
                         "no ip on PATH, and Triad needs it to move the VIP: install iproute2, or add its directory (often /usr/sbin) "
                         + "to PATH",
@@ -37,21 +37,21 @@ package enum FencePreflight {
                 gate == .required
                 ? "no nft on PATH, which fencing \"gate\" needs: install nftables"
                 : "no nft on PATH: without it, failover after a node crash takes about 1.3s longer: install nftables"
-            problems.append(Problem(text: text, isFatal: gate == .required))
+            problems.append(Finding(text: text, isFatal: gate == .required))
         }
         return problems + permissions() + self.problems(of: vips)
     }
 
     /// Checks only the VIPs' interfaces, which is fast.
-    package static func problems(of vips: [FenceAddress]) -> [Problem] { vips.flatMap { interface(of: $0) } }
+    package static func problems(of vips: [FenceAddress]) -> [Finding] { vips.flatMap { interface(of: $0) } }
 
-    private static func permissions() -> [Problem] {
-        var problems: [Problem] = []
+    private static func permissions() -> [Finding] {
+        var problems: [Finding] = []
         do throws(SystemError) {
             var watch = try AddressWatch()
             if !watch.mayChangeAddresses() {
                 problems.append(
-                    Problem(
+                    Finding(
                         text: "the VIP can't be moved without CAP_NET_ADMIN: run as root, or with "
                             + "AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE in a systemd unit, or with "
                             + "cap_add: [NET_ADMIN, NET_RAW] in a container",
@@ -59,12 +59,12 @@ package enum FencePreflight {
             }
         } catch {
             problems.append(
-                Problem(
+                Finding(
                     text: "IP address changes can't be monitored: \(error); allow AF_NETLINK sockets", isFatal: true))
         }
         if (try? Announcer()) == nil {
             problems.append(
-                Problem(
+                Finding(
                     text:
                         "the VIP can't be announced to neighbours without CAP_NET_RAW, so they may take up to a minute "
                         + "to follow a failover: add it to the process's capabilities",
@@ -79,26 +79,26 @@ package enum FencePreflight {
         Subprocess.interface(interface).flatMap { Subprocess.interfaceName(UInt32($0.index)) }
     }
 
-    private static func interface(of vip: FenceAddress) -> [Problem] {
+    private static func interface(of vip: FenceAddress) -> [Finding] {
         guard let interface = Subprocess.interface(vip.interface) else {
             let names = Subprocess.interfaceNames().joined(separator: ", ")
             return [
-                Problem(
+                Finding(
                     text: "vip \(vip.text): there is no interface \"\(vip.interface)\"; this machine has \(names). "
                         + "If interface names differ between machines, set nodes[].interface",
                     isFatal: true)
             ]
         }
-        var problems: [Problem] = []
+        var problems: [Finding] = []
         if interface.up == 0 {
             problems.append(
-                Problem(
+                Finding(
                     text: "vip \(vip.text): interface \(vip.interface) is down: ip link set \(vip.interface) up",
                     isFatal: false))
         }
         if vip.address.isIPv6, lacksIPv6(vip.interface) {
             problems.append(
-                Problem(
+                Finding(
                     text: "vip \(vip.text): IPv6 is off on \(vip.interface): "
                         + KernelSettings.command("disable_ipv6", 0, on: vip.interface, isIPv6: true),
                     isFatal: true))

@@ -18,10 +18,10 @@ package enum ProposedVIPCheck {
         probe.begin(now: now)
         while let deadline = probe.deadline {
             usleep(UInt32(clamping: (deadline.nanoseconds -| now.nanoseconds) / 1_000))
-            if probe.next(now: now) == .ask { for vip in vips { announcer.inquire(vip) } }
+            if probe.next(now: now) == .ask { for vip in vips { announcer.probeConflicts(vip) } }
         }
         for (index, vip) in vips.enumerated() {
-            guard let station = conflicts.takeClaim(index), let link = Subprocess.interface(vip.interface)?.index,
+            guard let station = conflicts.pollClaim(index), let link = Subprocess.interface(vip.interface)?.index,
                 !members.contains(where: { watch.hardware(of: $0, on: UInt32(clamping: link)) == station })
             else { continue }
             return

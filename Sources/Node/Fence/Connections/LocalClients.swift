@@ -26,16 +26,16 @@ final class LocalClients: Sendable {
         let flow: Flow
     }
 
-    private struct Look: Sendable {
+    private struct Scan: Sendable {
         let vip: SocketAddress
         let hasLeft: Bool
     }
 
     private struct Work: Sendable {
-        var looks: [Look] = []
+        var scans: [Scan] = []
         var thread: BackgroundThread?
         var isRunning = false
-        var complaint: String?
+        var warning: String?
     }
 
     static let endsMax = 16_384
@@ -48,11 +48,11 @@ final class LocalClients: Sendable {
 
     /// Schedules a search for broken connections, and closes them.
     /// - Parameter hasLeft: true if the VIP left this machine, false if it arrived.
-    func look(_ vip: SocketAddress, hasLeft: Bool) {
+    func scheduleScan(_ vip: SocketAddress, hasLeft: Bool) {
         work.withLock { work in
             // This request supersedes an earlier one for the same VIP.
-            work.looks.removeAll { $0.vip == vip }
-            work.looks.append(Look(vip: vip, hasLeft: hasLeft))
+            work.scans.removeAll { $0.vip == vip }
+            work.scans.append(Scan(vip: vip, hasLeft: hasLeft))
             if work.isRunning { return }
             work.thread = try? BackgroundThread(name: "local clients") { [self] in run() }
             work.isRunning = work.thread != nil
@@ -63,25 +63,25 @@ final class LocalClients: Sendable {
     func finish() { work.withLock { $0.thread }?.join() }
 
     /// Returns a pending warning that the kernel can't close connections.
-    func takeComplaint() -> String? { work.withLock { $0.complaint.take() } }
+    func pollWarning() -> String? { work.withLock { $0.warning.take() } }
 
     private func run() {
         usleep(Self.pauseMicroseconds)
-        while let look = next() {
+        while let scan = next() {
             guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else { continue }
             defer { System.close(socket) }
-            for end in Self.stranded(Self.find(look.vip), look.vip, hasLeft: look.hasLeft)
+            for end in Self.stranded(Self.find(scan.vip), scan.vip, hasLeft: scan.hasLeft)
             where Self.destroy(end, on: socket) == EOPNOTSUPP {
-                work.withLock { $0.complaint = Self.remedy }
+                work.withLock { $0.warning = Self.remedy }
                 break
             }
         }
     }
 
-    private func next() -> Look? {
+    private func next() -> Scan? {
         work.withLock { work in
-            work.isRunning = !work.looks.isEmpty
-            return work.isRunning ? work.looks.removeFirst() : nil
+            work.isRunning = !work.scans.isEmpty
+            return work.isRunning ? work.scans.removeFirst() : nil
         }
     }
 

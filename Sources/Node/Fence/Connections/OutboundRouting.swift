@@ -9,7 +9,7 @@
 //   to the VIP                        lookup main     as on a standby
 //
 // The rules never make an address local, so those that a crash leaves can't cause a second owner. The main process's control thread
-// calls `follow`, and a short-lived thread runs `ip` and `nft`.
+// calls `update`, and a short-lived thread runs `ip` and `nft`.
 
 package import Gossip
 import NodeNetlink
@@ -65,7 +65,7 @@ package final class OutboundRouting: Sendable {
 
     /// Call it repeatedly.
     /// - Returns: the error of the last attempt, once.
-    package func follow(_ role: Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String? {
+    package func update(_ role: Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String? {
         work.withLock { work in
             let isDue = role != work.goal.role || work.startedAt.duration(to: now) >= Self.renewal
             let isIdle = work.routed == [] && !work.isRunning && [.owner, .standby].contains(role)
@@ -86,14 +86,14 @@ package final class OutboundRouting: Sendable {
             _ = PolicyRule.run([line], isIPv6: false)
         }
         work.withLock { $0.goal.role = .standby }
-        _ = follow(.owner, vips: [], now: now)
+        _ = update(.owner, vips: [], now: now)
         work.withLock { $0.thread }?.join()
     }
 
     private func run() {
         var done: Goal?
         while let (goal, before) = next(after: done) {
-            guard var watch = try? AddressWatch(), let addresses = try? watch.look() else { return stop() }
+            guard var watch = try? AddressWatch(), let addresses = try? watch.listAddresses() else { return stop() }
             let (routed, owner): ([FenceAddress], SocketAddress?) =
                 switch goal.role {
                 case .owner: ([], nil)

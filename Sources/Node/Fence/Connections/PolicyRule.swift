@@ -18,7 +18,7 @@ package struct PolicyRule: Hashable, Sendable {
     /// The rules in the order in which they apply; nil if `ip` fails.
     package static func all(isIPv6: Bool) -> [PolicyRule]? {
         let arguments = [isIPv6 ? "-6" : "-4", "-details", "rule"]
-        guard let said = Subprocess.output(of: "ip", arguments, patienceMs: UInt64(timeoutMs)), said.end == .exited(0)
+        guard let said = Subprocess.output(of: "ip", arguments, timeoutMs: UInt64(timeoutMs)), said.end == .exited(0)
         else { return nil }
         return said.text.split(separator: "\n").compactMap { line in
             let words = line.split(whereSeparator: \.isWhitespace).filter { $0 != "[detached]" }

@@ -60,7 +60,7 @@ package struct ElementBatch {
         var codes: [Int32] = []
         while case .bytes(let answer) = Subprocess.read(socket, max: 4096) {
             // An error repeats the request, and may be truncated. Its code follows the header.
-            codes.append(0 &- Int32(bitPattern: Netlink.word(answer.dropFirst(16))))
+            codes.append(0 &- Int32(bitPattern: Netlink.uint32(answer.dropFirst(16))))
         }
         return codes.first { $0 != 0 }.map(System.explain)
     }

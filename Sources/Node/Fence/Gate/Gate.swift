@@ -30,7 +30,7 @@ struct Gate: ~Copyable {
     private var watchHasMore = false
     /// Events that are held back until all pending kernel notifications have been read.
     private var waiting: [GateState.Event] = []
-    private var complaints: [String] = []
+    private var warnings: [String] = []
 
     /// The route whose next hops' MAC addresses are being resolved, and since when.
     private var sought: (route: FlowRoute, since: Instant)?
@@ -86,7 +86,7 @@ struct Gate: ~Copyable {
         let failures = tool.readFailures()
         let isGone = isStopping && tool.isGone()
         // Kernel notifications come first: they cover what took effect before `nft` failed or died.
-        var events = hearKernel()
+        var events = readKernel()
         if let parts = listing.finish() { events.append(.found(parts: parts)) }
         if copying.isPending, !failures.isEmpty || !events.isEmpty {
             copying = (false, failures.isEmpty ? 0 : copying.refusals + 1)
@@ -107,8 +107,8 @@ struct Gate: ~Copyable {
         return events
     }
 
-    private mutating func hearKernel() -> [GateState.Event] {
-        guard let changes = watch?.takeChanges() else { return [] }
+    private mutating func readKernel() -> [GateState.Event] {
+        guard let changes = watch?.drainChanges() else { return [] }
         watchHasMore = watch?.hasMore ?? false
         return changes.map { change in
             switch change {
@@ -167,10 +167,10 @@ struct Gate: ~Copyable {
         case .install:
             prepare(&addresses)
             text = table.install(line: number, over: elements?.families() ?? [])
-        case .renew(let notesEnds):
+        case .renew(let tracksCloses):
             prepare(&addresses)
-            text = table.renew(line: number, over: elements?.families() ?? [], notesEnds: notesEnds)
-        case .noteEnds: text = table.noteEnds(line: number)
+            text = table.renew(line: number, over: elements?.families() ?? [], tracksCloses: tracksCloses)
+        case .trackCloses: text = table.trackCloses(line: number)
         case .mute(let isMuted): text = table.mute(isMuted, line: number)
         case .open(let until):
             // Read the clock as late as possible: the element's timeout starts when the command is executed.
@@ -186,9 +186,9 @@ struct Gate: ~Copyable {
         case .refresh(let part):
             return elements?.refresh(listing.part(part)).map { .refused(line: id, reason: $0) } ?? .committed(line: id)
         case .forward(let route):
-            let (ways, recipients) = (ways(route, &addresses), recipients(route, &addresses))
+            let (paths, recipients) = (paths(route, &addresses), recipients(route, &addresses))
             copying.isPending = !recipients.isEmpty
-            text = table.forward(ways, copyingTo: recipients, line: number)
+            text = table.forward(paths, copyingTo: recipients, line: number)
         case .keep: text = table.keep(line: number)
         case .remove: text = table.remove(line: number, over: elements?.families() ?? [])
         }
@@ -227,7 +227,7 @@ struct Gate: ~Copyable {
     private mutating func prepare(_ addresses: inout AddressWatch) {
         indices = Self.indices(of: settings)
         elements?.use(settings.vips)
-        let entries = (try? addresses.look()) ?? []
+        let entries = (try? addresses.listAddresses()) ?? []
         let files = Self.byInterface(settings) { Disk.names(in: "/sys/class/net/\($0)") ?? [] }
         for slot in table.guarded.indices {
             table.guarded[slot].linkLocal =
@@ -238,30 +238,30 @@ struct Gate: ~Copyable {
     }
 
     /// Returns the warnings about unreachable forwarding targets since the last call.
-    mutating func takeComplaints() -> [String] { exchange(&complaints, with: []) }
+    mutating func drainWarnings() -> [String] { exchange(&warnings, with: []) }
 
-    private mutating func ways(_ route: FlowRoute?, _ addresses: inout AddressWatch) -> [GateTable.Way] {
+    private mutating func paths(_ route: FlowRoute?, _ addresses: inout AddressWatch) -> [GateTable.ForwardingPath] {
         seeks = false
         guard let route else { return [] }
         if sought?.route != route { sought = (route, Instant(nanoseconds: System.bootNanoseconds())) }
         return settings.vips.map { vip in
-            var way = GateTable.Way()
+            var path = GateTable.ForwardingPath()
             switch target(route.next, vip, &addresses) {
-            case .known(let target): way.target = target
-            case .sought: way.isSought = true
-            case .none: complain(vip, route.next)
+            case .known(let target): path.target = target
+            case .sought: path.isSought = true
+            case .none: warnUnreachable(vip, route.next)
             }
-            guard way.target != nil, let index = Subprocess.interface(vip.interface)?.index else { return way }
-            for detour in route.detours {
-                guard let from = host(detour.from) else { continue }
+            guard path.target != nil, let index = Subprocess.interface(vip.interface)?.index else { return path }
+            for hop in route.overrides {
+                guard let from = host(hop.from) else { continue }
                 guard let sender = hardware(from, UInt32(index), &addresses) else { continue }
-                guard let member = detour.to else {
-                    way.detours.append((sender, nil))
+                guard let member = hop.to else {
+                    path.overrides.append((sender, nil))
                     continue
                 }
-                if case .known(let target) = target(member, vip, &addresses) { way.detours.append((sender, target)) }
+                if case .known(let target) = target(member, vip, &addresses) { path.overrides.append((sender, target)) }
             }
-            return way
+            return path
         }
     }
 
@@ -269,10 +269,10 @@ struct Gate: ~Copyable {
     private mutating func recipients(_ route: FlowRoute?, _ addresses: inout AddressWatch) -> [GateTable.Recipient] {
         guard let route else { return [] }
         guard copying.refusals < 2 else {
-            complaints.append("former owners get no ICMP errors and no fragments: this kernel lacks nft_dup_netdev")
+            warnings.append("former owners get no ICMP errors and no fragments: this kernel lacks nft_dup_netdev")
             return []
         }
-        return recipients(among: [route.next] + route.detours.compactMap(\.to), &addresses)
+        return recipients(among: [route.next] + route.overrides.compactMap(\.to), &addresses)
     }
 
     /// The members whose MAC address is known, once for each interface of a VIP that they are on.
@@ -331,9 +331,9 @@ struct Gate: ~Copyable {
         return nil
     }
 
-    private mutating func complain(_ vip: FenceAddress, _ member: MemberID) {
+    private mutating func warnUnreachable(_ vip: FenceAddress, _ member: MemberID) {
         let name = host(member)?.host ?? "a node"
-        complaints.append(
+        warnings.append(
             "connections to \(vip.text) will break when the VIP moves: \(name) isn't a neighbour on \(vip.interface)")
     }
 }

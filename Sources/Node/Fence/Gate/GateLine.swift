@@ -7,10 +7,10 @@ enum GateLine: Equatable, Sendable {
     /// Install the whole table, closed.
     case install
     /// Rebuild the rules for the current VIPs. An open gate stays open, and recorded flows are kept.
-    /// - Parameter notesEnds: `noteEnds` is in effect, and must be repeated afterwards.
-    case renew(notesEnds: Bool)
+    /// - Parameter tracksCloses: `trackCloses` is in effect, and must be repeated afterwards.
+    case renew(tracksCloses: Bool)
     /// Track the connections that this node closes, so that clients can reuse their ports sooner. Needs Linux 5.16.
-    case noteEnds
+    case trackCloses
     /// Add or remove the tables that keep a former owner silent while another program has removed the gate.
     case mute(Bool)
     case open(until: Instant)

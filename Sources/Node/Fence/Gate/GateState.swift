@@ -111,9 +111,9 @@ struct GateState: Sendable {
         let at: Instant
     }
 
-    var wish = Goal.closed {
+    var goal = Goal.closed {
         didSet {
-            if case .open = wish { return }
+            if case .open = goal { return }
             if openUntil != nil || inFlight?.line.opens == true { isStale = true }
         }
     }
@@ -145,8 +145,8 @@ struct GateState: Sendable {
     private var listedAt = Instant(nanoseconds: 0)
     /// The parts of a refresh that remain, and when the next one is due; nil until the flows are listed.
     private var refresh: (parts: Range<Int>, at: Instant)?
-    /// Whether `noteEnds` is in effect; nil if it hasn't been tried on this table.
-    private var notesEnds: Bool?
+    /// Whether `trackCloses` is in effect; nil if it hasn't been tried on this table.
+    private var tracksCloses: Bool?
     /// The last `mute` that this `nft` has answered; nil if it may be for other VIPs.
     private var isMuted: Bool? = false
     /// The table has been removed, or the attempt to remove it was abandoned.
@@ -186,7 +186,7 @@ struct GateState: Sendable {
     /// Whether ARP and NDP replies can leave. Always true once the fence has decided to run without a gate.
     func isOpen(_ now: Instant) -> Bool {
         if phase != .usable { return isDecided }
-        guard case .open = wish, isInstalled, !isStale, let openUntil else { return false }
+        guard case .open = goal, isInstalled, !isStale, let openUntil else { return false }
         return now < openUntil.advanced(by: .zero - Timing.tick)
     }
 
@@ -212,7 +212,7 @@ struct GateState: Sendable {
         } else if !runs, needsTool {
             consider(startAt)
         } else {
-            if let serveDue, wish == .serving { consider(serveDue) }
+            if let serveDue, goal == .serving { consider(serveDue) }
             if let seekAt, case .to = forwarding { consider(seekAt) }
             if let refresh, !refresh.parts.isEmpty, case .to = forwarding { consider(refresh.at) }
         }
@@ -220,7 +220,7 @@ struct GateState: Sendable {
         return next
     }
 
-    mutating func takeEffects() -> [Effect] { exchange(&effects, with: []) }
+    mutating func drainEffects() -> [Effect] { exchange(&effects, with: []) }
 
     // MARK: events
 
@@ -228,7 +228,7 @@ struct GateState: Sendable {
         switch event {
         case .committed(let line): committed(line, now)
         case .disturbed:
-            if phase == .usable, isInstalled, wish != .gone {
+            if phase == .usable, isInstalled, goal != .gone {
                 effects.append(
                     .report(.warning("another program changed the gate's nftables table; reinstalling it")))
             }
@@ -239,7 +239,7 @@ struct GateState: Sendable {
             guard let sent = inFlight, sent.id == line else { return }
             inFlight = nil
             switch sent.line {
-            case .noteEnds: notesEnds = false
+            case .trackCloses: tracksCloses = false
             case .mute(let value): isMuted = value
             // The set is full. Reinstalling the table would lose the other flows too.
             case .remember(let part): remembered(part)
@@ -292,14 +292,14 @@ struct GateState: Sendable {
         case .install:
             isInstalled = true
             forwarding = .none
-            if notesEnds == true { notesEnds = nil }
+            if tracksCloses == true { tracksCloses = nil }
             closed()
             decide()
-        case .renew(let notedEnds):
-            if notedEnds { notesEnds = nil }
+        case .renew(let trackedCloses):
+            if trackedCloses { tracksCloses = nil }
             // New VIPs need forwarding rules.
             if case .to(_?) = forwarding { seekAt = now }
-        case .noteEnds: notesEnds = true
+        case .trackCloses: tracksCloses = true
         case .mute(let value): isMuted = value
         case .open(let until):
             openUntil = until
@@ -365,7 +365,7 @@ struct GateState: Sendable {
 
     private mutating func failed(_ reason: String, _ now: Instant) {
         isInstalled = false
-        if wish == .gone { isGone = true }
+        if goal == .gone { isGone = true }
         switch phase {
         case .retrying where !runs:
             // `nft` exited without rejecting anything, for example because it was killed. Retry later.
@@ -415,12 +415,12 @@ struct GateState: Sendable {
 
     // MARK: advancing the state
 
-    /// - Parameter isLastWord: all pending events have been delivered, so timeouts may be evaluated.
-    mutating func advance(_ now: Instant, isLastWord: Bool) {
+    /// - Parameter isCaughtUp: all pending events have been delivered, so timeouts may be evaluated.
+    mutating func advance(_ now: Instant, isCaughtUp: Bool) {
         if phase == .unusable { return }
         if now >= openBy { openBy = Instant(nanoseconds: 0) }
-        if isLastWord, phase != .usable, !stopping, runs || !isDecided, now >= decideBy { undecided(now) }
-        if isLastWord, let sent = inFlight, !stopping, now >= sent.at.advanced(by: lateAfter(sent.line)) {
+        if isCaughtUp, phase != .usable, !stopping, runs || !isDecided, now >= decideBy { undecided(now) }
+        if isCaughtUp, let sent = inFlight, !stopping, now >= sent.at.advanced(by: lateAfter(sent.line)) {
             giveUp(sent, now)
         }
         if !runs, !stopping, needsTool, now >= startAt {
@@ -439,7 +439,7 @@ struct GateState: Sendable {
             if line == .install { seekAt = nil }
             if isMuted == true { isMuted = nil }
         case .forward, .keep, .remove: seekAt = nil
-        case .noteEnds, .mute, .open, .serve, .close, .learn, .remember, .refresh: break
+        case .trackCloses, .mute, .open, .serve, .close, .learn, .remember, .refresh: break
         }
         inFlight = Sent(id: lineID, line: line, at: now)
         effects.append(.write(line, id: lineID))
@@ -461,7 +461,7 @@ struct GateState: Sendable {
             effects.append(.report(.gate(isUsable: false, reason: "nft did not respond within 1s")))
         }
         isDecided = true
-        if wish == .gone { isGone = true }
+        if goal == .gone { isGone = true }
         decisionTimeout = min(decisionTimeout + decisionTimeout, Timing.decisionMax)
         stop()
         pauseDecision(now)
@@ -479,7 +479,7 @@ struct GateState: Sendable {
         effects.append(.report(.warning("nft did not respond within \(limit) and was restarted")))
         // Double the timeout for the next `nft`.
         answerTime = max(answerTime, lateAfter(sent.line) * 2 / 3)
-        if wish == .gone { isGone = true }
+        if goal == .gone { isGone = true }
         let isFirst = backoff == Timing.retry
         stop()
         pause(now)
@@ -489,21 +489,21 @@ struct GateState: Sendable {
 
     private mutating func next(_ now: Instant) -> GateLine? {
         if phase == .sweeping { return .remove }
-        if wish == .gone { return isGone ? nil : .remove }
+        if goal == .gone { return isGone ? nil : .remove }
         if !isInstalled { return .install }
         if linesWritten >= Self.linesPerTool {
             stop()
             startAt = now
             return nil
         }
-        switch wish {
+        switch goal {
         case .closed where isFilled: return .close
         case .serving where openUntil != nil || serveDue.map { now >= $0 } ?? sendsOn: return .serve
         case .open where openUntil != nil && isStale: return .close
         // Renew an open gate first, so that it stays open while forwarding changes.
         case .open(let until) where openUntil.map { now < $0.advanced(by: .zero - Timing.tick - Timing.tick) } ?? false:
             if until != openUntil, until != withheldUntil { return .open(until: until) }
-        case _ where isOutdated: return .renew(notesEnds: notesEnds == true)
+        case _ where isOutdated: return .renew(tracksCloses: tracksCloses == true)
         // Removing forwarding rules can wait until the gate is open.
         case .open(let until) where until != withheldUntil && (forwardTo == nil || hasLearnedLongEnough(now)):
             if forwardTo != nil, case .learning(_, _, _, drops: false) = forwarding {
@@ -512,12 +512,12 @@ struct GateState: Sendable {
             return .open(until: until)
         default: break
         }
-        if isOutdated { return .renew(notesEnds: notesEnds == true) }
+        if isOutdated { return .renew(tracksCloses: tracksCloses == true) }
         if forwarding != wantedForwarding || isSeekingDue(now) { return nextForForwarding(now) }
-        switch wish {
+        switch goal {
         case .open(let until) where until != openUntil && until != withheldUntil: return .open(until: until)
-        case _ where isMuted != (wish == .serving): return .mute(wish == .serving)
-        default: return notesEnds == nil ? .noteEnds : nextRefresh(now)
+        case _ where isMuted != (goal == .serving): return .mute(goal == .serving)
+        default: return tracksCloses == nil ? .trackCloses : nextRefresh(now)
         }
     }
 
@@ -525,7 +525,7 @@ struct GateState: Sendable {
 
     private var wantedForwarding: Forwarding {
         if let forwardTo { return .to(forwardTo) }
-        return wish == .serving ? .to(nil) : .none
+        return goal == .serving ? .to(nil) : .none
     }
 
     /// Forwarding is set up as wanted. Without it, this node would reset connections that belong to other nodes.

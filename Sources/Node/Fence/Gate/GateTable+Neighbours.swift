@@ -9,10 +9,10 @@ extension GateTable {
     static func silencing(_ entry: GuardedVIP, when condition: String) -> [String] {
         let host = entry.vip.address.host
         if entry.vip.address.isIPv6 {
-            let way = entry.linkLocal.map { "ip6 saddr set \($0.host) accept" } ?? "drop"
+            let path = entry.linkLocal.map { "ip6 saddr set \($0.host) accept" } ?? "drop"
             let target = "0x" + entry.vip.address.hostBytes.hexadecimal()
             return [
-                "ip6 saddr \(host) icmpv6 type nd-neighbor-solicit \(condition) \(way)",
+                "ip6 saddr \(host) icmpv6 type nd-neighbor-solicit \(condition) \(path)",
                 "icmpv6 type nd-neighbor-advert @th,64,128 \(target) \(condition) drop",
             ]
         }

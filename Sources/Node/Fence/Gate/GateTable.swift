@@ -48,17 +48,17 @@ package struct GateTable: Sendable {
     }
 
     /// The forwarding settings for one VIP.
-    struct Way: Equatable, Sendable {
+    struct ForwardingPath: Equatable, Sendable {
         /// nil if there is no target, or it isn't resolved yet.
         var target: Target?
         /// The target's MAC address is being resolved. Until then, packets are dropped to await retransmission.
         var isSought = false
         /// Packets from these MAC addresses go to a different target, or are accepted here if it is nil.
-        var detours: [(from: [UInt8], to: Target?)] = []
+        var overrides: [(from: [UInt8], to: Target?)] = []
 
-        static func == (left: Way, right: Way) -> Bool {
+        static func == (left: ForwardingPath, right: ForwardingPath) -> Bool {
             left.target == right.target && left.isSought == right.isSought
-                && left.detours.elementsEqual(right.detours) { $0.from == $1.from && $0.to == $1.to }
+                && left.overrides.elementsEqual(right.overrides) { $0.from == $1.from && $0.to == $1.to }
         }
     }
 
@@ -142,7 +142,7 @@ package struct GateTable: Sendable {
     func install(line: UInt32, over found: [GateFamily]) -> String {
         let parts =
             clear(families + found.filter { !families.contains($0) }) + build()
-            + moveRules(guarded.map { Way(target: .address($0.vip.address)) })
+            + moveRules(guarded.map { ForwardingPath(target: .address($0.vip.address)) })
         return (parts + [flushChain("move"), say(line)]).joined(separator: "; ")
     }
 
@@ -150,13 +150,13 @@ package struct GateTable: Sendable {
     /// 6.4 a hook's interfaces can't be changed, so its chain is recreated.
     /// - Parameters:
     ///   - found: the families that have a table of this name.
-    ///   - notesEnds: `noteEnds` is in effect. Its chain is deleted, so the caller must repeat it.
-    func renew(line: UInt32, over found: [GateFamily], notesEnds: Bool) -> String {
+    ///   - tracksCloses: `trackCloses` is in effect. Its chain is deleted, so the caller must repeat it.
+    func renew(line: UInt32, over found: [GateFamily], tracksCloses: Bool) -> String {
         var parts = clear(found.filter { !families.contains($0) })
         for family in found where family != .netdev && families.contains(family) {
             parts.append("flush chain \(family) \(name) out")
         }
-        for chain in notesEnds ? ["in", "out"] : ["in"] {
+        for chain in tracksCloses ? ["in", "out"] : ["in"] {
             parts += [flushChain(chain), "delete chain netdev \(name) \(chain)"]
         }
         return (parts + [flushChain("over")] + build() + [say(line)]).joined(separator: "; ")
@@ -201,7 +201,7 @@ package struct GateTable: Sendable {
     }
 
     /// Sends outgoing FIN and RST packets to the chain `over`. A separate line, because kernels before 5.16 reject it.
-    func noteEnds(line: UInt32) -> String {
+    func trackCloses(line: UInt32) -> String {
         let rules = guarded.map { entry in
             let ip = entry.vip.address.isIPv6 ? "ip6" : "ip"
             return "add rule netdev \(name) out \(ip) saddr \(entry.vip.address.host) "
@@ -231,13 +231,13 @@ package struct GateTable: Sendable {
     }
 
     /// - Parameters:
-    ///   - ways: one per VIP. If empty, unknown flows are accepted here, and new connections are still recorded.
+    ///   - paths: one per VIP. If empty, unknown flows are accepted here, and new connections are still recorded.
     ///   - recipients: while this node owns the VIPs, they get a copy of each packet that has no ports to look up.
-    func forward(_ ways: [Way], copyingTo recipients: [Recipient], line: UInt32) -> String {
+    func forward(_ paths: [ForwardingPath], copyingTo recipients: [Recipient], line: UInt32) -> String {
         let copies = recipients.map { "meta protocol @owns iifname \"\($0.interface)\" \($0.copy)" }
         let rest = "add rule netdev \(name) move meta l4proto tcp goto unclaimed"
         let parts =
-            Self.chain("copy", in: "netdev \(name)", copies + ["accept"]) + [flushChain("move")] + moveRules(ways)
+            Self.chain("copy", in: "netdev \(name)", copies + ["accept"]) + [flushChain("move")] + moveRules(paths)
         return (parts + [rest, say(line)]).joined(separator: "; ")
     }
 
@@ -319,7 +319,7 @@ package struct GateTable: Sendable {
     /// first, no packets follow, and the client has no TIME_WAIT, so it may reuse the port within a second.
     ///
     /// Only the owner makes new connections from a VIP. So it keeps every SYN-ACK, and every refusal of a SYN.
-    private func moveRules(_ ways: [Way]) -> [String] {
+    private func moveRules(_ paths: [ForwardingPath]) -> [String] {
         var rules: [String] = []
         for isIPv6 in versions {
             let ip = isIPv6 ? "ip6" : "ip"
@@ -339,14 +339,14 @@ package struct GateTable: Sendable {
             ]
         }
         rules.append("tcp flags & (rst | ack) == rst | ack tcp sequence 0 meta protocol @owns accept")
-        for (entry, way) in zip(guarded, ways) {
-            guard let target = way.target else {
-                if way.isSought { rules.append("\(packets(entry)) drop") }
+        for (entry, path) in zip(guarded, paths) {
+            guard let target = path.target else {
+                if path.isSought { rules.append("\(packets(entry)) drop") }
                 continue
             }
-            for detour in way.detours {
-                let sent = "ether saddr \(text(detour.from)) \(packets(entry))"
-                rules += detour.to.map { forwardRules(sent, entry, $0) } ?? ["\(sent) goto unclaimed"]
+            for hop in path.overrides {
+                let sent = "ether saddr \(text(hop.from)) \(packets(entry))"
+                rules += hop.to.map { forwardRules(sent, entry, $0) } ?? ["\(sent) goto unclaimed"]
             }
             rules += forwardRules(packets(entry), entry, target)
         }

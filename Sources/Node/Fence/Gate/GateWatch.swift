@@ -21,9 +21,9 @@ enum GateChange: Equatable, Sendable {
 }
 
 struct GateWatch: ~Copyable {
-    /// Readable when `takeChanges` has something to return.
+    /// Readable when `drainChanges` has something to return.
     let descriptor: Int32
-    /// The last call to `takeChanges` may have left notifications unread.
+    /// The last call to `drainChanges` may have left notifications unread.
     private(set) var hasMore = false
     /// The encoded netlink attribute with the table's name.
     private let tableAttribute: [UInt8]
@@ -62,7 +62,7 @@ struct GateWatch: ~Copyable {
     }
 
     /// Changes since the last call, oldest first; not all of them if there are many (`hasMore`).
-    mutating func takeChanges() -> [GateChange] {
+    mutating func drainChanges() -> [GateChange] {
         var changes: [GateChange] = []
         hasMore = true
         for _ in 0..<Self.readsPerCall {
@@ -91,7 +91,7 @@ struct GateWatch: ~Copyable {
                 if bytes[start + 4] == Self.newGeneration {
                     end(&changes)
                 } else if GateFamily(rawValue: bytes[start + 16]) != nil {
-                    note(bytes[start..<(start + length)])
+                    record(bytes[start..<(start + length)])
                 }
             }
             start += (length + 3) & ~3
@@ -106,7 +106,7 @@ struct GateWatch: ~Copyable {
     }
 
     /// nlmsghdr 16; nfgenmsg: family 1, version 1, resource 2; then attributes, the first of which names the table.
-    private mutating func note(_ message: ArraySlice<UInt8>) {
+    private mutating func record(_ message: ArraySlice<UInt8>) {
         guard message.dropFirst(20).starts(with: tableAttribute) else { return }
         isOurs = true
         guard message[message.startIndex + 4] == Self.newElement else { return }
@@ -122,7 +122,7 @@ struct GateWatch: ~Copyable {
             level = Netlink.attributes(found.value)
         }
         guard let value = level.first(where: { $0.kind == 1 })?.value, value.count == 4 else { return nil }
-        return Netlink.word(value)
+        return Netlink.uint32(value)
     }
 
     private static let newElement: UInt8 = 12

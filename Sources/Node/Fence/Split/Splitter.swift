@@ -34,7 +34,7 @@ struct Splitter: ~Copyable {
     /// Reads from `nft` and the kernel, and carries out the effects. Call it in each turn.
     /// - Parameter keep: see `FenceTool.start`.
     mutating func run(on reactor: borrowing Reactor, keep: Int32, now: Instant) -> [SplitReport] {
-        for change in watch?.takeChanges() ?? [] {
+        for change in watch?.drainChanges() ?? [] {
             if case .committed(let line) = change { state.step(.committed(line: line), now: now) }
             if change == .overrun { state.step(.overrun, now: now) }
         }

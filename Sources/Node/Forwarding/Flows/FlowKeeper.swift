@@ -89,7 +89,7 @@ struct FlowKeeper: ~Copyable {
             while let timeoutMs = keeper.turn() { _ = reactor.wait(timeoutMs: timeoutMs) }
             keeper.removeAll()
         } catch {
-            forwarder.outbox.withLock { $0.report.obstacle = "connection tracking is unavailable (\(error))" }
+            forwarder.outbox.withLock { $0.report.failureReason = "connection tracking is unavailable (\(error))" }
         }
         forwarder.outbox.post { $0.report.isFinished = true }
     }
@@ -113,23 +113,23 @@ struct FlowKeeper: ~Copyable {
         let listed = conntrack.readListing()
         // After the kernel, so that no flow of a new owner is seen before the ownership.
         let inbox = forwarder.flows.take { exchange(&$0, with: Inbox(isPlanChanging: $0.isPlanChanging)) }
-        follow(inbox)
+        applyInbox(inbox)
         if ledger.plan.isEmpty { return nil }
         if now >= surveyAt { survey() }
         if hasLost { auditAt = min(auditAt, listedAt?.advanced(by: Limit.auditPause) ?? now) }
         if now >= auditAt, !conntrack.isListing, pass.isDone { audit() }
-        for entry in listed { note(entry, isListed: true) }
+        for entry in listed { handleEntry(entry, isListed: true) }
         if wasListing, !conntrack.isListing {
             startPass(verifies: true, replaces: listedAt == nil)
             listedAt = now
         }
-        for entry in events { note(entry, isListed: false) }
+        for entry in events { handleEntry(entry, isListed: false) }
         for (payload, sender, boot) in inbox.datagrams {
             if let message = MirrorMessage(bytes: payload) { step(.message(message, from: sender, boot: boot)) }
         }
         continuePass()
         freePorts()
-        mirror.isBlocked = forwarder.outbox.withLock { $0.report.obstacle != nil }
+        mirror.isBlocked = forwarder.outbox.withLock { $0.report.failureReason != nil }
         // The kernel must have the copies before they are acknowledged.
         execute()
         step(.tick)
@@ -141,7 +141,7 @@ struct FlowKeeper: ~Copyable {
         return Int32(clamping: max(0, now.duration(to: mirror.deadline).nanoseconds + 999_999) / 1_000_000)
     }
 
-    private mutating func follow(_ inbox: Inbox) {
+    private mutating func applyInbox(_ inbox: Inbox) {
         let wasOwner = mirror.isOwner
         for event in inbox.ownership { step(event) }
         if wasOwner, !mirror.isOwner {
@@ -158,8 +158,8 @@ struct FlowKeeper: ~Copyable {
 
     private mutating func survey() {
         surveyAt = now.advanced(by: .seconds(1))
-        _ = addresses.takeChanges()
-        if let all = try? addresses.look() {
+        _ = addresses.drainChanges()
+        if let all = try? addresses.listAddresses() {
             ownHosts = Set(all.map(\.address)).subtracting(ledger.plan.vips.map(\.address))
         }
         timeouts.tcp = UInt32(clamping: KernelSettings.conntrack("tcp_timeout_established") ?? Int(timeouts.tcp))
@@ -174,7 +174,7 @@ struct FlowKeeper: ~Copyable {
 
     // MARK: The kernel's entries
 
-    private mutating func note(_ entry: ConntrackEntry, isListed: Bool) {
+    private mutating func handleEntry(_ entry: ConntrackEntry, isListed: Bool) {
         var flow = entry.flow
         guard isOurs(entry) else {
             // A UDP entry from before the frontend would keep its datagrams from being translated.
@@ -188,13 +188,13 @@ struct FlowKeeper: ~Copyable {
         switch entry.stage {
         case .unknown: break
         case .connecting:
-            if !isListed { ledger.noteAttempt(flow, now: now) }
+            if !isListed { ledger.recordAttempt(flow, now: now) }
             begin(flow)
         case .opening:
-            ledger.noteAnswer(flow)
+            ledger.recordReply(flow)
             step(.opening(flow))
             if isListed { begin(flow) }
-        case .open where flow.path.isUDP && mirror.isOwner: noteDatagrams(of: flow, entry, isListed: isListed)
+        case .open where flow.path.isUDP && mirror.isOwner: recordDatagrams(of: flow, entry, isListed: isListed)
         case .open:
             young.remove(flow)
             step(.present(flow))
@@ -205,7 +205,7 @@ struct FlowKeeper: ~Copyable {
             if mirror.table.flow(like: flow) == nil { requests.append(.update(flow, seconds: Limit.closedSeconds)) }
         case .destroyed:
             let record = young.remove(flow)
-            if flow.path.isUDP, !entry.hasReply { ledger.noteSilence(flow) }
+            if flow.path.isUDP, !entry.hasReply { ledger.recordTimeout(flow) }
             if mirror.isOwner, let known = mirror.table.flow(like: flow) ?? (flow.path.isUDP ? record?.flow : nil) {
                 ledger.log(known, .closed, bytes: entry.bytes)
             } else if mirror.isOwner, !entry.hasReply, !flow.path.isUDP {
@@ -216,10 +216,10 @@ struct FlowKeeper: ~Copyable {
     }
 
     /// A UDP flow of the owner has begun, has got its first reply, or has been used again.
-    private mutating func noteDatagrams(of flow: KernelFlow, _ entry: ConntrackEntry, isListed: Bool) {
+    private mutating func recordDatagrams(of flow: KernelFlow, _ entry: ConntrackEntry, isListed: Bool) {
         if !isListed, !entry.isAssured {
-            if entry.hasReply { return ledger.noteAnswer(flow) }
-            ledger.noteAttempt(flow, now: now)
+            if entry.hasReply { return ledger.recordReply(flow) }
+            ledger.recordAttempt(flow, now: now)
             ledger.countAccepted(flow)
             return begin(flow)
         }
@@ -228,13 +228,13 @@ struct FlowKeeper: ~Copyable {
         }
         if isListed, young.record(of: flow) == nil, mirror.table.flow(like: flow) == nil { begin(flow) }
         guard entry.isAssured else { return }
-        young.noteReuse(of: flow)
-        judge(flow, isReused: true)
+        young.recordReuse(of: flow)
+        enforcePolicy(flow, isReused: true)
     }
 
     private mutating func begin(_ flow: KernelFlow) {
         if young.add(flow, now: now) { step(.present(flow)) }
-        if mirror.isOwner { judge(flow) }
+        if mirror.isOwner { enforcePolicy(flow) }
     }
 
     /// Triad alone translates both addresses of a flow to and from VIPs. A local client of another program's NAT looks the same.
@@ -263,7 +263,7 @@ struct FlowKeeper: ~Copyable {
             case .send(let message, let member): datagrams.append((message.bytes, member))
             case .write(let flow):
                 if needsEntry(flow) { requests.append(.create(flow, seconds: timeout(of: flow))) }
-                if mirror.isOwner { judge(flow, isInherited: true) }
+                if mirror.isOwner { enforcePolicy(flow, isInherited: true) }
             case .delete(let flow): if !isFromHere(flow) { requests.append(.delete(flow)) }
             case .began(let flow):
                 if !flow.path.isUDP {
@@ -271,7 +271,7 @@ struct FlowKeeper: ~Copyable {
                     // The timeout undoes `closedSeconds`, in case that hit this entry instead of an earlier one.
                     requests.append(.update(flow, seconds: timeout(of: flow)))
                 }
-                if mirror.isOwner { judge(flow) }
+                if mirror.isOwner { enforcePolicy(flow) }
             }
         }
     }
@@ -323,11 +323,13 @@ struct FlowKeeper: ~Copyable {
             } else if pass.verifies, needsEntry(flow) {
                 requests.append(.update(flow, seconds: mirror.isOwner && !pass.inherits ? nil : timeout(of: flow)))
             }
-            if mirror.isOwner { judge(flow, isInherited: pass.inherits, isReused: young.record(of: flow) == nil) }
+            if mirror.isOwner {
+                enforcePolicy(flow, isInherited: pass.inherits, isReused: young.record(of: flow) == nil)
+            }
         }
         for record in pass.young.prefix(Limit.slotsPerTurn) {
             if pass.verifies, !record.isCopied { requests.append(.update(record.flow, seconds: nil)) }
-            judge(record.flow, isReused: record.isReused)
+            enforcePolicy(record.flow, isReused: record.isReused)
         }
         (pass.slots, pass.young) = (pass.slots.dropFirst(Limit.slotsPerTurn), pass.young.dropFirst(Limit.slotsPerTurn))
         if pass.isDone { (selection, pass) = (ledger.plan.selection, Pass()) }
@@ -356,7 +358,7 @@ struct FlowKeeper: ~Copyable {
     }
 
     /// Ends the flow if it may not continue.
-    private mutating func judge(_ flow: KernelFlow, isInherited: Bool = false, isReused: Bool = false) {
+    private mutating func enforcePolicy(_ flow: KernelFlow, isInherited: Bool = false, isReused: Bool = false) {
         let client = flow.clientAddress
         // A program on the old or the new owner loses its connection in a move.
         if isInherited, isFromHere(flow) || ledger.isVIP(client) { return end(flow, .evicted) }
@@ -437,6 +439,6 @@ struct FlowKeeper: ~Copyable {
         }
         _ = conntrack.execute(requests)
         resets.finish(vips: ledger.plan.vips.map(\.address))
-        forwarder.dataPlane.note(ForwardedTraffic(), ended: [])
+        forwarder.dataPlane.record(ForwardedTraffic(), ended: [])
     }
 }

@@ -47,7 +47,7 @@ struct FlowLedger {
         return route
     }
 
-    mutating func noteAttempt(_ flow: KernelFlow, now: Instant) {
+    mutating func recordAttempt(_ flow: KernelFlow, now: Instant) {
         let path = flow.path
         var attempts = unanswered[path] ?? Attempts(first: now, last: now, source: flow.sourceAddress)
         if attempts.count == 0, path.isUDP {
@@ -58,13 +58,13 @@ struct FlowLedger {
         unanswered[path] = attempts
     }
 
-    mutating func noteAnswer(_ flow: KernelFlow) {
+    mutating func recordReply(_ flow: KernelFlow) {
         unanswered[flow.path] = nil
         if flow.path.isUDP { answered[flow.path, default: 0] += 1 }
     }
 
     /// A UDP flow has timed out without a reply.
-    mutating func noteSilence(_ flow: KernelFlow) { answered[flow.path] = nil }
+    mutating func recordTimeout(_ flow: KernelFlow) { answered[flow.path] = nil }
 
     /// Describes a usable server that has answered no flow for three seconds. The kernel reports a failed attempt only after two
     /// minutes.
@@ -128,7 +128,7 @@ struct FlowLedger {
         publishAt = now.advanced(by: Self.interval)
         var current = traffic
         for (path, count) in open { current.add(count, to: \.open, of: route(of: path)) }
-        dataPlane.note(current, ended: exchange(&ended, with: []))
+        dataPlane.record(current, ended: exchange(&ended, with: []))
     }
 }
 

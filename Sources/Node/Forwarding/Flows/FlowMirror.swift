@@ -50,7 +50,7 @@ struct FlowMirror: Sendable {
         let sender: MemberID
         let boot: UInt64
         let term: UInt64
-        var heardAt: Instant
+        var lastContactAt: Instant
         var sequence = DeltaSequence<KernelFlow>()
         /// The key of the flow in each slot; 0 for none.
         var keys: [UInt64] = []
@@ -60,7 +60,7 @@ struct FlowMirror: Sendable {
     private struct Peer {
         let boot: UInt64
         var state: MirrorState
-        var heardAt: Instant
+        var lastContactAt: Instant
         var sender = FlowSender(timeout: Timing.resend)
         /// It reads this node's log.
         var isReading = false
@@ -146,13 +146,13 @@ struct FlowMirror: Sendable {
 
     mutating func step(_ event: Event, now: Instant) {
         switch event {
-        case .owner(let member, let term): follow(member, term: term, now: now)
+        case .owner(let member, let term): setOwner(member, term: term, now: now)
         case .members(let all):
             members = all.filter { $0 != me }
             peers = peers.filter { all.contains($0.key) }
         case .opening(let flow):
             if role != .standby, opening.count < Self.openingMax { opening[KernelFlowTable.key(flow)] = flow }
-        case .present(let flow): notePresent(flow)
+        case .present(let flow): recordPresent(flow)
         case .closed(let flow): if role != .standby { remove(flow) }
         case .missing(let flow):
             // A former owner's entries time out because their packets go elsewhere.
@@ -181,7 +181,7 @@ struct FlowMirror: Sendable {
 
     /// The states of the peers that have been heard lately.
     func peerStates(now: Instant) -> [MemberID: MirrorState] {
-        peers.filter { $0.value.heardAt.duration(to: now) < Timing.silence }.mapValues(\.state)
+        peers.filter { $0.value.lastContactAt.duration(to: now) < Timing.silence }.mapValues(\.state)
     }
 
     /// Compares a standby with its peers. A silent peer isn't waited for, and is no further than when it last reported.
@@ -201,7 +201,7 @@ struct FlowMirror: Sendable {
 
     // MARK: This node's kernel
 
-    private mutating func follow(_ member: MemberID?, term current: UInt64, now: Instant) {
+    private mutating func setOwner(_ member: MemberID?, term current: UInt64, now: Instant) {
         if member != owner.member { owner = (member, now) }
         if member == me, !isOwner || term != current {
             if term != current { for peer in peers.keys { peers[peer]?.rewind() } }
@@ -211,7 +211,7 @@ struct FlowMirror: Sendable {
         }
     }
 
-    private mutating func notePresent(_ flow: KernelFlow) {
+    private mutating func recordPresent(_ flow: KernelFlow) {
         let key = KernelFlowTable.key(flow)
         opening[key] = nil
         let known = table.flow(key)
@@ -232,8 +232,9 @@ struct FlowMirror: Sendable {
     private mutating func receive(_ message: MirrorMessage, from sender: MemberID, boot: UInt64, now: Instant) {
         guard members.contains(sender) else { return }
         var peer =
-            peers[sender].flatMap { $0.boot == boot ? $0 : nil } ?? Peer(boot: boot, state: message.state, heardAt: now)
-        (peer.state, peer.heardAt) = (message.state, now)
+            peers[sender].flatMap { $0.boot == boot ? $0 : nil }
+            ?? Peer(boot: boot, state: message.state, lastContactAt: now)
+        (peer.state, peer.lastContactAt) = (message.state, now)
         peer.isReading = message.acknowledged.term == term
         if peer.isReading { peer.acknowledge(upTo: message.acknowledged.version, now: now) }
         peers[sender] = peer
@@ -242,10 +243,10 @@ struct FlowMirror: Sendable {
         guard message.state.isSending, followsLog(of: sender, boot: boot, term: end.term, now: now) else { return }
         if let stream, end.version < position.version {
             // One lower version is a late datagram. If it stays lower, the owner's forwarder has started a new log.
-            if stream.heardAt.duration(to: now) > Timing.report * 2 { self.stream = nil }
+            if stream.lastContactAt.duration(to: now) > Timing.report * 2 { self.stream = nil }
             return
         }
-        stream?.heardAt = now
+        stream?.lastContactAt = now
         if let delta = message.delta {
             for change in stream?.sequence.receive(delta) ?? [] { copy(change, now: now) }
             // The other standbys need the new position too, in case the owner dies now.
@@ -271,13 +272,13 @@ struct FlowMirror: Sendable {
             if (stream.sender, stream.boot, stream.term) == (sender, boot, theirs) { return true }
             // Terms start again in a cluster that has lost its disks. Silence alone doesn't show that: this node may
             // have been frozen, with a former owner's datagrams waiting in its socket.
-            let isReplaced = owner.member == sender && stream.heardAt.duration(to: now) > Timing.resync
+            let isReplaced = owner.member == sender && stream.lastContactAt.duration(to: now) > Timing.resync
             guard theirs > stream.term || isReplaced else { return false }
         } else if role == .standby, theirs < term, owner.member != sender {
             return false
         }
         streamCount += 1
-        stream = Stream(number: streamCount, sender: sender, boot: boot, term: theirs, heardAt: now)
+        stream = Stream(number: streamCount, sender: sender, boot: boot, term: theirs, lastContactAt: now)
         sweep = 0..<0
         return true
     }
@@ -301,7 +302,7 @@ struct FlowMirror: Sendable {
 
     private mutating func tick(now: Instant) {
         if case .former = role {
-            for flow in opening.values { notePresent(flow) }
+            for flow in opening.values { recordPresent(flow) }
             endHandover(now: now)
         }
         for slot in sweep.prefix(Self.sweptPerTick) where table.origin(ofSlot: slot).stream != streamCount {
@@ -310,7 +311,7 @@ struct FlowMirror: Sendable {
             effects.append(.delete(flow))
         }
         sweep = sweep.dropFirst(Self.sweptPerTick)
-        judgeFitness(now: now)
+        updateFitness(now: now)
         send(now: now)
     }
 
@@ -327,7 +328,7 @@ struct FlowMirror: Sendable {
         syncedAt = isReceived || successor == nil ? now : nil
     }
 
-    private mutating func judgeFitness(now: Instant) {
+    private mutating func updateFitness(now: Instant) {
         let waited = owner.since.duration(to: now)
         guard role == .standby else { return isFit = true }
         guard let member = owner.member else {
@@ -349,8 +350,8 @@ struct FlowMirror: Sendable {
         if isDue { nextReport = now.advanced(by: Timing.report) }
         for member in members {
             var deltas: [SlotDelta<KernelFlow>?] = []
-            if state.isSending, let heardAt = peers[member]?.heardAt {
-                if heardAt.duration(to: now) < Timing.silence {
+            if state.isSending, let lastContactAt = peers[member]?.lastContactAt {
+                if lastContactAt.duration(to: now) < Timing.silence {
                     deltas = peers[member]?.sender.deltas(of: table.log, now: now) ?? []
                 } else {
                     peers[member]?.sender.pause()

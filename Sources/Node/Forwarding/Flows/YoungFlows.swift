@@ -54,7 +54,7 @@ struct YoungFlows {
         return isCopied
     }
 
-    mutating func noteReuse(of flow: KernelFlow) {
+    mutating func recordReuse(of flow: KernelFlow) {
         let key = KernelFlowTable.key(flow)
         paths[flow.path]?.current[key]?.isReused = true
         paths[flow.path]?.previous[key]?.isReused = true

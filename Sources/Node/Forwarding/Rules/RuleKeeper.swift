@@ -50,7 +50,7 @@ struct RuleKeeper: ~Copyable {
                 var keeper = RuleKeeper(forwarder, try LinkCheck(), tables: try Netlink.socket(Netlink.netfilter))
                 return keeper.run()
             } catch {
-                forwarder.outbox.post { $0.report.obstacle = "\(error)" }
+                forwarder.outbox.post { $0.report.failureReason = "\(error)" }
                 sleep(1)
             }
         }
@@ -154,7 +154,7 @@ struct RuleKeeper: ~Copyable {
     }
 
     private func report(_ plan: ForwardingPlan) {
-        let obstacle =
+        let failureReason =
             problems.rules.map { "nft can't install the rules (\($0))" }
             ?? problems.forwarding.map { "IP forwarding is off, and this process may not change that; run \($0)" }
             ?? problems.firewall.map { "the firewall drops forwarded packets; run \($0)" }
@@ -169,7 +169,7 @@ struct RuleKeeper: ~Copyable {
         let conntrack = (KernelSettings.conntrack("count") ?? 0, KernelSettings.conntrack("max") ?? 0)
         let hasChanged = forwarder.outbox.withLock { outbox in
             (outbox.report.warnings, outbox.report.conntrack) = (warnings, conntrack)
-            return exchange(&outbox.report.obstacle, with: obstacle) != obstacle
+            return exchange(&outbox.report.failureReason, with: failureReason) != failureReason
         }
         if hasChanged { forwarder.outbox.signal() }
     }

@@ -87,7 +87,7 @@ struct HAProxyAction {
     /// An action that needs no rule, and whose remaining words don't matter.
     private init(skipping words: inout ImportWords, difference: String? = nil, needless: String? = nil) {
         (self.difference, self.needless) = (difference, needless)
-        _ = words.takeAll()
+        _ = words.readRest()
     }
 
     /// - Parameter words: the words after the keyword, without the condition. Unrecognized words are left in it.
@@ -109,18 +109,18 @@ struct HAProxyAction {
             loss = Self.responses
         case "http-response" where words.next == "allow", "http-after-response" where words.next == "allow":
             self.init()
-            spares = words.take() != nil
+            spares = words.read() != nil
         case "http-response", "http-after-response":
             self.init(change: &words, "Response", context)
             isAfterResponse = words.keyword == "http-after-response"
         case "redirect": self.init(redirection: &words, context)
         case "block": self.init(refusing: &words, status: 403)
         case "tcp-request":
-            _ = words.take()
+            _ = words.read()
             self.init(connection: &words)
             if denies, !context.isTCP { difference = "clients get 403 instead of a closed connection" }
         case "tcp-response":
-            _ = words.take()
+            _ = words.read()
             self.init(connection: &words)
             if !spares { loss = "Triad doesn't inspect what servers send" }
         default: self.init(request: &words, context)
@@ -134,7 +134,7 @@ struct HAProxyAction {
         switch verb {
         case "allow":
             self.init()
-            spares = words.take() != nil
+            spares = words.read() != nil
         case "deny": self.init(refusing: &words, status: 403)
         case "tarpit":
             self.init(refusing: &words, status: 500)
@@ -144,7 +144,7 @@ struct HAProxyAction {
             difference = "Triad responds to the request instead of closing the connection"
         case "auth":
             self.init(refusing: &words, status: 403)
-            realm = words.take("realm") ? words.take() ?? "" : ""
+            realm = words.accept("realm") ? words.read() ?? "" : ""
             loss = "only a plain test of one userlist can be converted"
             advice = "replace answer with users: \"staff.htpasswd\", a file created by `htpasswd -B`"
         case "return": self.init(returning: &words)
@@ -156,9 +156,9 @@ struct HAProxyAction {
             // A service or script may authenticate the client, or handle requests that must not reach a server.
             self.init(refusing: &words, status: 403)
             loss = "Triad has no built-in services or Lua scripts"
-            _ = words.takeAll()
+            _ = words.readRest()
         case "redirect":
-            _ = words.take()
+            _ = words.read()
             self.init(redirection: &words, context)
         case "replace-path", "set-path", "replace-uri", "replace-pathq", "set-uri", "set-pathq":
             self.init(path: &words, context)
@@ -185,7 +185,7 @@ struct HAProxyAction {
                 [".*", "^.*$", "(.*)"].contains(words.rest.dropFirst(2).first)
             {
                 var set = ImportWords(ImportLine(number: 0, words: [words.keyword, "set-header", "Host", value]))
-                _ = words.takeAll()
+                _ = words.readRest()
                 self.init(change: &set, "Request", context)
                 return
             }
@@ -211,9 +211,9 @@ struct HAProxyAction {
 
     private init(refusing words: inout ImportWords, status: Int) {
         self.init()
-        _ = words.take()
+        _ = words.read()
         denies = true
-        let status = words.take("deny_status") || words.take("status") ? words.takeNumber(200...599) ?? 0 : status
+        let status = words.accept("deny_status") || words.accept("status") ? words.readNumber(200...599) ?? 0 : status
         members = ["answer: \(RuleAnswer.statuses.contains(status) ? status : 403)"]
         if !RuleAnswer.statuses.contains(status) { loss = "a rule can't respond with status \(status)" }
         readResponse(&words)
@@ -232,10 +232,10 @@ struct HAProxyAction {
             case "hdr":
                 guard let text = words.rest.dropFirst(2).first, isText(text), !text.contains("{") else { return }
                 fields.append(.init(key: "setResponseHeaders", name: value, value: text))
-                _ = words.take()
+                _ = words.read()
             default: return
             }
-            _ = (words.take(), words.take())
+            _ = (words.read(), words.read())
         }
         if let body { members += [body] + (type.map { ["contentType: \($0.json5)"] } ?? []) }
     }
@@ -280,16 +280,16 @@ struct HAProxyAction {
                 return
             }
             difference = "\(why): connections stay open, and WebSockets pass"
-            _ = words.takeAll()
+            _ = words.readRest()
             return
         }
-        _ = (words.take(), words.take())
+        _ = (words.read(), words.read())
         if verb == "del-header" {
             fields = [.init(key: "remove\(message)Headers", name: name)]
             return
         }
         // Other uses of a UUID, such as a nonce, must not be the client's choice.
-        if lower.hasSuffix("-id"), ["%[uuid]", "%[uuid()]", "%[uuid(4)]"].contains(words.next), words.take() != nil {
+        if lower.hasSuffix("-id"), ["%[uuid]", "%[uuid()]", "%[uuid(4)]"].contains(words.next), words.read() != nil {
             fields = [.init(key: "\(verb.prefix(3))\(message)Headers", name: name, value: "{requestId}")]
             difference = Self.requestID
             return
@@ -298,10 +298,10 @@ struct HAProxyAction {
         guard let value = words.next.flatMap({ format.text($0, inResponse: message == "Response") }) else {
             loss = "the value can't be converted; see the placeholders of setRequestHeaders and setResponseHeaders"
             if message == "Request", verb == "set-header" { self = HAProxyAction(unwritten: name, why: loss ?? "") }
-            _ = words.takeAll()
+            _ = words.readRest()
             return
         }
-        _ = words.take()
+        _ = words.read()
         difference = format.remark
         var kind = verb.prefix(3)
         // Triad writes these headers itself, and applications don't recognize "https, https".
@@ -314,7 +314,7 @@ struct HAProxyAction {
     /// `del-header NAME -m METHOD` removes every header whose name matches.
     private init(removingMatches words: inout ImportWords, _ message: String) {
         self.init()
-        let arguments = words.takeAll()
+        let arguments = words.readRest()
         let texts = HAProxyTexts(method: arguments.last ?? "", [arguments[1]], ignoresCase: true)
         let removals = (texts.patterns ?? []).map { FieldChange(.remove, $0.wildcards) }
         guard arguments.count == 4, !removals.isEmpty, removals.allSatisfy({ token($0.name[...]) != nil }),
@@ -341,12 +341,12 @@ struct HAProxyAction {
         self.init()
         advice = "replace answer with redirect: \"…\""
         var (kind, place, status, dropsQuery) = ("", "", 302, false)
-        while let option = words.take() {
+        while let option = words.read() {
             switch option {
-            case "location", "prefix", "scheme": (kind, place) = (option, words.take() ?? "")
+            case "location", "prefix", "scheme": (kind, place) = (option, words.read() ?? "")
             // A target that can be converted is never empty.
             case "ignore-empty": break
-            case "code": status = words.takeNumber(300...399) ?? 0
+            case "code": status = words.readNumber(300...399) ?? 0
             case "drop-query": dropsQuery = true
             default: words.leave(option)
             }
@@ -404,7 +404,7 @@ struct HAProxyAction {
             self = HAProxyAction()
             (changes, rewrite) = ([.path], found)
         }
-        _ = words.takeAll()
+        _ = words.readRest()
     }
 
     // MARK: tcp-request
@@ -413,11 +413,11 @@ struct HAProxyAction {
         switch words.next ?? "" {
         case "accept":
             self.init()
-            spares = words.take() != nil
+            spares = words.read() != nil
         case "reject", "silent-drop", "close":
             self.init(refusing: &words, status: 403)
         // `HAProxyProxy.finish` switches the whole section to HTTP mode.
-        case "switch-mode" where words.take("switch-mode", "http"):
+        case "switch-mode" where words.accept("switch-mode", "http"):
             self.init()
             spares = true
         case "set-src": self.init(lost: "rules can't change the client's address", [.source])

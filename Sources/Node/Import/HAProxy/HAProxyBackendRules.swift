@@ -114,13 +114,13 @@ extension HAProxyReader {
             }
         }
         for rule in clear {
-            guard let twin = rest.firstIndex(of: rule) else {
+            guard let duplicate = rest.firstIndex(of: rule) else {
                 add([rule], only: .http)
                 continue
             }
-            add(rest[..<twin], only: .https)
+            add(rest[..<duplicate], only: .https)
             joined.append(rule)
-            rest = rest[(twin + 1)...]
+            rest = rest[(duplicate + 1)...]
         }
         add(rest, only: .https)
         for index in web {

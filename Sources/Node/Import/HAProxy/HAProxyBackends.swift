@@ -211,11 +211,14 @@ extension HAProxyReader {
             options.weight, options.maxConnections, options.isBackup
         )
         if let address = added.address, !addresses.insert(address).inserted {
-            if let twin = backend.servers.firstIndex(where: { $0.address == address && $0.isBackup == added.isBackup }),
+            if let duplicate = backend.servers.firstIndex(where: {
+                $0.address == address && $0.isBackup == added.isBackup
+            }),
                 added.maxConnections == nil, options.checkPort == first.checkPort, !options.isDisabled
             {
-                backend.servers[twin].weight = min((backend.servers[twin].weight ?? 1) + (added.weight ?? 1), 256)
-                let how = "its weight is added to that of \(backend.servers[twin].id), which has the same address"
+                backend.servers[duplicate].weight = min(
+                    (backend.servers[duplicate].weight ?? 1) + (added.weight ?? 1), 256)
+                let how = "its weight is added to that of \(backend.servers[duplicate].id), which has the same address"
                 return notes.add(line.number, shown, .differs(how))
             }
             let remedy = "another server of this backend has the same address; raise that server's weight instead"

@@ -12,13 +12,13 @@ struct HAProxyBalance: Sendable, Equatable {
     mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         switch words.keyword {
         case "hash-balance-factor":
-            guard let factor = words.takeNumber(0...Int.max) else { return .unknown }
+            guard let factor = words.readNumber(0...Int.max) else { return .unknown }
             bound = factor > 100 ? min(factor, 10_000) : nil
             return .converted("backends[].hashBound")
         case "hash-type":
-            guard words.take("consistent") || words.take("map-based") else { return .unknown }
-            _ = words.take("sdbm") || words.take("djb2") || words.take("wt6") || words.take("crc32")
-            _ = words.take("avalanche")
+            guard words.accept("consistent") || words.accept("map-based") else { return .unknown }
+            _ = words.accept("sdbm") || words.accept("djb2") || words.accept("wt6") || words.accept("crc32")
+            _ = words.accept("avalanche")
             return .differs("hashing is always consistent; keys map to different servers than in haproxy")
         default: return balance(&words)
         }
@@ -26,7 +26,7 @@ struct HAProxyBalance: Sendable, Equatable {
 
     /// Reads `balance`. Parameters of the algorithm are left in `words`, so they are reported as not converted.
     private mutating func balance(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
-        let algorithm = words.take() ?? "roundrobin"
+        let algorithm = words.read() ?? "roundrobin"
         let found = Self.balance(algorithm, words.next)
         (name, hashOn) = found ?? ("roundrobin", nil)
         guard let found else {
@@ -34,8 +34,8 @@ struct HAProxyBalance: Sendable, Equatable {
                 "unsupported algorithm, using \"roundrobin\"; \"hash\" supports the source address, the URI, a header, a cookie or a query parameter"
             )
         }
-        if algorithm == "hash" || algorithm == "url_param" { _ = words.take() }
-        if algorithm == "uri" { _ = words.take("path-only") }
+        if algorithm == "hash" || algorithm == "url_param" { _ = words.read() }
+        if algorithm == "uri" { _ = words.accept("path-only") }
         let key = found.1.map { ", hashOn: \"\($0)\"" } ?? ""
         return .converted("backends[].balance: \"\(found.0)\"\(key)")
     }

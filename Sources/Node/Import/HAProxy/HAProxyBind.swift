@@ -46,21 +46,21 @@ struct HAProxyBind: Sendable {
         var model = HAProxyBind(port: 0, line: words.line)
         var (tls, isTLS) = (HAProxyBindTLS(), false)
         let number = words.line.number
-        while let option = words.take() {
+        while let option = words.read() {
             switch option {
             case "ssl": isTLS = true
             case "accept-proxy": model.acceptsProxy = true
             case "maxconn" where words.next.flatMap({ Int($0) }).map((1...1_000_000).contains) == true:
-                model.maxConnections = words.takeNumber(1...1_000_000)
+                model.maxConnections = words.readNumber(1...1_000_000)
             case "v6only": model.isIPv6Only = true
-            case "proto" where words.take("h2"):
+            case "proto" where words.accept("h2"):
                 model.isHTTP2 = true
                 notes.add(number, "bind … proto h2", .differs("clients can also use HTTP/1.1"))
-            case "proto" where words.take("h1"):
+            case "proto" where words.accept("h1"):
                 model.isHTTP2 = false
                 tls.protocols = ["http/1.1"]
             case "interface", "namespace":
-                model.denialReason = "haproxy listened only on \(words.take() ?? "")"
+                model.denialReason = "haproxy listened only on \(words.read() ?? "")"
                 notes.add(number, "bind … \(option)", .notConverted(places))
             default:
                 if tls.read(option, &words, &notes) { continue }

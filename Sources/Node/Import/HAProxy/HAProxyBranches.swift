@@ -71,7 +71,7 @@ private struct HAProxyExpression {
 
     private mutating func any(_ depth: Int) -> Bool {
         var holds = all(depth)
-        while take("||") {
+        while accept("||") {
             let next = all(depth)
             holds = holds || next
         }
@@ -80,7 +80,7 @@ private struct HAProxyExpression {
 
     private mutating func all(_ depth: Int) -> Bool {
         var holds = element(depth)
-        while take("&&") {
+        while accept("&&") {
             let next = element(depth)
             holds = holds && next
         }
@@ -89,16 +89,16 @@ private struct HAProxyExpression {
 
     private mutating func element(_ depth: Int) -> Bool {
         var isNegated = false
-        while take("!") { isNegated.toggle() }
-        if depth < Self.depthMax, take("(") {
+        while accept("!") { isNegated.toggle() }
+        if depth < Self.depthMax, accept("(") {
             let holds = any(depth + 1)
-            _ = take(")")
+            _ = accept(")")
             return holds != isNegated
         }
         let name = rest.prefix { $0.isLetter || $0.isNumber || $0 == "_" }
         rest = rest.dropFirst(name.count)
         if let number = Int(String(name)) { return (number != 0) != isNegated }
-        guard take("(") else {
+        guard accept("(") else {
             isOdd = isOdd || !name.isEmpty || !rest.isEmpty
             return false
         }
@@ -121,7 +121,7 @@ private struct HAProxyExpression {
         }
     }
 
-    private mutating func take(_ text: String) -> Bool {
+    private mutating func accept(_ text: String) -> Bool {
         rest = rest.drop { $0 == " " }
         guard rest.hasPrefix(text) else { return false }
         rest = rest.dropFirst(text.count)

@@ -18,7 +18,7 @@ struct HAProxyCheck: Sendable {
     private var statuses: [ClosedRange<Int>]?
     private var text: String?
     /// Why the HTTP check can't be converted.
-    private var obstacle: String?
+    private var unsupportedReason: String?
     /// `http-check` lines. Their notes are added at the end of the section, when the check type is known.
     private var lines: [(words: ImportWords, outcome: ImportNote.Outcome)] = []
     /// The section has `http-check send`, which overrides the request of `option httpchk`.
@@ -77,7 +77,7 @@ struct HAProxyCheck: Sendable {
 
     /// The HTTP check; nil if the check isn't HTTP or can't be converted.
     var http: ImportDraft.Check.HTTP? {
-        guard kind == .http, obstacle == nil else { return nil }
+        guard kind == .http, unsupportedReason == nil else { return nil }
         var http = request
         // With only an expected text, haproxy ignores the status.
         let ranges = statuses ?? [text == nil ? 200...399 : 200...599]
@@ -93,7 +93,7 @@ struct HAProxyCheck: Sendable {
         let aside = ImportNote.Outcome.notNeeded("haproxy ignores this without `option tcp-check`")
         for (index, words) in connects.enumerated() {
             let only = "a check can open only one connection, to one port"
-            notes.settle(
+            notes.annotate(
                 words,
                 !isTalk
                     ? aside
@@ -112,10 +112,10 @@ struct HAProxyCheck: Sendable {
             if kind != .http {
                 notes.add(
                     words.line.number, words.shown, .notNeeded("haproxy ignores this without `option httpchk`"))
-            } else if let obstacle, case .converted = outcome {
-                notes.settle(words, .notConverted("\(obstacle); falling back to a TCP check"))
+            } else if let unsupportedReason, case .converted = outcome {
+                notes.annotate(words, .notConverted("\(unsupportedReason); falling back to a TCP check"))
             } else {
-                notes.settle(words, outcome)
+                notes.annotate(words, outcome)
             }
         }
     }
@@ -130,7 +130,7 @@ struct HAProxyCheck: Sendable {
         switch (words.keyword, second) {
         case ("option", "httpchk"): option(words)
         case ("option", "tcp-check"):
-            _ = words.take()
+            _ = words.read()
             kind = .connection
             isTalk = true
             return .converted("backends[].check of type \"tcp\"")
@@ -140,7 +140,7 @@ struct HAProxyCheck: Sendable {
             return .unknown
         case ("http-check", _): return rule(words, second)
         case ("tcp-check", "connect"):
-            _ = words.take()
+            _ = words.read()
             connect(&words)
             connects.append(words)
         case ("tcp-check", _) where !second.isEmpty: talk.append(words.line)
@@ -156,17 +156,17 @@ struct HAProxyCheck: Sendable {
 
     /// Parses an option that selects a check in a service's own protocol.
     private mutating func serviceOption(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
-        guard let service = Self.services[words.take() ?? ""] else { return .unknown }
+        guard let service = Self.services[words.read() ?? ""] else { return .unknown }
         (kind, asked) = (.service, ServiceCheck(service))
-        if service == .mysql || service == .postgresql, words.take("user") { asked.user = words.take() }
+        if service == .mysql || service == .postgresql, words.accept("user") { asked.user = words.read() }
         switch service {
         // Selects the protocol of MySQL 4.1 and later.
-        case .mysql: _ = words.take("post-41")
+        case .mysql: _ = words.accept("post-41")
         // haproxy names no database, so PostgreSQL uses the one with the user's name.
         case .postgresql: asked.database = asked.user
         // haproxy only checks that Redis responds, regardless of its role.
         case .redis: asked.role = .any
-        case .smtp where words.take("HELO") || words.take("EHLO"): asked.hello = words.take()
+        case .smtp where words.accept("HELO") || words.accept("EHLO"): asked.hello = words.read()
         default: break
         }
         return .converted("backends[].check of type \"\(service.rawValue)\"")
@@ -174,9 +174,9 @@ struct HAProxyCheck: Sendable {
 
     /// Parses the options of `connect`. Unsupported options are left in `words`.
     private mutating func connect(_ words: inout ImportWords) {
-        while let option = words.take() {
+        while let option = words.read() {
             switch option {
-            case "port": connectPort = words.takeNumber(1...65535).map { UInt16(clamping: $0) } ?? connectPort
+            case "port": connectPort = words.readNumber(1...65535).map { UInt16(clamping: $0) } ?? connectPort
             case "ssl": isOverTLS = true
             // Triad always connects with the server's options.
             case "default", "linger": break
@@ -191,7 +191,7 @@ struct HAProxyCheck: Sendable {
         isOwn = true
         (statuses, text, connectPort, isOverTLS, isConnected, lost) = (nil, nil, nil, false, false, [])
         if keepsRequest { return }
-        (request, obstacle, isSent) = (ImportDraft.Check.HTTP(), nil, false)
+        (request, unsupportedReason, isSent) = (ImportDraft.Check.HTTP(), nil, false)
     }
 
     /// `option httpchk METHOD PATH VERSION`. Headers may follow the version: `HTTP/1.1\r\nHost:\ www`.
@@ -199,9 +199,9 @@ struct HAProxyCheck: Sendable {
         dropInherited()
         kind = .http
         var words = line
-        _ = words.take()
-        let (first, second) = (words.take(), words.take())
-        let version = words.next?.hasPrefix("HTTP/") == true ? words.takeAll() : []
+        _ = words.read()
+        let (first, second) = (words.read(), words.read())
+        let version = words.next?.hasPrefix("HTTP/") == true ? words.readRest() : []
         let fields = version.joined(separator: " ").split(whereSeparator: \.isNewline).dropFirst()
         if !fields.isEmpty { words.shown = line.line.words.prefix(4).joined(separator: " ") + " …" }
         lines.append((words, .converted("backends[].check of type \"http\"")))
@@ -223,28 +223,28 @@ struct HAProxyCheck: Sendable {
 
     private mutating func rule(_ line: ImportWords, _ name: String) -> HAProxyProxy.Verdict {
         var words = line
-        _ = words.take()
+        _ = words.read()
         switch name {
         case "send" where words.next != nil: send(words)
         case "expect" where words.next != nil:
             dropInherited(keepsRequest: true)
             while let option = words.next, Self.expectOptions.contains(option) {
-                _ = words.take()
-                let value = words.take() ?? ""
+                _ = words.read()
+                let value = words.read() ?? ""
                 if option != "comment" { words.leave("\(option) \(value)") }
             }
-            let outcome = expect(words.takeAll()[...])
+            let outcome = expect(words.readRest()[...])
             if case .notConverted = outcome { lost.append(line.line) }
             lines.append((words, outcome))
         case "connect" where !isConnected:
             dropInherited(keepsRequest: true)
             isConnected = true
             connect(&words)
-            if !words.isEmpty { obstacle = "a check can send only one request, to the server's own address" }
+            if !words.isEmpty { unsupportedReason = "a check can send only one request, to the server's own address" }
             lines.append((words, .converted("backends[].check.tls, port")))
         case "connect", "set-var", "unset-var":
             dropInherited()
-            obstacle = HAProxyKnown.checks
+            unsupportedReason = HAProxyKnown.checks
             lines.append((words, .converted("")))
         default: return .unknown
         }
@@ -259,8 +259,8 @@ struct HAProxyCheck: Sendable {
         words.shown = "http-check send"
         var keys: [String] = []
         (request.headers, request.host, isSent) = ([], nil, true)
-        while let option = words.take() {
-            guard let value = words.take() else {
+        while let option = words.read() {
+            guard let value = words.read() else {
                 words.leave(option)
                 break
             }
@@ -274,12 +274,12 @@ struct HAProxyCheck: Sendable {
                 keys.append("path")
                 words.shown += " uri \(value)"
             case "hdr":
-                add(field: value, words.take() ?? "")
+                add(field: value, words.read() ?? "")
                 keys.append(value.lowercased() == "host" ? "host" : "headers")
                 words.shown += " hdr \(value) …"
             case "ver", "comment": words.shown += " \(option) \(value)"
             default:
-                obstacle = "a check request can't have a body or variables"
+                unsupportedReason = "a check request can't have a body or variables"
                 words.shown += " \(option) …"
             }
         }
@@ -288,7 +288,9 @@ struct HAProxyCheck: Sendable {
 
     private mutating func setMethod(_ method: String) {
         request.method = method
-        if !["GET", "HEAD", "OPTIONS"].contains(method) { obstacle = "the check method must be GET, HEAD or OPTIONS" }
+        if !["GET", "HEAD", "OPTIONS"].contains(method) {
+            unsupportedReason = "the check method must be GET, HEAD or OPTIONS"
+        }
     }
 
     private mutating func setPath(_ target: String) {
@@ -301,20 +303,20 @@ struct HAProxyCheck: Sendable {
         request.path = path
         let isVisible = path.utf8.allSatisfy { (33...126).contains($0) }
         if !path.hasPrefix("/") || !isVisible || path.utf8.count > 1_024 {
-            obstacle = "the check URI must be a path of at most 1024 visible ASCII characters"
+            unsupportedReason = "the check URI must be a path of at most 1024 visible ASCII characters"
         }
     }
 
     private mutating func add(field name: String, _ value: String) {
         let value = String(value.trimmed)
         let lower = name.lowercased()
-        if value.contains("%[") { obstacle = "check headers can't contain variables" }
+        if value.contains("%[") { unsupportedReason = "check headers can't contain variables" }
         if lower == "host" {
             let isName = !value.isEmpty && value.utf8.allSatisfy { (33...126).contains($0) }
             request.host = isName ? value : nil
         } else if !["connection", "content-length", "transfer-encoding"].contains(lower) {
             guard token(Substring(name)) != nil, value.utf8.allSatisfy({ (32...126).contains($0) }) else {
-                obstacle = "check headers must consist of printable ASCII characters"
+                unsupportedReason = "check headers must consist of printable ASCII characters"
                 return
             }
             request.headers.removeAll { $0.name.lowercased() == lower }

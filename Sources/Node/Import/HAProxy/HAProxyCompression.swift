@@ -11,10 +11,10 @@ struct HAProxyCompression: Sendable, Equatable {
     private(set) var types: [String] = []
 
     mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
-        if words.keyword == "filter", words.take("compression") { return .needless("compression needs no filter") }
+        if words.keyword == "filter", words.accept("compression") { return .needless("compression needs no filter") }
         guard words.keyword == "compression" else { return .unknown }
-        if words.take("algo") || words.take("algo-res") {
-            let algorithms = words.takeAll()
+        if words.accept("algo") || words.accept("algo-res") {
+            let algorithms = words.readRest()
             guard algorithms.contains("gzip") else {
                 return .lost("Triad has only zstd, br and gzip; add compress: true to the frontend to use them")
             }
@@ -26,11 +26,11 @@ struct HAProxyCompression: Sendable, Equatable {
             }
             return .converted("compress; remove its encodings key to offer zstd and br as well")
         }
-        if words.take("offload") {
+        if words.accept("offload") {
             return .differs("servers still get Accept-Encoding, and their compressed responses pass unchanged")
         }
-        guard words.take("type") || words.take("type-res") else { return .unknown }
-        for word in words.takeAll() {
+        guard words.accept("type") || words.accept("type-res") else { return .unknown }
+        for word in words.readRest() {
             // haproxy compares prefixes, but most lines list whole types.
             let prefix = word.lowercased()
             let type = !prefix.contains("/") ? prefix + "/*" : prefix.hasSuffix("/") ? prefix + "*" : prefix

@@ -18,13 +18,13 @@ extension HAProxyProxy {
 
     /// `cookie NAME insert indirect nocache`.
     mutating func readCookie(_ words: inout ImportWords, _ notes: inout ImportNotes) -> Verdict {
-        let name = words.take() ?? ""
+        let name = words.read() ?? ""
         let options = Set(words.rest)
         stickCookie = nil
         isCookieDynamic = options.contains("dynamic")
-        if words.take("prefix") {
+        if words.accept("prefix") {
             stickCookie = ImportDraft.StickCookie(name: "SERVERID")
-            while words.next.map(Self.cookieDefaults.contains) == true { _ = words.take() }
+            while words.next.map(Self.cookieDefaults.contains) == true { _ = words.read() }
             return .differs(
                 "backends[].stickCookie sets its own cookie, SERVERID, instead of prefixing \(name); clients must return both"
             )
@@ -41,8 +41,8 @@ extension HAProxyProxy {
             )
         }
         stickCookie = ImportDraft.StickCookie(name: name, isSecure: isSecure)
-        while let option = words.take() {
-            let value = Self.cookieValues.contains(option) ? words.take() : nil
+        while let option = words.read() {
+            let value = Self.cookieValues.contains(option) ? words.read() : nil
             if Self.cookieDefaults.contains(option) || option == "secure" { continue }
             let attribute = value?.lowercased() ?? ""
             if option == "attr", ["samesite=none", "samesite=strict", "samesite=lax"].contains(attribute) {

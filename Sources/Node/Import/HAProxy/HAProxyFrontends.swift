@@ -222,7 +222,7 @@ extension HAProxyReader {
             return notes.add(line, .notConverted("use /health or /ready on the status port"))
         }
         var rule = ImportDraft.Rule(members: ["answer: 200"])
-        rule.match.conditions.wholePaths = [path]
+        rule.match.conditions.exactPaths = [path]
         rules.add(rule)
         notes.add(line, .converted("frontends[].rules: answer: 200"))
     }
@@ -272,7 +272,7 @@ extension HAProxyReader {
         frontend.errorPages = pages.mapValues(\.file)
         // For a server that refuses connections, haproxy responds with 503 and Triad with 502.
         frontend.errorPages[502] = frontend.errorPages[502] ?? frontend.errorPages[503]
-        for (status, page) in pages { look(at: page, for: status) }
+        for (status, page) in pages { inspect(page, for: status) }
         for (status, page) in all.dropFirst().flatMap(\.errorPages)
         where status >= 500 && pages[status]?.file != page.file {
             let shown = "errorPages are set per frontend, so this backend's clients get \(pages[status]?.file ?? "")"
@@ -387,7 +387,7 @@ extension HAProxyReader {
     }
 
     /// An `errorfile` is a complete response, but Triad keeps only its content type and body. Notes what is dropped.
-    private mutating func look(at page: HAProxyProxy.PageFile, for status: Int) {
+    private mutating func inspect(_ page: HAProxyProxy.PageFile, for status: Int) {
         let head = open(page.file)?.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
             .prefix { !$0.isEmpty }
         guard let first = head?.first, first.hasPrefix("HTTP/") else { return }

@@ -40,7 +40,7 @@ struct HAProxyLines {
     /// Comments with these words may be disabled directives that have a secret, so they aren't copied.
     private static let secretive = ["stats auth", "password", "authorization", "tcp-check send", "setenv"]
 
-    init(_ text: String, file: String, environment: @escaping Environment = { _ in nil }) throws(ImportProblem) {
+    init(_ text: String, file: String, environment: @escaping Environment = { _ in nil }) throws(ImportError) {
         notes = ImportNotes(file: file)
         self.environment = environment
         var number = 0
@@ -65,7 +65,7 @@ struct HAProxyLines {
         }
         endSection()
         if sections.isEmpty {
-            throw ImportProblem(file: file, line: 1, text: "no section found; is this an haproxy configuration?")
+            throw ImportError(file: file, line: 1, text: "no section found; is this an haproxy configuration?")
         }
     }
 
@@ -78,7 +78,7 @@ struct HAProxyLines {
         comments.removeFirst(own.count)
     }
 
-    private mutating func read(_ line: ImportLine, file: String) throws(ImportProblem) {
+    private mutating func read(_ line: ImportLine, file: String) throws(ImportError) {
         var line = line
         let keyword = line.keyword
         if keyword.hasPrefix(".") {
@@ -91,12 +91,12 @@ struct HAProxyLines {
         if beginsSection {
             sections.append(HAProxySection(head: line))
         } else if sections.isEmpty, keyword == "global_defs" || keyword.hasPrefix("vrrp_") {
-            throw ImportProblem(
+            throw ImportError(
                 file: file, line: line.number,
                 text: "this is a keepalived configuration; pass the haproxy file first, as in "
                     + "`triad import /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf`")
         } else if sections.isEmpty {
-            throw ImportProblem(
+            throw ImportError(
                 file: file, line: line.number,
                 text: "\"\(keyword.printable)\" is outside any section; an haproxy configuration begins with "
                     + "global, defaults, frontend, backend or listen")
@@ -138,7 +138,7 @@ struct HAProxySplitter {
         self.value = value
     }
 
-    mutating func words(file: String, number: Int) throws(ImportProblem) -> [String] {
+    mutating func words(file: String, number: Int) throws(ImportError) -> [String] {
         var quote: Character?
         while let character = rest.popFirst() {
             switch character {
@@ -155,11 +155,11 @@ struct HAProxySplitter {
             default: append(String(character))
             }
         }
-        if let quote { throw ImportProblem(file: file, line: number, text: "unclosed \(quote)") }
+        if let quote { throw ImportError(file: file, line: number, text: "unclosed \(quote)") }
         endWord()
-        for word in words { try ImportProblem.check(word, file: file, line: number) }
+        for word in words { try ImportError.check(word, file: file, line: number) }
         if words.count > HAProxyLines.Limit.wordsPerLine {
-            throw ImportProblem(
+            throw ImportError(
                 file: file, line: number,
                 text: "the line has \(words.count) words; the limit is \(HAProxyLines.Limit.wordsPerLine)")
         }

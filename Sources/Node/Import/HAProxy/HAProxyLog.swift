@@ -9,7 +9,7 @@ struct HAProxyLog: Sendable, Equatable {
     private(set) var facility: SyslogOptions.Facility?
     private(set) var isNewFormat = false
     /// The level is low enough to include requests.
-    private(set) var takesRequests = true
+    private(set) var includesRequests = true
     /// Options that only change the lines' format, length, number or facility.
     private(set) var ignored: [String] = []
     let line: ImportLine
@@ -21,22 +21,22 @@ struct HAProxyLog: Sendable, Equatable {
 
     init(_ words: inout ImportWords) {
         line = words.line
-        target = Self.target(words.take() ?? "")
+        target = Self.target(words.read() ?? "")
         while let option = words.next, ["len", "format", "sample", "profile"].contains(option) {
-            _ = words.take()
-            let value = words.take() ?? ""
+            _ = words.read()
+            let value = words.read() ?? ""
             isNewFormat = isNewFormat || value == "rfc5424"
             let isUsual = option == "format" && ["rfc5424", "rfc3164", "local", "raw"].contains(value)
             if !isUsual { ignored.append("\(option) \(value)") }
         }
-        let name = words.take() ?? ""
+        let name = words.read() ?? ""
         facility = SyslogOptions.Facility(rawValue: name)
         if facility == nil, target?.hasPrefix("syslog") == true { ignored.append(name) }
         let info = Self.levels.firstIndex(of: "info") ?? 0
         if let level = words.next.flatMap({ Self.levels.firstIndex(of: $0) }) {
-            _ = words.take()
-            takesRequests = level >= info
-            if let lowest = words.next, Self.levels.contains(lowest), words.take(lowest) { ignored.append(lowest) }
+            _ = words.read()
+            includesRequests = level >= info
+            if let lowest = words.next, Self.levels.contains(lowest), words.accept(lowest) { ignored.append(lowest) }
         }
     }
 
@@ -54,7 +54,7 @@ struct HAProxyLog: Sendable, Equatable {
 
 extension HAProxyProxy {
     mutating func readLog(_ words: inout ImportWords) -> Verdict {
-        if words.take("global") {
+        if words.accept("global") {
             logsLikeGlobal = true
             return .needless("all frontends share one access log, log.access")
         }
@@ -75,25 +75,25 @@ extension HAProxyReader {
         }
         let (ofClients, ofServers) = (used(logging), used(serving.filter(\.isBackend)))
         // Without a `log` line, haproxy has no target.
-        let access = ofClients.first { $0.takesRequests && $0.target != nil }
+        let access = ofClients.first { $0.includesRequests && $0.target != nil }
         // haproxy logs server state changes to the backend's targets.
         let receivers = ofServers.filter(\.isReceiver)
         let events =
-            receivers.first { !$0.takesRequests } ?? (access?.isReceiver == true ? access : nil) ?? receivers.first
+            receivers.first { !$0.includesRequests } ?? (access?.isReceiver == true ? access : nil) ?? receivers.first
         (draft.accessTarget, draft.eventTarget) = (access?.target, events?.target)
         if let first = access?.target?.hasPrefix("syslog") == true ? access : events {
             draft.logFacility = first.facility
             if first.isReceiver, !first.isNewFormat { draft.logFormat = .rfc3164 }
         }
         let hasFormat = clients.contains { !$0.options.isDisjoint(with: ["httplog", "tcplog"]) }
-        let isAsked = ofClients.isEmpty && logs.isEmpty && hasFormat || ofClients.contains(where: \.takesRequests)
+        let isAsked = ofClients.isEmpty && logs.isEmpty && hasFormat || ofClients.contains(where: \.includesRequests)
         draft.logsAccess = access != nil || isAsked
         let (requestLines, eventLines) = (Set(ofClients.map(\.line.number)), Set(ofServers.map(\.line.number)))
         for log in logs + serving.flatMap(\.logs) {
             var words = ImportWords(log.line)
             _ = HAProxyLog(&words)
-            let hasRequests = log.takesRequests && requestLines.contains(log.line.number)
-            notes.settle(
+            let hasRequests = log.includesRequests && requestLines.contains(log.line.number)
+            notes.annotate(
                 words, outcome(log, hasRequests: hasRequests, hasEvents: eventLines.contains(log.line.number)))
         }
         let named = Set(logging.map(\.name))
@@ -113,11 +113,11 @@ extension HAProxyReader {
             return .differs("log.access has only one target; the first `log` line is used")
         }
         // Events always go to stderr, and from there to the journal, so only a remote target needs `log.to`.
-        let isTold = hasEvents && log.isReceiver
-        if isTold, draft.eventTarget != target {
+        let sendsEvents = hasEvents && log.isReceiver
+        if sendsEvents, draft.eventTarget != target {
             return .differs("log.to has only one target; using \(draft.eventTarget ?? "")")
         }
-        let keys = [isTold ? "log.to" : nil, hasRequests ? "log.access.to" : nil].compactMap { $0 }
+        let keys = [sendsEvents ? "log.to" : nil, hasRequests ? "log.access.to" : nil].compactMap { $0 }
         if keys.isEmpty {
             return .notNeeded(
                 hasEvents ? "these events are already in the node's log" : "no section logs to this target")

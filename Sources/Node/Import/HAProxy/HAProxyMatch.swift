@@ -113,7 +113,7 @@ extension Configuration.Conditions {
     /// The intersection; nil if one `Conditions` value can't express it.
     func and(_ other: Self) -> Self? {
         var both = self
-        func take<Value: Equatable>(_ path: WritableKeyPath<Self, Value>, _ none: Value) -> Bool {
+        func merge<Value: Equatable>(_ path: WritableKeyPath<Self, Value>, _ none: Value) -> Bool {
             if both[keyPath: path] == none { both[keyPath: path] = other[keyPath: path] }
             return other[keyPath: path] == none || both[keyPath: path] == other[keyPath: path]
         }
@@ -122,9 +122,10 @@ extension Configuration.Conditions {
             hosts.filter { host in other.hosts.contains { Self.covers($0, host) } }
             + other.hosts.filter { host in !hosts.contains(host) && hosts.contains { Self.covers($0, host) } }
         if !hosts.isEmpty, !other.hosts.isEmpty { both.hosts = common } else { both.hosts = hosts + other.hosts }
-        guard take(\.paths, []), take(\.wholePaths, []), take(\.pathEnds, []), take(\.methods, []), take(\.from, []),
-            take(\.notFrom, []), take(\.scheme, nil), take(\.pathPatterns, []), take(\.fromFiles, []),
-            take(\.hostPatterns, [])
+        guard merge(\.paths, []), merge(\.exactPaths, []), merge(\.pathEnds, []), merge(\.methods, []),
+            merge(\.from, []),
+            merge(\.notFrom, []), merge(\.scheme, nil), merge(\.pathPatterns, []), merge(\.fromFiles, []),
+            merge(\.hostPatterns, [])
         else { return nil }
         for one in other.headers where !both.headers.contains(one) { both.headers.append(one) }
         for one in other.parameters where !both.parameters.contains(one) { both.parameters.append(one) }
@@ -149,7 +150,7 @@ extension Configuration.Conditions {
         if differ(methods, other.methods, ==) { return true }
         if differ(hosts, other.hosts, { Self.covers($0, $1) || Self.covers($1, $0) }) { return true }
         let (starts, otherStarts) = (Self.starts(paths), Self.starts(other.paths))
-        let (wholes, otherWholes) = (Self.starts(wholePaths), Self.starts(other.wholePaths))
+        let (wholes, otherWholes) = (Self.starts(exactPaths), Self.starts(other.exactPaths))
         return differ(wholes, otherWholes) { $0 == $1 }
             || differ(starts, otherStarts) { $0.hasPrefix($1) || $1.hasPrefix($0) }
             || differ(starts, otherWholes) { $1.hasPrefix($0) }

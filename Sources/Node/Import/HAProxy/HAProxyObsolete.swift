@@ -18,8 +18,8 @@ enum HAProxyObsolete {
     /// Returns nil if the line has no equivalent.
     static func modern(_ line: [String]) -> [String]? {
         var words = ImportWords(ImportLine(number: 0, words: line))
-        let condition = words.takeCondition()
-        let (arguments, isRequest) = (words.takeAll(), words.keyword.hasPrefix("req"))
+        let condition = words.removeCondition()
+        let (arguments, isRequest) = (words.readRest(), words.keyword.hasPrefix("req"))
         let action: [String]? =
             switch (words.keyword.dropFirst(3), arguments.count) {
             case ("add", 1): addition(arguments[0])

@@ -1,6 +1,6 @@
 // HAProxyProxy: the settings of one `defaults`, `frontend`, `backend` or `listen` section. A section starts as a copy
 // of its defaults and may override them. Each line is parsed here, in `HAProxyCheck` or in `HAProxyTimeouts`, or is
-// looked up in `HAProxyKnown`. `ImportNotes.settle` reports any words that remain.
+// looked up in `HAProxyKnown`. `ImportNotes.annotate` reports any words that remain.
 
 import NodeConfiguration
 import NodeSupport
@@ -171,32 +171,32 @@ struct HAProxyProxy: Sendable {
 
     /// The result of parsing one line.
     enum Verdict {
-        case told(ImportNote.Outcome)
+        case reported(ImportNote.Outcome)
         /// The note is added at the end of the section or file.
         case later
         case unknown
 
-        static func converted(_ text: String) -> Verdict { .told(.converted(text)) }
-        static func differs(_ text: String) -> Verdict { .told(.differs(text)) }
-        static func lost(_ text: String) -> Verdict { .told(.notConverted(text)) }
-        static func needless(_ text: String) -> Verdict { .told(.notNeeded(text)) }
+        static func converted(_ text: String) -> Verdict { .reported(.converted(text)) }
+        static func differs(_ text: String) -> Verdict { .reported(.differs(text)) }
+        static func lost(_ text: String) -> Verdict { .reported(.notConverted(text)) }
+        static func needless(_ text: String) -> Verdict { .reported(.notNeeded(text)) }
     }
 
     mutating func read(_ line: ImportLine, _ notes: inout ImportNotes) {
         var words = ImportWords(line)
-        var fate = readRouting(&words, &notes)
-        if case .unknown = fate { fate = readBackend(&words, &notes) }
-        if case .unknown = fate { fate = readOption(&words) }
-        if case .unknown = fate { fate = compression.read(&words) }
-        if case .unknown = fate { fate = timeouts.read(&words) }
-        if case .unknown = fate { fate = check.read(&words) }
-        switch fate {
-        case .told(let outcome): notes.settle(words, outcome)
+        var verdict = readRouting(&words, &notes)
+        if case .unknown = verdict { verdict = readBackend(&words, &notes) }
+        if case .unknown = verdict { verdict = readOption(&words) }
+        if case .unknown = verdict { verdict = compression.read(&words) }
+        if case .unknown = verdict { verdict = timeouts.read(&words) }
+        if case .unknown = verdict { verdict = check.read(&words) }
+        switch verdict {
+        case .reported(let outcome): notes.annotate(words, outcome)
         case .later: break
         case .unknown:
             words = ImportWords(line)
             let outcome = HAProxyKnown.outcome(&words)
-            notes.settle(words, outcome)
+            notes.annotate(words, outcome)
         }
     }
 
@@ -238,7 +238,7 @@ struct HAProxyProxy: Sendable {
             for index in servers.indices { servers[index].options.tls.isForChecks = true }
             template?.options.tls.isForChecks = true
         }
-        timeouts.note(kind: kind, isServing: !isStatsOnly && !isDisabled, &notes)
+        timeouts.addNotes(kind: kind, isServing: !isStatsOnly && !isDisabled, &notes)
     }
 
     // MARK: frontends
@@ -247,12 +247,12 @@ struct HAProxyProxy: Sendable {
         switch words.keyword {
         case "mode":
             isTCP = words.next != "http"
-            return words.take("tcp") || words.take("http")
+            return words.accept("tcp") || words.accept("http")
                 ? .converted("frontends[].mode") : .lost("the mode must be \"http\" or \"tcp\"")
         case "bind" where words.next?.split(separator: ",").allSatisfy({ $0.hasPrefix("quic") }) == true:
             quicLines.append(words.line)
         case "bind":
-            binds += HAProxyBind.read(words.take() ?? "", &words, &notes)
+            binds += HAProxyBind.read(words.read() ?? "", &words, &notes)
             return .later
         case "default_backend" where words.rest.count == 1: defaultBackend = words.line
         case "use_backend" where !words.rest.isEmpty: choices.append(Rule(line: words.line, kind: .request))
@@ -292,14 +292,14 @@ struct HAProxyProxy: Sendable {
             isDisabled = false
             return .needless("sections are enabled by default")
         case "maxconn":
-            guard let number = words.takeNumber(0...1_000_000) else { return .unknown }
+            guard let number = words.readNumber(0...1_000_000) else { return .unknown }
             maxConnections = number == 0 ? nil : number
             return .converted("frontends[].maxConnections")
         case "errorfile": return readErrorPage(&words)
         case "unique-id-header" where words.rest.count == 1: idHeader = words.line
         case "unique-id-format":
             makesIDs = true
-            _ = words.take()
+            _ = words.read()
             return .differs(HAProxyAction.requestID)
         case "log": return readLog(&words)
         case "stats": return readStats(&words)
@@ -323,7 +323,7 @@ struct HAProxyProxy: Sendable {
 
     /// `errorfile 503 /etc/haproxy/errors/503.http`
     private mutating func readErrorPage(_ words: inout ImportWords) -> Verdict {
-        guard let status = words.takeNumber(100...599), let file = words.take() else {
+        guard let status = words.readNumber(100...599), let file = words.read() else {
             return .lost("expected a status and a file")
         }
         if file == "/dev/null" {
@@ -353,28 +353,28 @@ struct HAProxyProxy: Sendable {
             "disable-h2-upgrade": "frontends[].http2",
         ]
         if words.keyword == "option", let name = words.next, let key = meant[name] {
-            _ = words.take()
+            _ = words.read()
             options.insert(name)
-            if name.hasSuffix("log"), words.take("clf") { return .differs(HAProxyKnown.lines) }
+            if name.hasSuffix("log"), words.accept("clf") { return .differs(HAProxyKnown.lines) }
             return .converted(key)
         }
-        if words.keyword == "option", words.take("forwardfor") {
+        if words.keyword == "option", words.accept("forwardfor") {
             let found = HAProxyForwardFor(&words)
             forwardFor = found
             return .converted(found.isPlain ? "frontends[].forwarded" : "frontends[].rules, which set the header")
         }
-        if words.keyword == "option", words.take("forwarded") {
+        if words.keyword == "option", words.accept("forwarded") {
             options.insert("forwarded")
             var wanted: Set<String> = []
             while let name = words.next, ["proto", "host", "by", "by_port", "for", "for_port"].contains(name) {
-                wanted.insert(words.take() ?? "")
+                wanted.insert(words.read() ?? "")
             }
             return wanted == ["for", "proto", "host"]
                 ? .converted("frontends[].forwarded")
                 : .differs("frontends[].forwarded: the header always has the parameters for, proto and host")
         }
-        guard ["no", "default"].contains(words.keyword), let kind = words.take() else { return .unknown }
-        let name = kind == "option" ? words.take() ?? "" : kind
+        guard ["no", "default"].contains(words.keyword), let kind = words.read() else { return .unknown }
+        let name = kind == "option" ? words.read() ?? "" : kind
         if name == "log" { (logs, logsLikeGlobal) = ([], false) }
         if name == "forwardfor" { forwardFor = nil }
         return options.remove(name) == nil
@@ -400,12 +400,12 @@ struct HAProxyProxy: Sendable {
             return .later
         case "retry-on":
             let failures = ["conn-failure", "empty-response", "response-timeout", "0rtt-rejected", "junk-response"]
-            guard words.takeAll().allSatisfy(failures.contains) else { return .unknown }
+            guard words.readRest().allSatisfy(failures.contains) else { return .unknown }
             return .differs(
                 "Triad retries if a server is unreachable, or closes the connection of a request that is safe to repeat"
             )
         case "server":
-            guard words.rest.count > 1, let name = words.take(), let address = words.take() else { return .unknown }
+            guard words.rest.count > 1, let name = words.read(), let address = words.read() else { return .unknown }
             var options = defaultServer
             options.read(&words, shown: "server \(name)", &notes)
             servers.append(Server(name: name, address: HAProxyAddress(address), options: options, line: words.line))
@@ -416,8 +416,8 @@ struct HAProxyProxy: Sendable {
                 let address = HAProxyAddress(place), address.port != nil || address.host.hasPrefix("_"),
                 Configuration.Route.isHost(address.host.lowercased())
             else { return .unknown }
-            let name = words.take() ?? ""
-            _ = (words.take(), words.take())
+            let name = words.read() ?? ""
+            _ = (words.read(), words.read())
             discovery = HostName(name: address.host.lowercased(), port: address.port)
             var options = defaultServer
             options.read(&words, shown: "server-template", &notes)
@@ -432,14 +432,14 @@ struct HAProxyProxy: Sendable {
             return .converted("backends[].servers and backends[].check")
         case "cookie": return readCookie(&words, &notes)
         case "retries":
-            guard let number = words.takeNumber(0...Int.max) else { return .unknown }
+            guard let number = words.readNumber(0...Int.max) else { return .unknown }
             retries = min(number, 7)
             return .converted("limits.retries, the number of other servers to try (at most 7)")
         case "http-reuse":
             neverReuses = words.next == "never"
-            return words.take("never")
+            return words.accept("never")
                 ? .converted("backends[].reuse: \"never\"")
-                : words.take("safe") || words.take("aggressive") || words.take("always")
+                : words.accept("safe") || words.accept("aggressive") || words.accept("always")
                     ? .needless("server connections are kept alive and shared by default") : .unknown
         default: return .unknown
         }
@@ -451,8 +451,8 @@ struct HAProxyProxy: Sendable {
         statsLine = statsLine ?? words.line
         switch words.next {
         case "uri":
-            _ = words.take()
-            let path = words.take() ?? ""
+            _ = words.read()
+            let path = words.read() ?? ""
             statsPath = path.hasPrefix("/") && !path.contains("?") ? words.line : nil
             return path == "/stats" || path == "/"
                 ? .converted("the status port serves the page at / and /stats")
@@ -460,8 +460,8 @@ struct HAProxyProxy: Sendable {
                     "the path is fixed: the status port serves the page at / and /stats, and haproxy's CSV at /stats;csv"
                 )
         case "auth":
-            _ = words.take()
-            guard let user = words.take()?.split(separator: ":").first.map(String.init) else { return .unknown }
+            _ = words.read()
+            guard let user = words.read()?.split(separator: ":").first.map(String.init) else { return .unknown }
             words.shown = "stats auth \(user):…"
             if let statsUser, statsUser != user { return .differs("the status page has only one user, status.user") }
             statsUser = user
@@ -471,7 +471,7 @@ struct HAProxyProxy: Sendable {
         case "http-request":
             // The rule can't be converted, so protect the page with a password.
             statsUser = statsUser ?? "admin"
-            _ = words.takeAll()
+            _ = words.readRest()
             return .differs(
                 "read access requires status.user and its password; admin access requires the token in status.tokenFile"
             )
@@ -499,12 +499,12 @@ struct HAProxyForwardFor: Sendable, Equatable {
 
     init(_ words: inout ImportWords) {
         line = words.line
-        while let option = words.take() {
+        while let option = words.read() {
             switch option {
             case "if-none": isForNone = true
-            case "header" where words.next.flatMap({ token($0[...]) }) != nil: header = words.take() ?? header
+            case "header" where words.next.flatMap({ token($0[...]) }) != nil: header = words.read() ?? header
             case "except" where words.next.flatMap(HAProxyTest.network) != nil:
-                except = words.take().flatMap(HAProxyTest.network)
+                except = words.read().flatMap(HAProxyTest.network)
             default: words.leave(option)
             }
         }

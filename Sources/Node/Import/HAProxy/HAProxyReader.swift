@@ -44,7 +44,7 @@ struct HAProxyReader {
     init(
         _ text: String, file: String, environment: @escaping HAProxyLines.Environment = { _ in nil },
         resolve: Resolver? = nil, open: @escaping HAProxyFile = { _ in nil }
-    ) throws(ImportProblem) {
+    ) throws(ImportError) {
         self.resolve = resolve
         self.open = open
         let lines = try HAProxyLines(text, file: file, environment: environment)
@@ -81,7 +81,7 @@ struct HAProxyReader {
     private mutating func global(_ line: ImportLine) {
         var words = ImportWords(line)
         if ["ssl-default-bind-options", "ssl-default-server-options"].contains(line.keyword) {
-            while let option = words.take() {
+            while let option = words.read() {
                 let outcome = policy(option, &words) ?? .notConverted("Triad has no equivalent")
                 var one = ImportWords(ImportLine(number: line.number, words: [line.keyword]))
                 one.shown = "\(line.keyword) … \(option)"
@@ -93,46 +93,46 @@ struct HAProxyReader {
         guard let outcome = global(&words) else {
             words = ImportWords(line)
             let known = HAProxyKnown.outcome(&words)
-            return notes.settle(words, known)
+            return notes.annotate(words, known)
         }
-        if line.keyword.hasPrefix("ssl-") { tlsLines.append((words, outcome)) } else { notes.settle(words, outcome) }
+        if line.keyword.hasPrefix("ssl-") { tlsLines.append((words, outcome)) } else { notes.annotate(words, outcome) }
     }
 
     /// Returns nil if the line maps to no configuration key.
     private mutating func global(_ words: inout ImportWords) -> ImportNote.Outcome? {
         switch words.keyword {
         case "maxconn":
-            guard let number = words.takeNumber(1...Int.max) else { return nil }
+            guard let number = words.readNumber(1...Int.max) else { return nil }
             draft.connections = min(number, 1_000_000)
             return .converted(
                 "limits.connections, which applies per worker, so the total is at least as high as before")
         case "nbthread":
-            guard let number = words.takeNumber(1...256) else { return nil }
+            guard let number = words.readNumber(1...256) else { return nil }
             draft.workers = number
             return .converted("workers")
         case "hard-stop-after":
-            guard let span = words.take().flatMap(HAProxyTime.milliseconds) else { return nil }
+            guard let span = words.read().flatMap(HAProxyTime.milliseconds) else { return nil }
             draft.drain = min(span, 3_600_000)
             return .converted("timeouts.drain")
         case "tune.bufsize":
-            guard let number = words.takeNumber(1...Int.max) else { return nil }
+            guard let number = words.readNumber(1...Int.max) else { return nil }
             draft.bufferBytes = min(max(number, 4096), 1 << 20)
             return .converted("limits.buffer and limits.requestHead")
         case "tune.http.maxhdr":
-            guard let number = words.takeNumber(1...Int.max) else { return nil }
+            guard let number = words.readNumber(1...Int.max) else { return nil }
             draft.headers = min(max(number, 8), 10_000)
             return .converted("limits.headers")
         case "crt-base":
-            certificateFolder = words.take()
+            certificateFolder = words.read()
             return .converted("the directory prefix in frontends[].tls.certificates")
         case "ca-base":
-            caFolder = words.take()
+            caFolder = words.read()
             return .converted("the directory prefix in clientCA and caFile")
         case "setenv", "presetenv", "unsetenv":
-            _ = words.takeAll()
+            _ = words.readRest()
             return .converted("the value is substituted wherever the file uses the variable")
         case "ssl-server-verify":
-            serverDefaults.tls.isVerified = words.take() != "none"
+            serverDefaults.tls.isVerified = words.read() != "none"
             return .converted("backends[].tls.verify")
         case let keyword where keyword.hasPrefix("ssl-default-"):
             return policy(keyword.split(separator: "-", maxSplits: 3).last.map(String.init) ?? "", &words)
@@ -148,18 +148,18 @@ struct HAProxyReader {
 
     private mutating func proxy(_ section: HAProxySection) {
         var head = ImportWords(section.head)
-        if head.next != "from" { _ = head.take() }
+        if head.next != "from" { _ = head.read() }
         var named: HAProxyProxy?
         // The old form: `listen web 0.0.0.0:80`.
-        let place = ["frontend", "listen"].contains(section.kind) && head.next != "from" ? head.take() : nil
-        if head.take("from") { named = head.take().flatMap { namedDefaults[$0] } }
-        if !head.rest.isEmpty { notes.settle(head, .converted("")) }
+        let place = ["frontend", "listen"].contains(section.kind) && head.next != "from" ? head.read() : nil
+        if head.accept("from") { named = head.read().flatMap { namedDefaults[$0] } }
+        if !head.rest.isEmpty { notes.annotate(head, .converted("")) }
         // A `defaults` section starts empty; other sections inherit from the most recent one.
         var proxy = HAProxyProxy(section, defaults: named ?? (section.kind == "defaults" ? nil : latestDefaults))
         if named == nil, section.kind == "defaults" || latestDefaults == nil { proxy.defaultServer = serverDefaults }
         if let place {
             var words = ImportWords(ImportLine(number: section.head.number, words: ["bind", place]))
-            proxy.binds = HAProxyBind.read(words.take() ?? "", &words, &notes)
+            proxy.binds = HAProxyBind.read(words.read() ?? "", &words, &notes)
         }
         for line in section.lines {
             for one in line.keyword == "errorfiles" ? pages(line) : [line] { proxy.read(one, &notes) }
@@ -217,7 +217,7 @@ struct HAProxyReader {
             $0.binds.contains { $0.tls != nil } || $0.allServers.contains { $0.options.tls.isOn }
         }
         for (words, outcome) in tlsLines {
-            notes.settle(words, speaksTLS ? outcome : .notNeeded("no section uses TLS"))
+            notes.annotate(words, speaksTLS ? outcome : .notNeeded("no section uses TLS"))
         }
         limit(draft.frontends.count, ConfigurationReader.Bound.frontends, "frontends")
         limit(draft.backends.count, ConfigurationReader.Bound.backends, "backends")
@@ -249,7 +249,7 @@ struct HAProxyReader {
     private func carriesOnlyHTTP(_ proxy: HAProxyProxy, _ reached: [HAProxyProxy]) -> Bool {
         let testsHTTP = proxy.choices.allSatisfy { rule in
             var words = rule.words
-            let asked = words.takeCondition()
+            let asked = words.removeCondition()
             let asTCP = HAProxyCondition(asked, rule.acls, HAProxyScope(isTCP: true, open: open))
             let asHTTP = HAProxyCondition(asked, rule.acls, HAProxyScope(open: open))
             guard !asTCP.differences.isEmpty, asHTTP.differences.isEmpty, let match = asHTTP.match(.near) else {

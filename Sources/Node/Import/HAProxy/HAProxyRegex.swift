@@ -76,7 +76,7 @@ struct HAProxyRegex {
             case "." where staysInValue: atom = "[^,]"
             case "," where staysInValue: atom = "(?:(?!))"
             case "\\", "[":
-                guard let tail = character == "[" ? takeClass(&rest) : rest.popFirst().map(String.init),
+                guard let tail = character == "[" ? readClass(&rest) : rest.popFirst().map(String.init),
                     character == "[" || !"AzZGKQxopPcCNXR0".contains(tail)
                 else { return nil }
                 atom += tail
@@ -91,7 +91,7 @@ struct HAProxyRegex {
     }
 
     /// Consumes a character class after its `[`, including the `]`.
-    private static func takeClass(_ rest: inout Substring) -> String? {
+    private static func readClass(_ rest: inout Substring) -> String? {
         var members = ""
         while let character = rest.popFirst() {
             members.append(character)
@@ -194,7 +194,7 @@ struct HAProxyRegex {
             guard case .text(let found) = piece else { return nil }
             text = found
         }
-        return TextPattern(text, isStart ? isEnd ? .whole : .beginning : isEnd ? .end : .within)
+        return TextPattern(text, isStart ? isEnd ? .exact : .beginning : isEnd ? .end : .within)
     }
 
     /// A pattern for a superset: the literal prefix, the literal suffix, or else any literal part.

@@ -37,8 +37,8 @@ extension HAProxyReader {
             "names are resolved every 3s, and responses may have any size")
         switch words.keyword {
         case "nameserver":
-            _ = words.take()
-            let place = words.take().map { $0.hasPrefix("udp") ? String($0.drop { $0 != "@" }.dropFirst()) : $0 }
+            _ = words.read()
+            let place = words.read().map { $0.hasPrefix("udp") ? String($0.drop { $0 != "@" }.dropFirst()) : $0 }
             if let address = place.flatMap({ HAProxyAddress($0) }),
                 let server = SocketAddress(address: address.host, port: address.port ?? 53)
             {
@@ -54,10 +54,10 @@ extension HAProxyReader {
                 : .notConverted("add the system's DNS servers to resolvers.servers")
         case "hold" where words.next != "valid":
             outcome = .differs("when a lookup fails, Triad keeps the last known addresses")
-            _ = words.takeAll()
-        case "hold", "timeout", "resolve_retries", "accepted_payload_size": _ = words.takeAll()
+            _ = words.readRest()
+        case "hold", "timeout", "resolve_retries", "accepted_payload_size": _ = words.readRest()
         default: outcome = .notConverted("Triad has no equivalent")
         }
-        notes.settle(words, outcome)
+        notes.annotate(words, outcome)
     }
 }

@@ -97,7 +97,7 @@ struct HAProxyRewrite {
             }
             let isImplied =
                 conditions.paths.isEmpty || conditions.paths.contains { ["\(old)*", "\(old)/", old].contains($0) }
-            if isImplied, conditions.wholePaths.isEmpty, conditions.pathPatterns.isEmpty {
+            if isImplied, conditions.exactPaths.isEmpty, conditions.pathPatterns.isEmpty {
                 rule.match.conditions.paths = [old.isEmpty ? "/" : old]
                 rule.members = ["replacePath: \(new.json5)"]
                 return ([rule] + others, slips)
@@ -118,7 +118,7 @@ struct HAProxyRewrite {
 
     /// The rule for paths that the pattern matches outside the prefix: `/adminx` and `/x/admin` for `/admin(.*)`.
     private func remainder(of plain: ImportDraft.Rule, outside old: String) -> ([ImportDraft.Rule], [String]) {
-        let paths = plain.match.conditions.paths + plain.match.conditions.wholePaths
+        let paths = plain.match.conditions.paths + plain.match.conditions.exactPaths
         if !isLoose || !paths.isEmpty && paths.allSatisfy({ $0 == old || $0.hasPrefix("\(old)/") }) { return ([], []) }
         guard isComplete, var rule = withPattern(plain) else {
             return ([], ["only paths that begin with the whole segments \(old) are rewritten"])

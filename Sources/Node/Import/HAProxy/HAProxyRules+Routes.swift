@@ -42,7 +42,7 @@ extension HAProxyRules {
             (context.selectsBackend, context.isResponse) = (true, false)
             context.bounds =
                 backend?.refuses == true ? [.above] : hasGuards ? [.above, .below] : isProtected ? [.below] : []
-            var condition = HAProxyCondition(words.takeCondition(), rule.acls, context)
+            var condition = HAProxyCondition(words.removeCondition(), rule.acls, context)
             context.readsLastValue = true
             condition.required = entry.map { HAProxyTest($0[...], context) }
             return condition
@@ -119,11 +119,11 @@ extension HAProxyRules {
         _ choice: Choice, _ condition: HAProxyCondition, isStrict: Bool, _ isHostNoted: inout Bool
     ) {
         var words = choice.rule.words
-        _ = (words.takeCondition(), words.take())
+        _ = (words.removeCondition(), words.read())
         let (line, differences) = (words.line, condition.differences)
-        if let unreached { return notes.settle(words, unreached) }
+        if let unreached { return notes.annotate(words, unreached) }
         let above = condition.match(.above) ?? .all
-        if above.isNone { return notes.settle(words, condition.outcomeIfNever) }
+        if above.isNone { return notes.annotate(words, condition.outcomeIfNever) }
         let bound: HAProxyMatch.Bound =
             choice.backend?.refuses == true ? .above : choice.isProtected || differences.isEmpty ? .below : .near
         let match = condition.match(bound).flatMap { $0.isNone && !differences.isEmpty ? nil : $0 }
@@ -132,7 +132,7 @@ extension HAProxyRules {
         let isLost = choice.backend == nil || match == nil || match?.isApproximate == true
         // The parts of the condition that were converted may still differ.
         let reasons = [Self.reason(differences)] + (match == nil ? [] : condition.slips)
-        let why = choice.backend == nil ? Self.obstacle(line.words[1]) : reasons.joined(separator: "; ")
+        let why = choice.backend == nil ? Self.unsupportedReason(line.words[1]) : reasons.joined(separator: "; ")
         if rest == nil,
             choice.hasGuards && (above != match || choice.backend == nil) || isLost && condition.sparesClients
         {
@@ -141,10 +141,10 @@ extension HAProxyRules {
             var refusal = ImportDraft.Rule(members: [HAProxyAction.refused], question: isExact ? nil : question)
             (refusal.source, refusal.label) = (line, "haproxy might send these to \(line.words[1])")
             add(refusal, for: above)
-            if !isExact { return notes.settle(words, .failingClosed(why)) }
+            if !isExact { return notes.annotate(words, .failingClosed(why)) }
         } else if isLost {
             ask(Self.question(line))
-            return notes.settle(words, .notConverted(Self.passingOn(why)))
+            return notes.annotate(words, .notConverted(Self.passingOn(why)))
         } else if !differences.isEmpty, rest != nil {
             let why = "line \(line.number) can't be converted exactly, and now matches all requests"
             unreached = .notConverted(why)
@@ -164,10 +164,10 @@ extension HAProxyRules {
         let key =
             choice.entry == nil
             ? "frontends[]: backend: \"\(choice.backend?.name ?? "")\"" : "one rule or route per map entry"
-        settle(words, key, condition, slips: slips)
+        annotate(words, key, condition, slips: slips)
     }
 
-    private static func obstacle(_ name: String) -> String {
+    private static func unsupportedReason(_ name: String) -> String {
         name.contains("%[")
             ? "a backend name can be computed only from a map file that the import can read; add a route for each backend"
             : "the result has no backend with this name"
@@ -189,17 +189,17 @@ extension HAProxyRules {
         context.isResponse = false
         for pin in pins {
             var words = pin.rule.words
-            let condition = HAProxyCondition(words.takeCondition(), pin.rule.acls, context)
-            _ = words.take()
+            let condition = HAProxyCondition(words.removeCondition(), pin.rule.acls, context)
+            _ = words.read()
             guard let match = condition.match(.near)?.and(share, .near) else {
                 ask(Self.question(pin.rule.line))
-                notes.settle(words, .notConverted(Self.reason(condition.differences)))
+                notes.annotate(words, .notConverted(Self.reason(condition.differences)))
                 continue
             }
             add(ImportDraft.Rule(backend: pin.backend, source: pin.rule.line, label: condition.label), for: match)
             let how =
                 "a rule selects backend \(pin.backend), in which the other servers are backups; drains and maxConnections apply to each backend separately"
-            settle(words, "", condition, slips: [how] + condition.slips)
+            annotate(words, "", condition, slips: [how] + condition.slips)
         }
     }
 }

@@ -87,13 +87,13 @@ struct HAProxyRules {
         if context.isTCP, rule.kind.needsHTTP, rule.isTCP {
             return notes.add(rule.line.number, words.shown, .notNeeded("haproxy ignores this in mode tcp"))
         }
-        let asked = words.takeCondition()
+        let asked = words.removeCondition()
         (context.isResponse, context.section) = (rule.kind.isOfResponses, rule.section)
         remember(words, HAProxyCondition(asked, rule.acls, context), sparing: spared)
         var action = HAProxyAction(&words, context)
         if context.isTCP, rule.kind.needsHTTP, !action.denies {
             let why = "the frontend also has backends in mode tcp, so it doesn't parse HTTP"
-            return notes.settle(words, .notConverted(why))
+            return notes.annotate(words, .notConverted(why))
         }
         var early = context
         early.writesCertificate = action.writesCertificate
@@ -116,15 +116,15 @@ struct HAProxyRules {
             // The rule may be a redirect to a login page, so fail closed.
             (action.members, action.fields, action.denies) = ([HAProxyAction.refused], [], true)
         }
-        if let why = action.needless { return notes.settle(words, .notNeeded(why)) }
+        if let why = action.needless { return notes.annotate(words, .notNeeded(why)) }
         if action.isNothing, let how = action.difference {
             change(action.changes.intersection([.source]), isExact: false)
-            return notes.settle(words, .differs(how))
+            return notes.annotate(words, .differs(how))
         }
         if condition.match(.above)?.isNone == true {
             if condition.isAssumed { change(action.changes, isExact: false) }
             if condition.isAssumed, action.denies { ask(Self.question(rule.line)) }
-            return notes.settle(words, condition.outcomeIfNever)
+            return notes.annotate(words, condition.outcomeIfNever)
         }
         let differences = condition.differences + (action.loss.map { [$0] } ?? [])
         if action.spares { return spared += spare(words, condition, differences) }
@@ -147,7 +147,7 @@ struct HAProxyRules {
         _ differences: [String], within reached: HAProxyMatch
     ) -> Bool {
         if action.isNothing {
-            notes.settle(words, .notConverted(Self.list(differences)))
+            notes.annotate(words, .notConverted(Self.list(differences)))
             return false
         }
         let above = condition.match(.above)?.and(reached, .above) ?? .all
@@ -155,7 +155,7 @@ struct HAProxyRules {
             action.isGuard || action.answers
             ? above : reached.isApproximate ? nil : condition.match(.near)?.and(reached, .near)
         if above.isNone, differences.isEmpty {
-            notes.settle(words, .notNeeded("no request reaches this rule"))
+            notes.annotate(words, .notNeeded("no request reaches this rule"))
             return true
         }
         // The header keeps the client's value only where haproxy certainly doesn't replace it.
@@ -176,16 +176,16 @@ struct HAProxyRules {
             }
             ask(Self.question(line))
             let why = action.answers ? Self.passingOn(Self.reason(condition.differences)) : Self.reason(differences)
-            notes.settle(
+            notes.annotate(
                 words, .notConverted(removes ? "\(why). The header is removed from requests that might match" : why))
             return false
         }
         if isExact {
-            settle(words, "rules", condition, slips: slips + self.slips(of: action, condition))
+            annotate(words, "rules", condition, slips: slips + self.slips(of: action, condition))
         } else {
             // The parts of the condition that were converted may still differ.
             let reasons = [Self.reason(differences)] + condition.slips
-            notes.settle(words, outcome(ofInexact: action, reasons.joined(separator: "; ")))
+            notes.annotate(words, outcome(ofInexact: action, reasons.joined(separator: "; ")))
         }
         return isExact && slips.isEmpty && action.difference == nil
     }
@@ -228,10 +228,11 @@ struct HAProxyRules {
         let below = condition.isAssumed ? nil : condition.match(.below)
         let exceptions = below?.plain
         if differences.isEmpty, exceptions != nil, below?.isApproximate == false {
-            settle(words, "exceptions in the later rules", condition, slips: condition.slips)
+            annotate(words, "exceptions in the later rules", condition, slips: condition.slips)
         } else {
             ask("line \(words.line.number) can't be converted exactly: \(words.shown)")
-            notes.settle(words, .notConverted("later rules also apply to these requests: \(Self.reason(differences))"))
+            notes.annotate(
+                words, .notConverted("later rules also apply to these requests: \(Self.reason(differences))"))
         }
         return exceptions ?? []
     }
@@ -241,15 +242,15 @@ struct HAProxyRules {
         _ line: ImportWords, _ condition: HAProxyCondition, sparing spared: [Configuration.Conditions]
     ) {
         var words = line
-        if words.keyword.hasPrefix("tcp-") { _ = words.take() }
-        let (verb, sample) = (HAProxyFetch(words.take() ?? ""), words.take() ?? "")
+        if words.keyword.hasPrefix("tcp-") { _ = words.read() }
+        let (verb, sample) = (HAProxyFetch(words.read() ?? ""), words.read() ?? "")
         let match =
             condition.differences.isEmpty ? condition.match(.near)?.and(HAProxyMatch(unless: spared), .near) : nil
         if verb.name.contains("set-var"), let name = verb.arguments.first {
             context.variables[name] =
                 verb.name == "set-var" && verb.arguments.count == 1 && match?.isAll == true ? sample : nil
         } else if verb.name.hasPrefix("track-") {
-            let (counter, table) = (String(verb.name.dropFirst(6)), words.take("table") ? words.take() : nil)
+            let (counter, table) = (String(verb.name.dropFirst(6)), words.accept("table") ? words.read() : nil)
             var tracker = HAProxyTracker(key: HAProxyFetch(sample), table: table ?? context.section, match: match)
             // The first line that matches a request sets its counter, so several lines can count different keys.
             if context.trackers[counter]?.match?.isAll == true { return }
@@ -259,12 +260,12 @@ struct HAProxyRules {
     }
 
     /// Adds the note for a line that has become rules.
-    mutating func settle(_ words: ImportWords, _ key: String, _ condition: HAProxyCondition, slips: [String]) {
+    mutating func annotate(_ words: ImportWords, _ key: String, _ condition: HAProxyCondition, slips: [String]) {
         guard condition.differences.isEmpty else {
-            return notes.settle(words, .notConverted(Self.list(condition.differences + slips + [Self.approximate])))
+            return notes.annotate(words, .notConverted(Self.list(condition.differences + slips + [Self.approximate])))
         }
         acls.formUnion(condition.names)
-        notes.settle(words, slips.isEmpty ? .converted(key) : .differs(Self.list(slips)))
+        notes.annotate(words, slips.isEmpty ? .converted(key) : .differs(Self.list(slips)))
     }
 
     /// - Returns: how the added rules differ from the action; nil if they can't be added.

@@ -106,8 +106,8 @@ struct HAProxyServerOptions: Sendable, Equatable {
 
     /// Parses all options, and adds a note for each that maps to no configuration key.
     mutating func read(_ words: inout ImportWords, shown: String, _ notes: inout ImportNotes) {
-        while let option = words.take() {
-            if tls.read(option, &words, shown, &notes) || turnOff(option) || take(option, &words) { continue }
+        while let option = words.read() {
+            if tls.read(option, &words, shown, &notes) || turnOff(option) || readOption(option, &words) { continue }
             var (value, outcome) =
                 Self.others.outcome(ofOption: option, &words)
                 ?? (nil, .notConverted("servers have no equivalent option; see cluster/docs/reference/keys.md"))
@@ -136,7 +136,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
         return true
     }
 
-    private mutating func take(_ option: String, _ words: inout ImportWords) -> Bool {
+    private mutating func readOption(_ option: String, _ words: inout ImportWords) -> Bool {
         switch option {
         case "check": isChecked = true
         case "track":
@@ -147,37 +147,37 @@ struct HAProxyServerOptions: Sendable, Equatable {
             return false
         case "disabled": isDisabled = true
         case "backup": isBackup = true
-        case "resolvers": resolvers = words.take()
+        case "resolvers": resolvers = words.read()
         case "send-proxy": sendProxy = "v1"
         case "send-proxy-v2": sendProxy = "v2"
         case "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn": (sendProxy, describesTLS) = ("v2", true)
         case "proxy-v2-options":
             let (wanted, known) = (Set((words.next ?? "").split(separator: ",")), Self.tlsExtensions)
             describesTLS = describesTLS || !wanted.isDisjoint(with: known)
-            return wanted.isSubset(of: known) && words.take() != nil
+            return wanted.isSubset(of: known) && words.read() != nil
         case "check-send-proxy": greetsInChecks = true
-        case "on-marked-down" where words.take("shutdown-sessions"): resetsWhenDown = true
-        case "on-marked-up" where words.take("shutdown-backup-sessions"): resetsBackups = true
+        case "on-marked-down" where words.accept("shutdown-sessions"): resetsWhenDown = true
+        case "on-marked-up" where words.accept("shutdown-backup-sessions"): resetsBackups = true
         case "cookie":
             hasCookie = true
             return false
-        case "pool-max-conn" where words.take("0"), "pool-purge-delay" where words.take("0"): keepsNone = true
-        case "proto" where words.take("h2"): isHTTP2 = true
+        case "pool-max-conn" where words.accept("0"), "pool-purge-delay" where words.accept("0"): keepsNone = true
+        case "proto" where words.accept("h2"): isHTTP2 = true
         case "addr":
             guard let address = words.next.flatMap({ SocketAddress(address: $0, port: 0) }) else { return false }
-            _ = words.take()
+            _ = words.read()
             checkAddress = address.host
-        default: return takeNumber(option, &words) || takeSpan(option, &words)
+        default: return readNumber(option, &words) || readDuration(option, &words)
         }
         return true
     }
 
-    private mutating func takeNumber(_ option: String, _ words: inout ImportWords) -> Bool {
+    private mutating func readNumber(_ option: String, _ words: inout ImportWords) -> Bool {
         let ranges = [
             "weight": 0...256, "maxconn": 0...1_000_000, "rise": 1...Int.max, "fall": 1...Int.max, "port": 1...65535,
             "error-limit": 1...Int.max,
         ]
-        guard let number = ranges[option].flatMap({ words.takeNumber($0) }) else { return false }
+        guard let number = ranges[option].flatMap({ words.readNumber($0) }) else { return false }
         switch option {
         case "weight": weight = number
         // 0 is no limit.
@@ -190,11 +190,11 @@ struct HAProxyServerOptions: Sendable, Equatable {
         return true
     }
 
-    private mutating func takeSpan(_ option: String, _ words: inout ImportWords) -> Bool {
+    private mutating func readDuration(_ option: String, _ words: inout ImportWords) -> Bool {
         guard option == "slowstart" || option == "inter", let span = words.next.flatMap(HAProxyTime.milliseconds),
             option == "inter" ? span > 0 : span <= 3_600_000
         else { return false }
-        _ = words.take()
+        _ = words.read()
         if option == "inter" { interval = span } else { slowStart = span == 0 ? nil : max(span, 100) }
         return true
     }

@@ -12,7 +12,7 @@ struct HAProxyStickTable: Sendable {
         "this use of a stick table isn't supported; for sticky sessions use balance: \"hash\" or stickCookie"
 
     init(_ words: inout ImportWords) {
-        for counter in words.takeAll().drop(while: { $0 != "store" }).flatMap({ $0.split(separator: ",") }) {
+        for counter in words.readRest().drop(while: { $0 != "store" }).flatMap({ $0.split(separator: ",") }) {
             let fetch = HAProxyFetch(String(counter))
             periods[fetch.name] = HAProxyTime.milliseconds(fetch.argument) ?? 0
         }

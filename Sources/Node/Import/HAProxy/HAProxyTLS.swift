@@ -28,25 +28,25 @@ struct HAProxyBindTLS: Sendable, Equatable {
             notes.add(words.line.number, "\(words.keyword) … \(option)", .notConverted(remedy))
         }
         switch option {
-        case "crt": certificates.append(words.take() ?? "")
-        case "crt-list": lists.append(words.take() ?? "")
-        case "ca-file": clientCA = words.take()
-        case "verify": verifies = words.take()
+        case "crt": certificates.append(words.read() ?? "")
+        case "crt-list": lists.append(words.read() ?? "")
+        case "ca-file": clientCA = words.read()
+        case "verify": verifies = words.read()
         case "strict-sni": isStrict = true
         case "no-alpn": protocols = ["http/1.1"]
-        case "alpn", "npn": protocols = words.take()?.split(separator: ",").map(String.init) ?? []
+        case "alpn", "npn": protocols = words.read()?.split(separator: ",").map(String.init) ?? []
         case "crl-file":
-            _ = words.take()
+            _ = words.read()
             opening = "revoked client certificates would be accepted"
             lose("CRLs aren't supported; all clients are denied until you resolve the DECIDE comment")
         case "ca-verify-file":
-            _ = words.take()
+            _ = words.read()
             lose("clientCA is used both to request and to verify client certificates")
         case "ca-ignore-err", "crt-ignore-err":
-            _ = words.take()
+            _ = words.read()
             lose("errors in client certificates can't be ignored")
         case "ca-sign-file", "ca-sign-pass", "tls-ticket-keys":
-            _ = words.take()
+            _ = words.read()
             lose("Triad doesn't sign certificates itself, and the leader generates the session ticket keys")
         case "generate-certificates": lose("Triad doesn't generate certificates on demand; provide certificate files")
         case "allow-0rtt":
@@ -75,7 +75,7 @@ struct HAProxyServerTLS: Sendable, Equatable {
     mutating func read(
         _ option: String, _ words: inout ImportWords, _ shown: String, _ notes: inout ImportNotes
     ) -> Bool {
-        func tell(_ value: String?, _ outcome: ImportNote.Outcome) {
+        func annotate(_ value: String?, _ outcome: ImportNote.Outcome) {
             notes.add(words.line.number, HAProxyServerOptions.directive(shown, option, value), outcome)
         }
         switch option {
@@ -83,40 +83,40 @@ struct HAProxyServerTLS: Sendable, Equatable {
         case "no-ssl": isOn = false
         case "check-ssl": isForChecks = true
         case "no-check-ssl": isForChecks = false
-        case "verify": isVerified = words.take() != "none"
+        case "verify": isVerified = words.read() != "none"
         // Without a file, the system's CAs are trusted.
-        case "ca-file": caFile = words.take().flatMap { $0 == "@system-ca" ? nil : $0 }
-        case "crt": certificate = words.take()
+        case "ca-file": caFile = words.read().flatMap { $0 == "@system-ca" ? nil : $0 }
+        case "crt": certificate = words.read()
         case "alpn", "npn":
-            let offered = words.take() ?? ""
+            let offered = words.read() ?? ""
             offersHTTP2 = offered == "h2"
             if !offersHTTP2, offered != "http/1.1" {
                 let remedy =
                     "Triad uses HTTP/1.1 to servers; set http2: true on the backend if all of them support HTTP/2"
-                tell(offered, offered.contains("http/1.1") ? .differs(remedy) : .notConverted(remedy))
+                annotate(offered, offered.contains("http/1.1") ? .differs(remedy) : .notConverted(remedy))
             }
-        case "verifyhost": name = words.take()
+        case "verifyhost": name = words.read()
         case "no-verifyhost": name = nil
         // Only a constant such as `str(shop.example)` converts, not a name from the request.
         case "sni", "check-sni":
-            let text = words.take() ?? ""
+            let text = words.read() ?? ""
             let plain =
                 option == "check-sni" ? text : text.hasPrefix("str(") ? String(text.dropFirst(4).dropLast()) : nil
             if let plain {
                 name = name ?? plain
             } else {
-                tell(
+                annotate(
                     text,
                     .notConverted("the SNI sent to a server can't depend on the request; set a fixed name in tls.name"))
             }
-        case "check-alpn": tell(words.take(), .notConverted("checks use HTTP/1.1"))
+        case "check-alpn": annotate(words.read(), .notConverted("checks use HTTP/1.1"))
         case "crl-file":
-            tell(words.take(), .notConverted("CRLs aren't supported, so revoked server certificates are accepted"))
+            annotate(words.read(), .notConverted("CRLs aren't supported, so revoked server certificates are accepted"))
         case "ssl-reuse", "no-ssl-reuse", "renegotiate", "no-renegotiate", "allow-0rtt":
-            tell(nil, .notNeeded("TLS session reuse has no effect on requests"))
+            annotate(nil, .notNeeded("TLS session reuse has no effect on requests"))
         default:
             guard let outcome = HAProxyTLSPolicy.read(forServers: option, &words) else { return false }
-            tell(nil, outcome)
+            annotate(nil, outcome)
         }
         return true
     }
@@ -221,10 +221,10 @@ extension HAProxyReader {
             (tls.certificates, tls.lists) = ([String(file)], [])
             let options = (rest.first ?? "").split(whereSeparator: \.isWhitespace).map(String.init)
             var words = ImportWords(ImportLine(number: bind.line.number, words: ["crt-list"] + options))
-            while let option = words.take() {
+            while let option = words.read() {
                 if !tls.read(option, &words, &notes) { words.leave(option) }
             }
-            if !words.left.isEmpty { notes.settle(words, .converted("frontends[].tls")) }
+            if !words.left.isEmpty { notes.annotate(words, .converted("frontends[].tls")) }
             return (tls, names.map(String.init))
         }
     }

@@ -23,15 +23,15 @@ struct HAProxyTLSPolicy: Sendable, Equatable {
         let modern = "Triad supports only TLS 1.2 and later"
         switch option {
         case "ssl-min-ver":
-            let version = words.take() ?? ""
+            let version = words.read() ?? ""
             isTLS13Only = version == "TLSv1.3"
             return ["TLSv1.2", "TLSv1.3"].contains(version) ? .converted("tls.minVersion") : .notConverted(modern)
         case "force-tlsv13", "no-tlsv12":
             isTLS13Only = true
             return .converted("tls.minVersion")
         case "no-sslv3", "no-tlsv10", "no-tlsv11": return .notNeeded(modern)
-        case "ssl-max-ver" where words.take("TLSv1.3"): return .notNeeded("TLS 1.3 is the newest version")
-        case "ssl-max-ver" where words.take("TLSv1.2"), "no-tlsv13", "force-tlsv12": return newest
+        case "ssl-max-ver" where words.accept("TLSv1.3"): return .notNeeded("TLS 1.3 is the newest version")
+        case "ssl-max-ver" where words.accept("TLSv1.2"), "no-tlsv13", "force-tlsv12": return newest
         case "force-sslv3", "force-tlsv10", "force-tlsv11", "ssl-max-ver": return .notConverted(modern)
         case "no-ca-names": return .differs("Triad sends the names of clientCA when it requests a certificate")
         case "prefer-client-ciphers": return .differs("Triad's order decides, unless the client prefers ChaCha20")
@@ -41,24 +41,24 @@ struct HAProxyTLSPolicy: Sendable, Equatable {
                 ? .notNeeded("this is the default")
                 : .converted("tls.sessionTickets: false; Triad has no session cache, so clients don't resume sessions")
         case "ciphers":
-            let list = words.take() ?? ""
+            let list = words.read() ?? ""
             if list == "PROFILE=SYSTEM" {
                 return .differs(
                     "Triad uses its own ciphers, ECDHE with AES-GCM or ChaCha20; tls.ciphers selects among them")
             }
             return Self.keep(TLSCiphers.selected(by: list) ?? [], of: TLSCiphers().v12, in: &ciphers, "tls.ciphers")
         case "ciphersuites":
-            let names = (words.take() ?? "").split(separator: ":").map(String.init)
+            let names = (words.read() ?? "").split(separator: ":").map(String.init)
             return Self.keep(names, of: TLSCiphers().v13, in: &cipherSuites, "tls.cipherSuites")
         case "curves", "ecdhe":
             let ours = ["x25519", "p-256", "prime256v1", "secp256r1", "p-384", "secp384r1"]
-            let isShared = (words.take() ?? "").lowercased().split(separator: ":").contains {
+            let isShared = (words.read() ?? "").lowercased().split(separator: ":").contains {
                 ours.contains(String($0))
             }
             let offered = "Triad offers X25519, P-256 and P-384, and X25519MLKEM768 with OpenSSL 3.5"
             return isShared ? .differs(offered) : .notConverted(offered)
         case "sigalgs", "client-sigalgs":
-            _ = words.take()
+            _ = words.read()
             return .notConverted("set the signature algorithms in openssl.cnf")
         default: return nil
         }

@@ -98,7 +98,7 @@ extension HAProxyTest {
             if context.bounds.contains(.below) {
                 (test.below, test.difference) = ([], "rules also find a parameter that has no value")
             }
-        } else if let patterns = texts.patterns, patterns.allSatisfy({ $0.fit == .whole && $0.text != "*" }) {
+        } else if let patterns = texts.patterns, patterns.allSatisfy({ $0.fit == .exact && $0.text != "*" }) {
             let spellings = patterns.map { texts.ignoresCase ? $0.spellings : [$0] }
             test = HAProxyTest(asked(zip(patterns, spellings).flatMap { $1 ?? [$0] }.map(\.text)))
             if spellings.contains(nil) {

@@ -60,7 +60,7 @@ extension HAProxyTest {
         guard let patterns = texts.wildcardPatterns else {
             return texts.expressions(end: isBare ? "(?::[0-9]*)?$" : "$").map { header("Host", matches: $0) }
         }
-        let hasEnd = { (pattern: TextPattern) in pattern.fit == .whole || pattern.fit == .end }
+        let hasEnd = { (pattern: TextPattern) in pattern.fit == .exact || pattern.fit == .end }
         return hosts(
             like: patterns.map(\.wildcards) + patterns.filter { isBare && hasEnd($0) }.map { "\($0.wildcards):*" })
     }
@@ -70,7 +70,7 @@ extension HAProxyTest {
         guard let patterns = texts.patterns, !patterns.contains(where: { $0.text.contains("*") }) else { return nil }
         var (names, headers): ([String], [String]) = ([], [])
         for pattern in patterns.map({ TextPattern($0.text.lowercased(), $0.fit) }) {
-            if pattern.fit == .whole && Configuration.Route.isHost(pattern.text) || isSubdomains(pattern) {
+            if pattern.fit == .exact && Configuration.Route.isHost(pattern.text) || isSubdomains(pattern) {
                 names.append(pattern.wildcards)
             } else {
                 headers += (isBareEnd(pattern) ? ["", ":*", ".", ".:*"] : [""]).map { pattern.wildcards + $0 }

@@ -13,16 +13,16 @@ extension HAProxyTest {
 
     /// Rules can name only upper-case methods, but clients can send any spelling.
     static func method(_ texts: HAProxyTexts) -> HAProxyTest? {
-        guard let patterns = texts.patterns, !patterns.isEmpty, patterns.allSatisfy({ $0.fit == .whole }) else {
+        guard let patterns = texts.patterns, !patterns.isEmpty, patterns.allSatisfy({ $0.fit == .exact }) else {
             return nil
         }
         var (names, isExact) = ([String](), true)
         for text in patterns.map(\.text) {
             let upper = text.uppercased()
             let isParsed = texts.method.isEmpty && parsedMethods.contains(upper)
-            let takesAnyCase = texts.ignoresCase && !isParsed
-            if text == upper || takesAnyCase, !names.contains(upper) { names.append(upper) }
-            if text != upper || takesAnyCase { isExact = false }
+            let acceptsAnyCase = texts.ignoresCase && !isParsed
+            if text == upper || acceptsAnyCase, !names.contains(upper) { names.append(upper) }
+            if text != upper || acceptsAnyCase { isExact = false }
         }
         var test = HAProxyTest(names.isEmpty ? [] : asking { $0.methods = names })
         if isExact { return test }
@@ -78,19 +78,19 @@ extension HAProxyTest {
         let known = texts.patterns ?? texts.above
         guard let known else { return nil }
         // An absolute URL, `http://…`, as sent to forward proxies.
-        let isAnchored = { (pattern: TextPattern) in pattern.fit == .whole || pattern.fit == .beginning }
+        let isAnchored = { (pattern: TextPattern) in pattern.fit == .exact || pattern.fit == .beginning }
         if name == "url", known.contains(where: { isAnchored($0) && !$0.text.hasPrefix("/") }) { return nil }
         var test = HAProxyTest([])
         test.isWiderInRefusals =
             !texts.ignoresCase && known.contains(where: \.hasLetters)
-            || known.contains { [.whole, .end].contains($0.fit) && !$0.text.hasSuffix("/") }
+            || known.contains { [.exact, .end].contains($0.fit) && !$0.text.hasSuffix("/") }
         if texts.patterns == nil { test.difference = "rules can't express this path pattern" }
         for (host, pattern) in name == "base" ? known.map(Self.split) : known.map({ ("", $0) }) {
             guard var one = path(pattern, ignoresCase: texts.ignoresCase && !context.isRefusal) else { return nil }
             if name == "url", pattern.fit != .beginning || pattern.text.contains("?") {
                 one.difference = "the query string isn't compared"
                 one.below = []
-                if pattern.text.contains("?") || pattern.fit != .whole { one.above = [Conditions()] }
+                if pattern.text.contains("?") || pattern.fit != .exact { one.above = [Conditions()] }
             }
             if name == "base" {
                 guard pattern.fit != .end, pattern.fit != .within, one.restrict(to: host, pattern, texts, context)
@@ -138,7 +138,7 @@ extension HAProxyTest {
     private static func path(_ patterns: [TextPattern]) -> HAProxyTest? {
         guard let first = patterns.first else { return HAProxyTest([]) }
         let texts = patterns.map(\.text)
-        if first.text.isEmpty { return HAProxyTest(first.fit != .whole) }
+        if first.text.isEmpty { return HAProxyTest(first.fit != .exact) }
         switch first.fit {
         case .end, .within:
             let isPlain = { (text: String) in
@@ -149,14 +149,14 @@ extension HAProxyTest {
             guard texts.allSatisfy(isPlain) else { return nil }
             return HAProxyTest(
                 asking { if first.fit == .end { $0.pathEnds = texts } else { $0.paths = patterns.map(\.wildcards) } })
-        case .whole, .beginning, .segments:
+        case .exact, .beginning, .segments:
             // Every path begins with a slash.
             if !first.text.hasPrefix("/") { return HAProxyTest(false) }
             let isUsual = texts.allSatisfy {
                 Configuration.Route.isPath($0) && !$0.contains("*") && RequestPath.normalized($0) == $0
             }
             guard isUsual else { return nil }
-            if first.fit == .whole { return HAProxyTest(asking { $0.wholePaths = texts }) }
+            if first.fit == .exact { return HAProxyTest(asking { $0.exactPaths = texts }) }
             if texts == ["/"] { return HAProxyTest(true) }
             return HAProxyTest(asking { $0.paths = texts.map { $0.hasSuffix("/") ? $0 : "\($0)*" } })
         }
@@ -176,7 +176,7 @@ extension HAProxyTest {
         if all.contains(where: \.isEmpty) { return [Conditions()] }
         var (result, indices): ([Conditions], [String: Int]) = ([], [:])
         for one in all {
-            let lists = [one.paths.count, one.wholePaths.count, one.pathEnds.count, one.pathPatterns.count]
+            let lists = [one.paths.count, one.exactPaths.count, one.pathEnds.count, one.pathPatterns.count]
             let kind = "\(lists.map { $0 > 0 })\(one.hostTexts)"
             guard let index = indices[kind] else {
                 indices[kind] = result.count
@@ -184,23 +184,23 @@ extension HAProxyTest {
                 continue
             }
             result[index].paths += one.paths
-            result[index].wholePaths += one.wholePaths
+            result[index].exactPaths += one.exactPaths
             result[index].pathEnds += one.pathEnds
             result[index].pathPatterns += one.pathPatterns
         }
-        guard let whole = result.firstIndex(where: { !$0.wholePaths.isEmpty }),
+        guard let whole = result.firstIndex(where: { !$0.exactPaths.isEmpty }),
             let start = result.firstIndex(where: { !$0.paths.isEmpty && $0.hostTexts == result[whole].hostTexts })
         else { return result }
         let starts = Set(result[start].paths)
-        let segments = result[whole].wholePaths.filter { starts.contains("\($0)/") }
+        let segments = result[whole].exactPaths.filter { starts.contains("\($0)/") }
         if segments.isEmpty { return result }
-        result[whole].wholePaths.removeAll { segments.contains($0) }
+        result[whole].exactPaths.removeAll { segments.contains($0) }
         result[start].paths =
             segments
             + result[start].paths.filter {
                 !$0.hasSuffix("/") || !segments.contains(String($0.dropLast()))
             }
-        if result[whole].wholePaths.isEmpty { result.remove(at: whole) }
+        if result[whole].exactPaths.isEmpty { result.remove(at: whole) }
         return result
     }
 }
@@ -216,7 +216,7 @@ extension TextPattern {
     /// The pattern in the wildcard syntax of header conditions and removals.
     var wildcards: String {
         switch fit {
-        case .whole: text
+        case .exact: text
         case .beginning, .segments: "\(text)*"
         case .end: "*\(text)"
         case .within: "*\(text)*"

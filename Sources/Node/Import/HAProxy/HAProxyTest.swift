@@ -153,7 +153,7 @@ struct HAProxyTest {
     }
 
     /// Why a test can't be converted, as precisely as is known.
-    private static func obstacle(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, shown: String) -> String {
+    private static func unsupportedReason(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, shown: String) -> String {
         if fetch.name == "src", fetch.converters.isEmpty {
             return "set-src or a PROXY header changes the client's address, and rules can't test this one"
         }
@@ -178,7 +178,7 @@ struct HAProxyTest {
             self = known
             return
         }
-        let unknown = HAProxyTest(unknown: Self.obstacle(fetch, texts, shown: shown))
+        let unknown = HAProxyTest(unknown: Self.unsupportedReason(fetch, texts, shown: shown))
         let isPlain = fetch.converters.isEmpty
         // `hdr(x-a,2)` selects one occurrence. That converts only for Host, which occurs once.
         if let which = fetch.arguments.dropFirst().first, fetch.argument != "host" || !["1", "-1"].contains(which) {

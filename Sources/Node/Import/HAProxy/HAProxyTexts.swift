@@ -22,7 +22,7 @@ struct HAProxyTexts {
         hasFlag = ignoresCase
         isFound = method == "found"
         let fits: [String: TextPattern.Fit] = [
-            "": .whole, "str": .whole, "beg": .beginning, "end": .end, "sub": .within,
+            "": .exact, "str": .exact, "beg": .beginning, "end": .end, "sub": .within,
         ]
         if let fit = fits[method] {
             patterns = values.map { TextPattern($0, fit) }
@@ -143,6 +143,6 @@ extension TextPattern {
 
     func expression(start: String = "^", end: String = "$") -> String {
         (fit == .end || fit == .within ? "" : start) + HAProxyRegex.escaped(text)
-            + (fit == .whole || fit == .end ? end : "")
+            + (fit == .exact || fit == .end ? end : "")
     }
 }

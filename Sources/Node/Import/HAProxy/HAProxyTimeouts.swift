@@ -51,8 +51,8 @@ struct HAProxyTimeouts: Sendable, Equatable {
         guard let key = old ?? (words.keyword == "timeout" ? words.next.flatMap(Key.init) : nil) else {
             return .unknown
         }
-        if old == nil { _ = words.take() }
-        guard words.rest.count == 1, let span = words.take().flatMap(HAProxyTime.milliseconds) else {
+        if old == nil { _ = words.read() }
+        guard words.rest.count == 1, let span = words.read().flatMap(HAProxyTime.milliseconds) else {
             return .lost("expected one duration below 12d, such as 30s")
         }
         spans[key] = span == 0 ? nil : span
@@ -62,7 +62,7 @@ struct HAProxyTimeouts: Sendable, Equatable {
 
     /// Adds the notes for the section's own lines.
     /// - Parameter isServing: the section became a frontend or a backend.
-    func note(kind: String, isServing: Bool, _ notes: inout ImportNotes) {
+    func addNotes(kind: String, isServing: Bool, _ notes: inout ImportNotes) {
         for (index, entry) in own.enumerated() {
             let (key, line) = entry
             let isIgnored = kind == "frontend" && !key.isOfFrontends || kind == "backend" && key.isOfFrontends

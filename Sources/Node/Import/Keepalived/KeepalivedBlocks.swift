@@ -26,20 +26,20 @@ struct KeepalivedBlocks {
     private var tokens: [(line: Int, text: String, isBrace: Bool)] = []
     private var next = 0
 
-    static func parse(_ text: String, file: String) throws(ImportProblem) -> [KeepalivedStatement] {
+    static func parse(_ text: String, file: String) throws(ImportError) -> [KeepalivedStatement] {
         var blocks = KeepalivedBlocks(file: file)
         try blocks.scan(text)
-        for token in blocks.tokens { try ImportProblem.check(token.text, file: file, line: token.line) }
+        for token in blocks.tokens { try ImportError.check(token.text, file: file, line: token.line) }
         let statements = try blocks.statements(depth: 0, opened: 0)
         if statements.isEmpty {
-            throw ImportProblem(file: file, line: 1, text: "no statement found; is this a keepalived configuration?")
+            throw ImportError(file: file, line: 1, text: "no statement found; is this a keepalived configuration?")
         }
         return statements
     }
 
     private init(file: String) { self.file = file }
 
-    private mutating func scan(_ text: String) throws(ImportProblem) {
+    private mutating func scan(_ text: String) throws(ImportError) {
         for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
             var word: String?
             var quote: Character?
@@ -70,14 +70,14 @@ struct KeepalivedBlocks {
                     word?.append(character)
                 }
             }
-            if let quote { throw ImportProblem(file: file, line: index + 1, text: "unclosed \(quote)") }
+            if let quote { throw ImportError(file: file, line: index + 1, text: "unclosed \(quote)") }
             if let word { tokens.append((index + 1, word, false)) }
         }
     }
 
-    private mutating func statements(depth: Int, opened: Int) throws(ImportProblem) -> [KeepalivedStatement] {
+    private mutating func statements(depth: Int, opened: Int) throws(ImportError) -> [KeepalivedStatement] {
         if depth > Self.depthMax {
-            throw ImportProblem(
+            throw ImportError(
                 file: file, line: opened, text: "blocks are nested more than \(Self.depthMax) levels deep")
         }
         var statements: [KeepalivedStatement] = []
@@ -86,10 +86,10 @@ struct KeepalivedBlocks {
             next += 1
             if token.isBrace, token.text == "}" {
                 if depth > 0 { return statements }
-                throw ImportProblem(file: file, line: token.line, text: "unexpected } without a matching {")
+                throw ImportError(file: file, line: token.line, text: "unexpected } without a matching {")
             } else if token.isBrace {
                 guard !statements.isEmpty, !statements[statements.count - 1].hasBlock else {
-                    throw ImportProblem(
+                    throw ImportError(
                         file: file, line: token.line, text: "unexpected { without a statement before it")
                 }
                 statements[statements.count - 1].block = try self.statements(depth: depth + 1, opened: token.line)
@@ -100,7 +100,7 @@ struct KeepalivedBlocks {
                 statements.append(KeepalivedStatement(number: token.line, words: [token.text]))
             }
         }
-        if depth > 0 { throw ImportProblem(file: file, line: opened, text: "unclosed {") }
+        if depth > 0 { throw ImportError(file: file, line: opened, text: "unclosed {") }
         return statements
     }
 }

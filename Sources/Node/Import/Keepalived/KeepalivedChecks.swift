@@ -29,7 +29,7 @@ struct KeepalivedChecks {
         let checkers = block.block.filter(Self.isChecker)
         server.isChecked = !checkers.isEmpty
         for other in checkers.dropFirst() {
-            reader.settle(other, taking: 0, .notConverted("a server has only one check; the first is used"))
+            reader.annotate(other, taking: 0, .notConverted("a server has only one check; the first is used"))
         }
         guard let checker = checkers.first else { return }
         let scopes = checker.block.filter { $0.keyword == "url" }.prefix(1) + [checker, block, service]
@@ -45,7 +45,7 @@ struct KeepalivedChecks {
             first = first ?? check
             let why =
                 "unsupported check type; \(first == check ? isUDP ? "a ping" : "a TCP check" : "the backend's check") is used instead"
-            return reader.settle(checker, taking: 0, .notConverted(why))
+            return reader.annotate(checker, taking: 0, .notConverted(why))
         }
         check.http?.host = setting("virtualhost")?.argument
         // Without `connect_port`, a checker uses the port in the `real_server` line.
@@ -61,7 +61,7 @@ struct KeepalivedChecks {
         case .notConverted: break
         default: reader = ifUsed
         }
-        reader.settle(checker, taking: 0, outcome, entersBlock: false)
+        reader.annotate(checker, taking: 0, outcome, entersBlock: false)
     }
 
     func apply(to backend: inout ImportDraft.Backend) {
@@ -111,13 +111,13 @@ struct KeepalivedChecks {
         case "url" where check.http != nil:
             let outcome: ImportNote.Outcome =
                 isFirstURL ? .converted("backends[].check") : .notConverted("a check requests only one URL, the first")
-            reader.settle(line, taking: 0, outcome, entersBlock: false)
+            reader.annotate(line, taking: 0, outcome, entersBlock: false)
             let isNegated = line.first("regex_no_match") != nil
             for one in line.block where isFirstURL { url(one, isNegated: isNegated, &check, &reader) }
             return
         default: return reader.common(line)
         }
-        reader.settle(line, taking: 1, .converted("backends[].check"))
+        reader.annotate(line, taking: 1, .converted("backends[].check"))
     }
 
     /// - Parameter isNegated: the URL has `regex_no_match`.
@@ -130,10 +130,10 @@ struct KeepalivedChecks {
         case "regex" where HAProxyRegex.isLiteral(value) && !value.isEmpty && !isNegated: check.http?.expectBody = value
         case "status_code" where HAProxyCheck.statuses(values.joined(separator: ",")) != nil:
             check.http?.expect = values.map { $0.contains("-") ? "\"\($0)\"" : $0 }
-            return reader.settle(line, taking: values.count, .converted("backends[].check.expect"))
+            return reader.annotate(line, taking: values.count, .converted("backends[].check.expect"))
         default: return reader.common(line)
         }
-        reader.settle(line, taking: 1, .converted("backends[].check"))
+        reader.annotate(line, taking: 1, .converted("backends[].check"))
     }
 }
 

@@ -31,7 +31,7 @@ extension KeepalivedReader {
             outcome = .notConverted("write a notify command that sends the email, or use cluster/alerts.yml")
         }
         for line in settings + statements.filter({ $0.keyword != "global_defs" }).flatMap(\.alerts) {
-            settle(line, taking: line.words.count, outcome, entersBlock: false)
+            annotate(line, taking: line.words.count, outcome, entersBlock: false)
         }
     }
 

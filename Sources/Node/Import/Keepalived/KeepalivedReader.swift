@@ -27,7 +27,7 @@ struct KeepalivedReader {
     private var standardInterface: String?
 
     /// Reads all of `text` and adds it to `draft`.
-    init(_ text: String, file: String, into draft: ImportDraft) throws(ImportProblem) {
+    init(_ text: String, file: String, into draft: ImportDraft) throws(ImportError) {
         self.draft = draft
         notes = ImportNotes(file: file)
         replacesHAProxy = !draft.frontends.isEmpty
@@ -58,51 +58,51 @@ struct KeepalivedReader {
         case "vrrp_instance": instance(statement)
         case "vrrp_script", "vrrp_track_process": script(statement)
         case "vrrp_sync_group":
-            settle(statement, taking: 1, .notNeeded("all VIPs move together"), entersBlock: false)
+            annotate(statement, taking: 1, .notNeeded("all VIPs move together"), entersBlock: false)
             for line in statement.block { member(line, interface: nil) }
         // Converted when all VIPs and nodes are known.
         case "virtual_server": break
         case "global_defs": for line in statement.block { global(line) }
-        default: settle(statement, in: "")
+        default: annotate(statement, in: "")
         }
     }
 
     private mutating func global(_ line: KeepalivedStatement) {
         if line.keyword == "default_interface" {
             standardInterface = line.argument
-            return settle(line, taking: 1, .converted("vip.interface"))
+            return annotate(line, taking: 1, .converted("vip.interface"))
         }
-        if !line.isAboutEmail { settle(line, in: "global_defs") }
+        if !line.isAboutEmail { annotate(line, in: "global_defs") }
     }
 
     private mutating func instance(_ statement: KeepalivedStatement) {
         let named = statement.first("interface")?.argument ?? standardInterface
         let interface = named.flatMap { $0.contains("$") ? nil : $0 }
-        settle(statement, taking: 1, .converted("vip"), entersBlock: false)
+        annotate(statement, taking: 1, .converted("vip"), entersBlock: false)
         // Without a state an instance begins as BACKUP.
         let state = statement.first("state")?.argument ?? "BACKUP"
         for line in statement.block {
             switch line.keyword {
-            case "interface": settle(line, taking: 1, .converted("vip.interface"))
+            case "interface": annotate(line, taking: 1, .converted("vip.interface"))
             case "virtual_ipaddress", "virtual_ipaddress_excluded":
-                if line.words.count > 1 { settle(line, taking: 0, .converted("vip"), entersBlock: false) }
+                if line.words.count > 1 { annotate(line, taking: 0, .converted("vip"), entersBlock: false) }
                 for address in line.block { vip(address, interface: interface) }
             case "unicast_src_ip", "mcast_src_ip":
                 ownAddress = ownAddress ?? line.argument
-                settle(line, taking: 1, .converted("nodes: this machine's address"))
+                annotate(line, taking: 1, .converted("nodes: this machine's address"))
             case "unicast_peer":
                 for peer in line.block { self.peer(peer) }
             case "priority": priority(line, state: state, neverPreempts: statement.first("nopreempt") != nil)
             case "preempt_delay":
                 let seconds = line.argument.flatMap { Double($0) } ?? 0
                 if seconds >= 1 { draft.preemptHold = Int(exactly: min(seconds, 3600).rounded(.down)) }
-                settle(
+                annotate(
                     line, taking: 1,
                     seconds >= 1
                         ? .converted("leadership.preemptHold") : .notNeeded("leadership.preemptHold defaults to 10s"))
             case "state":
                 states.insert(state)
-                settle(line, taking: 1, .notNeeded("the nodes elect a leader"))
+                annotate(line, taking: 1, .notNeeded("the nodes elect a leader"))
             default: member(line, interface: interface)
             }
         }
@@ -112,13 +112,13 @@ struct KeepalivedReader {
     private mutating func member(_ line: KeepalivedStatement, interface: String?) {
         if line.keyword.hasPrefix("notify") || line.keyword == "smtp_alert" { return }
         if line.keyword.hasPrefix("lvs_sync_daemon"), !statements.contains(where: { $0.keyword == "virtual_server" }) {
-            return settle(line, taking: line.words.count, .notNeeded("the file has no virtual_server"))
+            return annotate(line, taking: line.words.count, .notNeeded("the file has no virtual_server"))
         }
-        guard line.keyword == "track_interface" else { return settle(line, in: "vrrp_instance") }
+        guard line.keyword == "track_interface" else { return annotate(line, in: "vrrp_instance") }
         for one in line.block {
             if one.keyword == interface {
                 let count = one.argument == "weight" ? 2 : 0
-                settle(one, taking: count, .notNeeded("a node always releases the VIP when its link is down"))
+                annotate(one, taking: count, .notNeeded("a node always releases the VIP when its link is down"))
             } else {
                 track(interface: one)
             }
@@ -143,32 +143,32 @@ struct KeepalivedReader {
         return text + (count < line.words.count ? " …" : "") + (line.hasBlock ? " { … }" : "")
     }
 
-    mutating func settle(_ line: KeepalivedStatement, in block: String) {
-        settle(line) { KeepalivedKnown.outcome(&$0, in: block) }
+    mutating func annotate(_ line: KeepalivedStatement, in block: String) {
+        annotate(line) { KeepalivedKnown.outcome(&$0, in: block) }
     }
 
-    mutating func settle(
+    mutating func annotate(
         _ line: KeepalivedStatement, taking count: Int, _ outcome: ImportNote.Outcome, entersBlock: Bool = true
     ) {
-        settle(line, entersBlock: entersBlock) { words in
-            for _ in 0..<count { _ = words.take() }
+        annotate(line, entersBlock: entersBlock) { words in
+            for _ in 0..<count { _ = words.read() }
             return outcome
         }
     }
 
     /// Adds the notes for a statement and its leftover words, then for its block unless the statement isn't converted.
     /// - Parameter entersBlock: false if the caller reads the block itself.
-    private mutating func settle(
+    private mutating func annotate(
         _ line: KeepalivedStatement, entersBlock: Bool = true, _ outcome: (inout ImportWords) -> ImportNote.Outcome?
     ) {
         var words = ImportWords(ImportLine(number: line.number, words: line.words))
         words.shown = Self.shown(line)
         let known: ImportNote.Outcome? = Self.isConditional(line) ? .notConverted(Self.condition) : outcome(&words)
         let said = known ?? .notConverted("unknown statement")
-        notes.settle(words, said)
+        notes.annotate(words, said)
         if !entersBlock { return }
         if case .notConverted = said { return }
-        for one in line.block { settle(one, in: line.keyword) }
+        for one in line.block { annotate(one, in: line.keyword) }
     }
 
     private static let condition =
@@ -178,13 +178,13 @@ struct KeepalivedReader {
     /// set.
     private mutating func priority(_ line: KeepalivedStatement, state: String, neverPreempts: Bool) {
         guard let number = Int(line.argument ?? ""), (1...1000).contains(number) else {
-            return settle(line, taking: 0, .notConverted("the priority must be a number from 1 to 1000"))
+            return annotate(line, taking: 0, .notConverted("the priority must be a number from 1 to 1000"))
         }
         priorities.insert(number)
         // keepalived ignores `nopreempt` in state MASTER.
         if neverPreempts, state != "MASTER" {
             let why = "with nopreempt there is no preemption, which is Triad's default without nodes[].priority"
-            return settle(line, taking: 1, .notNeeded(why))
+            return annotate(line, taking: 1, .notNeeded(why))
         }
         ownPriority = number
         isPreferred = state == "MASTER"
@@ -192,32 +192,32 @@ struct KeepalivedReader {
             isPreferred
             ? "the other nodes have no priority unless you set one"
             : "copy the other nodes' priorities from their own files"
-        settle(line, taking: 1, .converted("nodes[].priority of this machine; \(others)"))
+        annotate(line, taking: 1, .converted("nodes[].priority of this machine; \(others)"))
     }
 
     private mutating func vip(_ line: KeepalivedStatement, interface: String?) {
         let parts = line.keyword.split(separator: "/", omittingEmptySubsequences: false)
         guard let address = parts.first.flatMap({ SocketAddress(address: String($0), port: 0) }) else {
-            return settle(line, taking: 0, .notConverted("not an IP address"))
+            return annotate(line, taking: 0, .notConverted("not an IP address"))
         }
         let longest = address.isIPv6 ? 128 : 32
         let prefix = parts.count > 1 ? parts.last.flatMap { Int(String($0)) } ?? 0 : longest
         guard (1...longest).contains(prefix), address.unusableKind == nil else {
-            return settle(
+            return annotate(
                 line, taking: 0,
                 .notConverted("invalid prefix length, or an address that can't be assigned to a machine"))
         }
         guard !Self.isConditional(line), vips.insert(address.host).inserted else {
-            return settle(line, taking: line.words.count, .notNeeded("this VIP is already listed"))
+            return annotate(line, taking: line.words.count, .notNeeded("this VIP is already listed"))
         }
         var (device, label) = (interface, "")
-        settle(line) { words in
-            while let option = words.take() {
+        annotate(line) { words in
+            while let option = words.read() {
                 switch option {
-                case "dev": device = words.take() ?? device
-                case "label": label = words.take().map { "; the label \($0) isn't set" } ?? ""
+                case "dev": device = words.read() ?? device
+                case "label": label = words.read().map { "; the label \($0) isn't set" } ?? ""
                 // The kernel's defaults cover these options.
-                case "scope", "brd", "broadcast": _ = words.take()
+                case "scope", "brd", "broadcast": _ = words.read()
                 default: words.leave(option)
                 }
             }
@@ -229,10 +229,10 @@ struct KeepalivedReader {
 
     private mutating func peer(_ line: KeepalivedStatement) {
         guard let address = SocketAddress(address: line.keyword, port: 0), address.unusableKind == nil else {
-            return settle(line, taking: 0, .notConverted("not an IP address; add this peer to nodes manually"))
+            return annotate(line, taking: 0, .notConverted("not an IP address; add this peer to nodes manually"))
         }
         if !Self.isConditional(line), knownPeers.insert(address.host).inserted { peers.append(address.host) }
-        settle(line, taking: 0, .converted("nodes"))
+        annotate(line, taking: 0, .converted("nodes"))
     }
 
     // MARK: Nodes

@@ -57,7 +57,7 @@ enum KeepalivedCommand {
     }
 
     /// Whether the command only checks for haproxy's process: `killall -0 haproxy`, `systemctl is-active haproxy`.
-    static func looksForHAProxy(_ command: String) -> Bool {
+    static func checksForHAProxy(_ command: String) -> Bool {
         let tools: Set<Substring> = ["kill", "killall", "pidof", "pgrep", "pkill", "systemctl", "service"]
         let names: Set<Substring> = ["haproxy", "haproxy.service", "haproxy.pid"]
         let others: Set<Substring> = ["is-active", "status", "cat", "null", "&1"]
@@ -83,7 +83,7 @@ extension KeepalivedReader {
         let trackers = trackers(of: statement)
         let (script, process) = (statement.first("script"), statement.first("process"))
         let text = script?.argument ?? process?.words.dropFirst().joined(separator: " ") ?? ""
-        if replacesHAProxy, KeepalivedCommand.looksForHAProxy(script == nil ? "pidof \(text)" : text) {
+        if replacesHAProxy, KeepalivedCommand.checksForHAProxy(script == nil ? "pidof \(text)" : text) {
             return skip(statement, "the proxy and the failover logic are one program, so no process check is needed")
         }
         if trackers.isEmpty { return skip(statement, "no instance tracks this") }
@@ -92,7 +92,7 @@ extension KeepalivedReader {
             (script ?? process).map(Self.isConditional) == false
         else {
             let remedy = "write a check in leadership.checks, with a name and a command that succeeds on a healthy node"
-            return settle(statement, taking: 1, .notConverted(remedy))
+            return annotate(statement, taking: 1, .notConverted(remedy))
         }
         let isWhole = statement.first("full_command") != nil || process?.words.count != 2
         let command =
@@ -110,12 +110,12 @@ extension KeepalivedReader {
     }
 
     private mutating func skip(_ statement: KeepalivedStatement, _ why: String) {
-        settle(statement, taking: 1, .notNeeded(why), entersBlock: false)
+        annotate(statement, taking: 1, .notNeeded(why), entersBlock: false)
         for line in statement.block {
             if line.keyword == "script" {
-                settle(line, taking: 1, .notNeeded(why))
+                annotate(line, taking: 1, .notNeeded(why))
             } else {
-                settle(line, in: "unused script")
+                annotate(line, in: "unused script")
             }
         }
     }
@@ -126,23 +126,23 @@ extension KeepalivedReader {
         case ("script", _) where KeepalivedCommand.sendsSignalZero(check.command):
             let remedy = "signal 0 fails for another user's process, since checks have no privileges; use pgrep"
             check.question = check.question ?? remedy
-            return settle(line, taking: 1, .notConverted(remedy))
-        case ("script", _): return settle(line, taking: 1, .converted("leadership.checks[].command"))
+            return annotate(line, taking: 1, .notConverted(remedy))
+        case ("script", _): return annotate(line, taking: 1, .converted("leadership.checks[].command"))
         case ("process", _), ("full_command", _):
-            return settle(line, taking: line.words.count, .converted("leadership.checks[].command"))
+            return annotate(line, taking: line.words.count, .converted("leadership.checks[].command"))
         case ("interval", let seconds?): check.interval = max(Int(seconds * 1000), 50)
         case ("timeout", let seconds?): check.timeout = max(Int(seconds * 1000), 10)
         case ("rise", let count?): check.rise = min(max(Int(count), 1), 100)
         case ("fall", let count?): check.fall = min(max(Int(count), 1), 100)
-        default: return settle(line, in: "vrrp_script")
+        default: return annotate(line, in: "vrrp_script")
         }
-        settle(line, taking: 1, .converted("leadership.checks[].\(line.keyword)"))
+        annotate(line, taking: 1, .converted("leadership.checks[].\(line.keyword)"))
     }
 
     /// Converts a line of `track_interface` that doesn't name the VIP's own interface.
     mutating func track(interface line: KeepalivedStatement) {
         guard ImportDraft.name(line.keyword) == line.keyword, !line.words.contains("reverse") else {
-            return settle(line, taking: 0, .notConverted("write a check for this interface in leadership.checks"))
+            return annotate(line, taking: 0, .notConverted("write a check for this interface in leadership.checks"))
         }
         let command = ["/bin/grep", "-qx", "1", "/sys/class/net/\(line.keyword)/carrier"]
         let isWeighted = line.argument == "weight"
@@ -154,7 +154,7 @@ extension KeepalivedReader {
         if !draft.checks.contains(where: { $0.command == check.command }) {
             guard draft.checks.count < ImportDraft.LeadershipCheck.countMax else {
                 let remedy = "leadership.checks is full; combine some checks in one script"
-                return settle(line, taking: count, .notConverted(remedy), entersBlock: false)
+                return annotate(line, taking: count, .notConverted(remedy), entersBlock: false)
             }
             draft.checks.append(check)
             draft.checks[draft.checks.count - 1].name = checkNames.add(check.name)
@@ -162,7 +162,7 @@ extension KeepalivedReader {
         let how =
             "leadership.checks: a node that fails hands the VIP to one that passes, whatever the weights; if all fail, "
             + "the VIP stays"
-        settle(line, taking: count, .differs(how), entersBlock: false)
+        annotate(line, taking: count, .differs(how), entersBlock: false)
     }
 
     /// Converts the `notify*` lines of an instance or a group. Call it after all checks are known.
@@ -176,11 +176,11 @@ extension KeepalivedReader {
         for line in owner.block where line.keyword.hasPrefix("notify") {
             let own = states.filter { line.keyword == "notify" || line.keyword == "notify_\($0.name.lowercased())" }
             guard let text = line.argument, !own.isEmpty, !Self.isConditional(line) else {
-                settle(line, taking: 0, .notConverted("Triad has no such event; see notify.events"))
+                annotate(line, taking: 0, .notConverted("Triad has no such event; see notify.events"))
                 continue
             }
             guard draft.notifications.count + own.count <= ImportDraft.Notification.countMax else {
-                settle(line, taking: 0, .notConverted("notify is full; combine some commands in one script"))
+                annotate(line, taking: 0, .notConverted("notify is full; combine some commands in one script"))
                 continue
             }
             for state in own {
@@ -194,7 +194,7 @@ extension KeepalivedReader {
             let events = own.flatMap(\.events).map(\.rawValue).joined(separator: ", ")
             let how = "notify runs it on \(events), as the service's user; a node that starts as a standby runs nothing"
             // A user and a group may follow the command.
-            settle(line, taking: 3, .differs(how))
+            annotate(line, taking: 3, .differs(how))
         }
     }
 }

@@ -10,11 +10,11 @@ extension KeepalivedReader {
         let transport = service.first("protocol")?.argument?.uppercased() ?? "TCP"
         guard let address = service.socketAddress, ["TCP", "UDP"].contains(transport) else {
             let why = "a frontend needs one address and one TCP or UDP port; write a frontend for each"
-            return settle(service, taking: 0, .notConverted(why))
+            return annotate(service, taking: 0, .notConverted(why))
         }
-        let obstacle = obstacleToKernel(service, at: address)
-        if transport == "UDP", let obstacle {
-            return settle(service, taking: 0, .notConverted("only the kernel forwards UDP, and \(obstacle)"))
+        let unsupportedReason = reasonAgainstKernel(service, at: address)
+        if transport == "UDP", let unsupportedReason {
+            return annotate(service, taking: 0, .notConverted("only the kernel forwards UDP, and \(unsupportedReason)"))
         }
         let lines = service.block + service.block.filter { $0.keyword == "real_server" }.flatMap(\.block)
         let isNAT = lines.allSatisfy { !$0.isMethod || $0.argument == "NAT" }
@@ -23,13 +23,13 @@ extension KeepalivedReader {
         let name = names.add("\(transport.lowercased())-\(address.port)")
         var frontend = ImportDraft.Frontend(
             name: name, address: address.host, port: Int(address.port), isHTTP: false, backend: name)
-        frontend.forwarding = transport == "UDP" ? .udp : obstacle == nil && isNAT ? .kernel : .proxy
+        frontend.forwarding = transport == "UDP" ? .udp : unsupportedReason == nil && isNAT ? .kernel : .proxy
         let source = frontend.forwarding == .proxy ? "the node's address" : "a VIP"
         let sees = "servers see \(source) instead of the client's address"
         frontend.questions = ["\(sees); if they filter by address, do that in this frontend's rules"]
         if !vips.contains(address.host) { frontend.questions.append("add \(address.host) to vip, or remove address") }
-        let how = "frontends[]: \(name)\(obstacle.map { " is a proxy, because \($0)" } ?? ""); \(sees)"
-        settle(service, taking: 2, .differs(how), entersBlock: false)
+        let how = "frontends[]: \(name)\(unsupportedReason.map { " is a proxy, because \($0)" } ?? ""); \(sees)"
+        annotate(service, taking: 2, .differs(how), entersBlock: false)
         var backend = ImportDraft.Backend(name: name)
         balance(service, &backend, isProxied: frontend.forwarding == .proxy)
         servers(service, of: frontend, &backend, keepsPort: !isNAT)
@@ -38,7 +38,7 @@ extension KeepalivedReader {
     }
 
     /// Why the kernel can't forward this service; nil if it can.
-    private func obstacleToKernel(_ service: KeepalivedStatement, at address: SocketAddress) -> String? {
+    private func reasonAgainstKernel(_ service: KeepalivedStatement, at address: SocketAddress) -> String? {
         guard vips.contains(address.host) else { return "\(address.host) isn't a VIP in this file" }
         for line in service.block where line.isServer {
             guard let server = SocketAddress(address: line.argument ?? "", port: 0) else { continue }
@@ -72,16 +72,16 @@ extension KeepalivedReader {
         }
         for line in service.block where line.keyword == "persistence_timeout" {
             if line.argument == "0" || backend.balance == "single" {
-                settle(line, taking: 1, .notNeeded("this doesn't change which server a client gets"))
+                annotate(line, taking: 1, .notNeeded("this doesn't change which server a client gets"))
                 continue
             }
             if backend.hashOn == nil { outcome = .differs("a service with persistence gets balance: \"hash\" instead") }
             backend.hash(on: "source")
             let how =
                 "balance: \"hash\" keeps a client on one server, but returns it there after an outage of that server"
-            settle(line, taking: 1, .differs(how))
+            annotate(line, taking: 1, .differs(how))
         }
-        for line in service.block where line.isScheduler { settle(line, taking: 1, outcome) }
+        for line in service.block where line.isScheduler { annotate(line, taking: 1, outcome) }
     }
 
     /// - Parameter keepsPort: LVS didn't translate the port, so the servers listen on that of the frontend.
@@ -94,7 +94,7 @@ extension KeepalivedReader {
         for line in service.block where !line.isScheduler && line.keyword != "persistence_timeout" {
             guard line.isServer else {
                 if line.keyword == "protocol" {
-                    settle(line, taking: 1, .converted("frontends[].mode"))
+                    annotate(line, taking: 1, .converted("frontends[].mode"))
                 } else {
                     common(line)
                 }
@@ -105,10 +105,10 @@ extension KeepalivedReader {
             guard let address = SocketAddress(address: line.argument ?? "", port: port),
                 !backend.servers.contains(where: { $0.address == address })
             else {
-                settle(line, taking: 0, .notConverted("a server needs an IP address and a port of its own"))
+                annotate(line, taking: 0, .notConverted("a server needs an IP address and a port of its own"))
                 continue
             }
-            settle(line, taking: 2, .converted("backends[].servers"), entersBlock: false)
+            annotate(line, taking: 2, .converted("backends[].servers"), entersBlock: false)
             var server = ImportDraft.Server(id: names.add(address.host), address: address)
             server.isBackup = line.keyword == "sorry_server"
             for one in line.block where !KeepalivedChecks.isChecker(one) {
@@ -120,7 +120,7 @@ extension KeepalivedReader {
                 }
                 let isIgnored = weight > 0 && ["rr", "lc"].contains(scheduler)
                 if !isIgnored { server.weight = weight }
-                settle(
+                annotate(
                     one, taking: 1,
                     isIgnored ? .notNeeded("the scheduler ignores weights") : .converted("backends[].servers"))
             }
@@ -139,11 +139,11 @@ extension KeepalivedReader {
             let lost =
                 "Triad has no direct routing or tunnels: responses pass through the leader. Servers must listen on their "
                 + "own addresses, and must give up the VIP for mode \"udp\" and forward: \"kernel\""
-            return settle(
+            return annotate(
                 line, taking: 1, line.argument == "NAT" ? .converted("frontends[]") : .notConverted(lost))
         }
-        guard KeepalivedChecks.isSetting(line) else { return settle(line, in: "virtual_server") }
-        settle(line, taking: 1, .converted("backends[].check"))
+        guard KeepalivedChecks.isSetting(line) else { return annotate(line, in: "virtual_server") }
+        annotate(line, taking: 1, .converted("backends[].check"))
     }
 }
 

@@ -111,7 +111,7 @@ package struct CarriedFiles: Sendable, Equatable {
             }
             do throws(DiskError) { return try CarriedFile(path, at: location) } catch {
                 guard error.code == EFBIG else { throw error }
-                throw ChangeProblem(
+                throw ChangeError(
                     description:
                         "\(location) is larger than \(Quantity.text(bytes: History.bytesMax)), so it can't be sent; "
                         + "copy it to a place outside the configuration's directory on each node, and name that path")

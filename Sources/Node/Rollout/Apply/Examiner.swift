@@ -70,7 +70,7 @@ package struct Examiner: Sendable {
         let named = NamedFile.all(in: text, file: used.file)
         let added = named.filter { !used.source.namedFiles.contains(where: $0.isSame) }
         let load = next { (examiner, error: String?) in
-            if let error { throw ChangeProblem(description: error) }
+            if let error { throw ChangeError(description: error) }
             try examiner.requireAllowed(text, naming: named, added: added)
             return try examiner.load(text, naming: named)
         }
@@ -83,13 +83,13 @@ package struct Examiner: Sendable {
         if !proposal.isPrivileged,
             let reason = PrivilegedChange.reason(from: node.configuration, to: text, naming: named)
         {
-            throw ChangeProblem(
+            throw ChangeError(
                 description: "\(reason) is a privileged change, and the request wasn't local: \(AdminClient.remedy). "
                     + "A request through a frontend or proxy is never local")
         }
         for file in added where FileAccess(file)?.use == .read {
             guard let mode = Disk.mode(of: file.path), ![S_IFREG, S_IFDIR].contains(mode & S_IFMT) else { continue }
-            throw ChangeProblem(
+            throw ChangeError(
                 description: "\(file.key): \(file.path.printable) is a pipe or device; name a regular file")
         }
     }
@@ -98,7 +98,7 @@ package struct Examiner: Sendable {
         let file = node.file
         let (plan, changes) = try node.filePlan(for: proposal, text)
         if let path = changes.paths.first(where: { node.configuration.isInDataDirectory("\(file.folder)/\($0)") }) {
-            throw ChangeProblem(description: "\(path.printable) would be written into the data directory")
+            throw ChangeError(description: "\(path.printable) would be written into the data directory")
         }
         (findings.changedFiles, findings.warnings) = (changes.paths, plan.warnings)
         // The node must have room for the files that it replaces.
@@ -108,7 +108,7 @@ package struct Examiner: Sendable {
             switch result {
             case .failure(var problems):
                 for index in problems.all.indices { problems.all[index].file = proposal.name }
-                throw ChangeProblem(description: problems.explained(by: named).description)
+                throw ChangeError(description: problems.explained(by: named).description)
             case .success(let fresh): return resolve(try validate(fresh, with: plan.net))
             }
         }
@@ -116,7 +116,7 @@ package struct Examiner: Sendable {
 
     private mutating func validate(_ fresh: Configuration, with files: FileChanges) throws -> Candidate {
         let (used, dataPlane, machine) = (node.configuration, node.inspectors.dataPlane, node.inspectors.machine)
-        let effective = used.after(fresh, connectionsMax: dataPlane.connectionPlaces)
+        let effective = used.after(fresh, connectionsMax: dataPlane.connectionSlots)
         findings.awaitsRestart = effective.whatNeedsRestart(comparedTo: fresh)
         let written = Set(files.paths.map { Disk.absolute("\(node.file.folder)/\($0)") })
         let edits = used.source.edits(in: fresh.source).filter { !written.contains(Disk.absolute($0.file.path)) }
@@ -125,7 +125,7 @@ package struct Examiner: Sendable {
             used.incompatibility(with: fresh) ?? machine.error(in: fresh, node)
             ?? used.objection(toFilesOf: fresh)?.replacing("\(fresh.file):", with: "\(proposal.name):")
             ?? dataPlane.objection(to: effective.ownProxySettings(workers: dataPlane.workers))?.description
-        if let objection { throw ChangeProblem(description: objection) }
+        if let objection { throw ChangeError(description: objection) }
 
         let startup = StartupCheck(node: node.id, addresses: machine.addresses)
         var problems = startup.problems(of: fresh, with: files, replacing: used)
@@ -133,12 +133,12 @@ package struct Examiner: Sendable {
             problems += machine.fenceErrors(in: fresh, on: MemberID(index)).map { .init(text: $0, isFatal: true) }
         }
         let refusals = problems.filter { $0.isFatal || proposal.rollbackTarget == nil }
-        if !refusals.isEmpty { throw ChangeProblem(description: refusals.map(\.text).joined(separator: "\n")) }
+        if !refusals.isEmpty { throw ChangeError(description: refusals.map(\.text).joined(separator: "\n")) }
         findings.warnings += problems.map(\.text) + startup.warnings(of: fresh, replacing: used)
 
         if !node.nodesWithoutSelections.isEmpty, let single = fresh.backends.first(where: { $0.balance == .single }) {
-            let reason = SelectionObstacle.oldNodes(node.nodesWithoutSelections)
-            throw ChangeProblem(description: reason.text(backend: single.name))
+            let reason = SelectionFailure.oldNodes(node.nodesWithoutSelections)
+            throw ChangeError(description: reason.text(backend: single.name))
         }
         return Candidate(file: fresh, effective: effective, files: files)
     }
@@ -188,7 +188,7 @@ package struct Examiner: Sendable {
 
     private func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
         let problem = losses.isEmpty ? conflict(ofVIPsIn: candidate.file) : losses.prefix(5).joined(separator: "; ")
-        if let problem { throw ChangeProblem(description: "\(problem). \(Examination.override)") }
+        if let problem { throw ChangeError(description: "\(problem). \(Examination.override)") }
         return .done(findings)
     }
 

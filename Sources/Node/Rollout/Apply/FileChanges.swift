@@ -45,15 +45,15 @@ package struct FileChanges: Sendable, Equatable {
     }
 
     /// Throws unless `write` would succeed. Changes nothing.
-    func rehearse(in folder: String) throws(ChangeProblem) {
+    func rehearse(in folder: String) throws(ChangeError) {
         var contents: [String: [UInt8]] = [:]
         for path in paths {
             let (target, bytes) = (Disk.target(of: "\(folder)/\(path)"), byPath[path]?.after?.bytes ?? [])
             if let other = contents.updateValue(bytes, forKey: target), other != bytes {
-                throw ChangeProblem(description: "two different files would be written to \(target) through a symlink")
+                throw ChangeError(description: "two different files would be written to \(target) through a symlink")
             }
             do { try Disk().rehearseReplacing(target, with: bytes) } catch {
-                throw ChangeProblem(
+                throw ChangeError(
                     description:
                         "can't write \(target): \(error.reason); make it writable for the node, or copy it manually")
             }
@@ -74,9 +74,9 @@ package struct FileChanges: Sendable, Equatable {
         defer { Self.removeTree(copy) }
         try after.write(to: copy)
         try link("", of: home, into: copy)
-        reader.place = { path in Disk.relative(path, to: home).map { "\(copy)/\($0)" } ?? path }
+        reader.readPath = { path in Disk.relative(path, to: home).map { "\(copy)/\($0)" } ?? path }
         do { return try body(reader.read(text)) } catch {
-            throw ChangeProblem(description: "\(error)".replacing(copy, with: home))
+            throw ChangeError(description: "\(error)".replacing(copy, with: home))
         }
     }
 

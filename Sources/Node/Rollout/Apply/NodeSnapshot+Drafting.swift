@@ -18,7 +18,7 @@ extension NodeSnapshot {
     /// - Parameter driftedFrom: the revision that a manual edit has replaced on this node; 0 if there is none.
     package func propose(_ order: ChangeOrder, _ log: RevisionLog, driftedFrom: Int) throws -> Proposal {
         if order.files != nil, let restriction = order.client.restriction {
-            throw ChangeProblem(description: "sending files is a privileged change: \(restriction)")
+            throw ChangeError(description: "sending files is a privileged change: \(restriction)")
         }
         // After a manual edit, the last revision is the configuration before the current one.
         let drifted = driftedFrom > 0 ? driftedFrom : nil
@@ -87,7 +87,7 @@ extension NodeSnapshot {
     /// Builds the revision that returns to the last confirmed one.
     package func draftReversal(_ log: RevisionLog, from: String, note: String) throws -> RevisionDraft {
         guard let last = log.last, let target = log.confirmed(before: last.number) else {
-            throw ChangeProblem(description: "there is no earlier revision to return to")
+            throw ChangeError(description: "there is no earlier revision to return to")
         }
         let text = try content(target.text, .text, from: target.node)
         var proposal = Proposal(text: target.text, coordinator: id, name: "", known: [])
@@ -112,16 +112,16 @@ extension NodeSnapshot {
             node: id)
     }
 
-    private static func rollbackTarget(_ number: Int?, in log: RevisionLog) throws(ChangeProblem) -> Revision {
+    private static func rollbackTarget(_ number: Int?, in log: RevisionLog) throws(ChangeError) -> Revision {
         if let number { return try log.revision(number) }
         if let former = log.former {
             guard log.last?.from == JoinServer.author else { return former }
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the last revision added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
             )
         }
-        throw ChangeProblem(status: 404, description: "there is no earlier revision to return to; see `triad history`")
+        throw ChangeError(status: 404, description: "there is no earlier revision to return to; see `triad history`")
     }
 
     /// The configuration that the change replaces.
@@ -141,7 +141,7 @@ extension NodeSnapshot {
             return lost.isEmpty ? nil : "\(node) (\(lost.joined(separator: ", ")))"
         }
         if losses.isEmpty || overwrites { return former }
-        throw ChangeProblem(
+        throw ChangeError(
             description:
                 "manual edits would be lost on \(losses.sorted().listed). Copy what you need from there, and "
                 + "use --overwrite to discard the rest")

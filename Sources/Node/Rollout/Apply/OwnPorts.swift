@@ -29,7 +29,7 @@ package struct OwnPorts: Sendable {
             return Self.gossipProblem(error, at: address)
         }
         for address in own.statusAddresses(host: statusHost) where !status.contains(address) {
-            if let error = Self.refusal(SOCK_STREAM, at: address) { return StatusProblem(error, address).description }
+            if let error = Self.refusal(SOCK_STREAM, at: address) { return StatusPortError(error, address).description }
         }
         return nil
     }

@@ -15,7 +15,7 @@ package enum TextComparison {
         defer { for name in ["old", "new"] { try? disk.remove("\(path).\(name)") } }
         for (name, text) in [("old", old), ("new", new)] { try disk.replace("\(path).\(name)", with: Array(text.utf8)) }
         let words = ["-u", "--label", oldName, "--label", newName, "\(path).old", "\(path).new"]
-        guard let output = Subprocess.output(of: "diff", words, patienceMs: 10_000), output.end == .exited(1) else {
+        guard let output = Subprocess.output(of: "diff", words, timeoutMs: 10_000), output.end == .exited(1) else {
             Console.error("triad diff: can't run `diff`: install diffutils")
             return 1
         }

@@ -148,7 +148,8 @@ struct CanaryRun: ChangeProcedure {
     }
 
     private mutating func read(
-        _ response: Result<PeerResponse, NodeProblem>, of node: String, to request: PeerRequest, _ view: ChangeView,
+        _ response: Result<PeerResponse, PeerRequestError>, of node: String, to request: PeerRequest,
+        _ view: ChangeView,
         now: Instant
     ) -> CanaryResult? {
         switch request {

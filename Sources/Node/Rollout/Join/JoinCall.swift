@@ -28,7 +28,7 @@ package struct JoinCall {
         // A node without X25519 responds with a P-256 key. Start again on that curve.
         if key != exchange.publicKey { peer = try call.hello(key: key, by: code) }
         guard let sealed = exchange.seal(JoinRequest(address: own).bytes, for: peer) else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the node at \(code.address) offers only X25519, which this machine's OpenSSL lacks (FIPS mode): "
                     + "upgrade Triad on that node first")
@@ -37,9 +37,9 @@ package struct JoinCall {
         guard let bytes = exchange.open(try call.answer(to: request, by: code), from: peer),
             let admission = Admission(bytes)
         else {
-            throw ChangeProblem(description: "\(code.address) sent an invalid response; repeat the command")
+            throw ChangeError(description: "\(code.address) sent an invalid response; repeat the command")
         }
-        if !admission.problem.isEmpty { throw ChangeProblem(description: admission.problem) }
+        if !admission.problem.isEmpty { throw ChangeError(description: admission.problem) }
         return admission
     }
 
@@ -50,7 +50,7 @@ package struct JoinCall {
         let (peer, peerProof) = (reader.raw(KeyExchange.keyBytes), reader.raw(SHA256.digestBytes))
         let expected = JoinSide.node.proof(code.secret, code: code.id, keys: [key, peer])
         guard reader.finished, equalInConstantTime(peerProof, expected) else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the machine at \(code.address) doesn't know the code, so it isn't the node that created it: check "
                     + "for a proxy in between, or another machine with this address")
@@ -62,7 +62,7 @@ package struct JoinCall {
     private func answer(to message: JoinMessage, by code: JoinCode) throws -> [UInt8] {
         let answer: HTTPAnswer
         do { answer = try post(message, timeoutMs: Self.admissionMs) } catch {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "no response from \(address), the node in the code: \(error). Check that the node is running and that its "
                     + "firewall allows TCP \(address.port): run `triad check /etc/triad/triad.json5` there")
@@ -78,7 +78,7 @@ package struct JoinCall {
             default:
                 "the node at \(address) can't admit machines now (status \(answer.status)): try again, or see its journal"
             }
-        if !problem.isEmpty { throw ChangeProblem(description: problem) }
+        if !problem.isEmpty { throw ChangeError(description: problem) }
         return answer.body
     }
 
@@ -91,15 +91,15 @@ package struct JoinCall {
     ) throws -> PresenceResponse {
         guard let address = SocketAddress(address: node.address, port: node.statusPort),
             let sealed = Vault.joining(configuration).seal(presence.bytes, as: "presence")
-        else { throw ChangeProblem(description: "OpenSSL and a gossip key are needed") }
+        else { throw ChangeError(description: "OpenSSL and a gossip key are needed") }
         let call = JoinCall(address: address, usesTLS: configuration.status.usesTLS)
         let answer = try call.post(.presence(sealed: sealed), timeoutMs: presenceMs)
         guard answer.status == 200 else {
-            throw ChangeProblem(description: "it responded with status \(answer.status)")
+            throw ChangeError(description: "it responded with status \(answer.status)")
         }
         let bytes = Vault.joining(configuration).open(answer.body, as: "answer to \(presence.number)")
         guard let answer = bytes.flatMap({ PresenceResponse($0) }) else {
-            throw ChangeProblem(description: "its response is encrypted with another gossip key")
+            throw ChangeError(description: "its response is encrypted with another gossip key")
         }
         return answer
     }

@@ -52,29 +52,29 @@ package struct JoinServer: Sendable {
         do { return .admin(200, try code(for: client)) } catch { return .admin(error.status, error.description) }
     }
 
-    private func code(for client: AdminClient) throws(ChangeProblem) -> String {
+    private func code(for client: AdminClient) throws(ChangeError) -> String {
         let configuration = snapshot.configuration
         if let restriction = client.restriction {
-            throw ChangeProblem(description: "a join code gives access to the cluster's keys: \(restriction)")
+            throw ChangeError(description: "a join code gives access to the cluster's keys: \(restriction)")
         }
         guard let key = configuration.gossip.keys.first else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "a cluster of several nodes needs a gossip key: `triad keygen > gossip.key`, gossip: { keyFile: "
                     + "\"gossip.key\" } in the file, and a restart")
         }
-        if let problem = TLSLibrary.problem { throw ChangeProblem(status: 503, description: "\(problem)") }
+        if let problem = TLSLibrary.problem { throw ChangeError(status: 503, description: "\(problem)") }
         if let only = configuration.status.address, SocketAddress(address: only, port: 0)?.isLoopback == true {
-            throw ChangeProblem(description: "other machines can't reach the status port: status.address is \(only)")
+            throw ChangeError(description: "other machines can't reach the status port: status.address is \(only)")
         }
         let own = configuration.nodes[snapshot.me.index]
         guard let address = SocketAddress(address: configuration.status.address ?? own.address, port: own.statusPort)
-        else { throw ChangeProblem(description: "this node has no address") }
+        else { throw ChangeError(description: "this node has no address") }
         return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key, wallMs: snapshot.wallMs).text
     }
 
     /// Checks that another machine knows a code or the gossip key. That is cheap, so the control thread does it.
-    package func authenticate(_ body: [UInt8], _ newcomers: inout Newcomers, now: Instant) throws(ChangeProblem)
+    package func authenticate(_ body: [UInt8], _ newcomers: inout Newcomers, now: Instant) throws(ChangeError)
         -> Request
     {
         switch JoinMessage(body) {
@@ -82,23 +82,23 @@ package struct JoinServer: Sendable {
             let secret = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }.first {
                 equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
             }
-            guard let secret else { throw ChangeProblem(status: 403, description: "unknown join code") }
+            guard let secret else { throw ChangeError(status: 403, description: "unknown join code") }
             if JoinCode.hasExpired(code, wallMs: snapshot.wallMs) {
-                throw ChangeProblem(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
+                throw ChangeError(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
             }
             return .hello(code: code, key: key, secret: secret)
         case .request(let key, let sealed):
             guard let exchange = newcomers.removeExchange(with: key, now: now) else {
-                throw ChangeProblem(status: 403, description: "unknown key exchange")
+                throw ChangeError(status: 403, description: "unknown key exchange")
             }
             return .admission(exchange, sealed: sealed)
         case .presence(let sealed):
             let bytes = Vault.joining(snapshot.configuration).open(sealed, as: "presence")
             guard let presence = bytes.flatMap({ Presence($0) }) else {
-                throw ChangeProblem(status: 403, description: "the request isn't sealed with this cluster's gossip key")
+                throw ChangeError(status: 403, description: "the request isn't sealed with this cluster's gossip key")
             }
             return .poll(presence)
-        case nil: throw ChangeProblem(status: 400, description: "triad \(Version.text) doesn't support this request")
+        case nil: throw ChangeError(status: 400, description: "triad \(Version.text) doesn't support this request")
         }
     }
 
@@ -140,7 +140,7 @@ package struct JoinServer: Sendable {
         var admissions = agreed
         guard let node = admissions.admit(address, by: code, beside: nodes) else {
             let remedy = "run `triad invite` on a node to get a new one"
-            throw ChangeProblem(description: "\(Admissions.perCode) other machines have used this code: \(remedy)")
+            throw ChangeError(description: "\(Admissions.perCode) other machines have used this code: \(remedy)")
         }
         admission.node = node
         // A machine that used the same code a moment ago hasn't polled yet.
@@ -151,46 +151,48 @@ package struct JoinServer: Sendable {
         if admissions == agreed { return (admission, nil) }
         // The node id goes through the log, so that no other node assigns the same one.
         guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else {
-            throw ChangeProblem(description: Self.busy)
+            throw ChangeError(description: Self.busy)
         }
         return (admission, DocumentChange(name: Admissions.document, bytes: bytes, replaced: document?.revision ?? 0))
     }
 
     /// Checks that `address` can be the address of a new node.
-    private func require(_ address: String, beside nodes: [NodeList.Machine]) throws(ChangeProblem) {
+    private func require(_ address: String, beside nodes: [NodeList.Machine]) throws(ChangeError) {
         let first = nodes.first.flatMap { SocketAddress(address: $0.address, port: 0) }
         guard let own = SocketAddress(address: address, port: 0), own.unusableKind == nil,
             first.map({ $0.isIPv6 == own.isIPv6 && $0.isLoopback == own.isLoopback }) ?? true
         else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description: "the other nodes can't reach this machine at \(address): choose an address like "
                     + "\(first?.host ?? "theirs") with --address")
         }
         let (node, living) = (snapshot.id, snapshot.living.map(\.id))
-        if let twin = nodes.first(where: { $0.address == address }), twin.id == node || living.contains(twin.id) {
-            throw ChangeProblem(
+        if let duplicate = nodes.first(where: { $0.address == address }),
+            duplicate.id == node || living.contains(duplicate.id)
+        {
+            throw ChangeError(
                 description:
-                    "node \(twin.id) is already running with the address \(address): stop it first, or choose another address of "
+                    "node \(duplicate.id) is already running with the address \(address): stop it first, or choose another address of "
                     + "this machine with --address")
         }
         if nodes.count >= Limits.membersMax, !nodes.contains(where: { $0.address == address }) {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the cluster has \(nodes.count) nodes and can't have more. Remove some from the file and `triad "
                     + "apply` it first")
         }
     }
 
-    private func agreedAdmissions(_ vault: Vault) throws(ChangeProblem) -> Admissions {
+    private func agreedAdmissions(_ vault: Vault) throws(ChangeError) -> Admissions {
         guard snapshot.hasQuorum else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
             )
         }
         guard let document else { return Admissions() }
         guard let admissions = vault.open(document).flatMap({ Admissions($0.bytes) }) else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "the cluster's list of admissions is sealed with a key that this node doesn't know, or a later version "
                     + "of Triad wrote it: run `triad invite` on another node")
@@ -218,7 +220,7 @@ package struct JoinServer: Sendable {
             let folder = "\(snapshot.file.folder)/"
             let path = name.map { $0.hasPrefix(folder) ? String($0.dropFirst(folder.count)) : $0 }
             guard let path, CarriedFiles.isPath(path) else {
-                throw ChangeProblem(
+                throw ChangeError(
                     description:
                         "this cluster's keys aren't in the directory of its configuration (\(name ?? "they are in environment variables")), so they "
                         + "can't be sent: set the machine up manually")
@@ -257,7 +259,7 @@ package struct JoinServer: Sendable {
         guard let fresh = NodeList.text(text, with: chosen) else {
             let entries = chosen.map(\.entry).joined(separator: ", ")
             let reason = "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it"
-            throw ChangeProblem(description: Growth(names: names).error(reason))
+            throw ChangeError(description: Growth(names: names).error(reason))
         }
         // The health of servers has nothing to do with new members.
         let order = ChangeOrder(

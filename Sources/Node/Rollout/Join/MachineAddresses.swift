@@ -29,7 +29,7 @@ package struct MachineAddresses {
     package static func found() throws(SystemError) -> MachineAddresses {
         var watch = try AddressWatch()
         return MachineAddresses(
-            try watch.look().compactMap { entry in
+            try watch.listAddresses().compactMap { entry in
                 let isLinkLocal = entry.address.isIPv6 && entry.address.high >> 54 == 0xfe80 >> 6
                 guard !entry.address.isLoopback, !isLinkLocal,
                     let interface = Subprocess.interfaceName(entry.interfaceIndex)
@@ -42,9 +42,9 @@ package struct MachineAddresses {
     /// - Parameters:
     ///   - interface: the value of `--interface`.
     ///   - own: the value of `--address`.
-    package func place(
+    package func placement(
         for vip: SocketAddress, interface: String?, own: String?
-    ) throws(ChangeProblem) -> (interface: String, address: String) {
+    ) throws(ChangeError) -> (interface: String, address: String) {
         if let own { try require(own) }
         let asked = entries.filter {
             !$0.address.hasSameHost(as: vip) && (interface == nil || $0.interface == interface)
@@ -56,13 +56,13 @@ package struct MachineAddresses {
             return (interface, own)
         }
         guard let first = fitting.first else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "no network of this machine contains \(vip.host): it has \(listed(entries)). Choose an unused address in "
                     + "one of these networks, or name the interface that gets the VIP: --interface NAME")
         }
         if fitting.count == 1 { return (first.interface, first.address.host) }
-        throw ChangeProblem(
+        throw ChangeError(
             description:
                 "this machine has \(listed(fitting)) in the VIP's network: choose the address for the other nodes "
                 + "(--address \(first.address.host))"
@@ -70,27 +70,27 @@ package struct MachineAddresses {
     }
 
     /// The source address of the route to `peer`, or `own` if the operator named one.
-    package func address(towards peer: SocketAddress, own: String?) throws(ChangeProblem) -> String {
+    package func address(towards peer: SocketAddress, own: String?) throws(ChangeError) -> String {
         if let own {
             try require(own)
             return own
         }
         // Connecting a UDP socket selects the source address without sending anything.
         guard let descriptor = try? System.socket(peer.family, SOCK_DGRAM.rawValue) else {
-            throw ChangeProblem(description: "can't create a socket")
+            throw ChangeError(description: "can't create a socket")
         }
         defer { System.close(descriptor) }
         let code = System.connect(descriptor, peer)
         guard code == 0, let address = System.localAddress(descriptor) else {
-            throw ChangeProblem(
+            throw ChangeError(
                 description: "this machine can't reach \(peer.host): \(System.explain(code).lowercased())")
         }
         return address.host
     }
 
-    private func require(_ own: String) throws(ChangeProblem) {
+    private func require(_ own: String) throws(ChangeError) {
         if entries.contains(where: { $0.address.host == own }) { return }
-        throw ChangeProblem(description: "this machine doesn't have the address \(own): it has \(listed(entries))")
+        throw ChangeError(description: "this machine doesn't have the address \(own): it has \(listed(entries))")
     }
 
     private func listed(_ entries: [Entry]) -> String { entries.isEmpty ? "none" : entries.map(\.text).listed }

@@ -75,21 +75,21 @@ package struct NodeFolder: Sendable {
     // MARK: Creating a node
 
     /// Throws if creating a node here would overwrite an existing configuration or state.
-    package func requireFree() throws(ChangeProblem) {
+    package func requireFree() throws(ChangeError) {
         if let node {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "this machine is node \(node) of a cluster already (\(path)). Use `triad invite` to add machines; to "
                     + "start over, stop the node and move \(path)/* and \(data)/* away")
         }
         if let text = ownText, !Self.examples.contains(text) {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "\(file) already has a configuration: use it as it is (`triad check \(file)`), or "
                     + "move it away and repeat the command")
         }
         if let names = Disk.names(in: data), names.contains(where: { $0 != "lost+found" }) {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "\(data) has the votes and the state of a former node: move \(data)/* away and repeat the command"
             )
@@ -97,7 +97,7 @@ package struct NodeFolder: Sendable {
         let lines = (try? disk.read(Self.settings, limit: 64 << 10)).map { String(decoding: $0, as: UTF8.self) } ?? ""
         if isStandard, lines.split(whereSeparator: \.isNewline).contains(where: { $0.trimmed.hasPrefix("TRIAD_NODE=") })
         {
-            throw ChangeProblem(
+            throw ChangeError(
                 description:
                     "\(Self.settings) already assigns a node to this machine: remove TRIAD_NODE from it and repeat the command"
             )
@@ -130,13 +130,13 @@ package struct NodeFolder: Sendable {
     /// Whether systemd runs and has the package's service.
     package var hasService: Bool {
         isStandard && access("/run/systemd/system", F_OK) == 0
-            && Subprocess.output(of: "systemctl", ["cat", "triad.service"], patienceMs: 10_000)?.end == .exited(0)
+            && Subprocess.output(of: "systemctl", ["cat", "triad.service"], timeoutMs: 10_000)?.end == .exited(0)
     }
 
     /// Enables and starts the service, and waits until the node is ready if `isAwaited`.
     /// - Returns: what the node still lacks; nil: nothing.
-    package func startService(isAwaited: Bool) throws(ChangeProblem) -> String? {
-        let output = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], patienceMs: 90_000)
+    package func startService(isAwaited: Bool) throws(ChangeError) -> String? {
+        let output = Subprocess.output(of: "systemctl", ["enable", "--now", "triad.service"], timeoutMs: 90_000)
         guard output?.end == .exited(0) else { throw failure("the service doesn't start") }
         guard isAwaited, let url = try? StatusURL(LocalNode.url) else { return nil }
         let end = System.deadline(afterMs: 20_000)
@@ -153,9 +153,9 @@ package struct NodeFolder: Sendable {
         throw failure("the service is running but isn't ready yet (\(problem))")
     }
 
-    private func failure(_ text: String) -> ChangeProblem {
-        let journal = Subprocess.output(of: "journalctl", ["-u", "triad", "-n", "5", "-o", "cat"], patienceMs: 5_000)
+    private func failure(_ text: String) -> ChangeError {
+        let journal = Subprocess.output(of: "journalctl", ["-u", "triad", "-n", "5", "-o", "cat"], timeoutMs: 5_000)
         let lines = journal.map { ". The last lines of `journalctl -u triad`:\n\($0.text.trimmed)" } ?? ""
-        return ChangeProblem(description: text + lines)
+        return ChangeError(description: text + lines)
     }
 }

@@ -97,7 +97,7 @@ extension Configuration.Backend {
     fileprivate var guards: [RequestRule] { self[dynamicMember: \.requestRules].filter(\.protects) }
 }
 
-extension ConfigurationProblem {
+extension ConfigurationError {
     var isBypass: Bool { text.hasPrefix("can be bypassed") }
 
     fileprivate var isOfIdleRule: Bool {

@@ -77,9 +77,9 @@ extension Comparison {
         }
     }
 
-    var newWarnings: [ConfigurationProblem] {
+    var newWarnings: [ConfigurationError] {
         // A warning stays the same when its key gets another index, a frontend or backend another name, or a URL another port.
-        func identity(_ warning: ConfigurationProblem) -> String {
+        func identity(_ warning: ConfigurationError) -> String {
             let parts = (warning.path + warning.text).split(separator: "\"", omittingEmptySubsequences: false)
             return parts.enumerated().filter { !warning.isBypass || $0.offset.isMultiple(of: 2) }.map(\.element)
                 .joined()

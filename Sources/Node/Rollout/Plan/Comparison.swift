@@ -178,7 +178,7 @@ struct Comparison {
 
     private static func clientCAs(_ frontend: FrontendSettings) -> Set<String>? {
         switch frontend.tls?.clientCertificates {
-        case .optional(let authorities), .required(let authorities): Set(authorities.fingerprints)
+        case .optional(let caBundle), .required(let caBundle): Set(caBundle.fingerprints)
         case .ignored, nil: nil
         }
     }

@@ -21,22 +21,22 @@ package struct Explanation {
 
     /// - Throws: which argument is malformed.
     package init(url: String, method: String?, fields: [String], identity: [String] = [], client: String?)
-        throws(UsageProblem)
+        throws(UsageError)
     {
         guard let parsed = RequestURL(url) else {
-            throw UsageProblem("the URL must be http://HOST/PATH, https://HOST/PATH or tcp://HOST:PORT, without a user")
+            throw UsageError("the URL must be http://HOST/PATH, https://HOST/PATH or tcp://HOST:PORT, without a user")
         }
         guard let address = SocketAddress(address: client ?? Self.defaultClient, port: 0) else {
-            throw UsageProblem("--from must be an IP address, such as 10.0.0.7")
+            throw UsageError("--from must be an IP address, such as 10.0.0.7")
         }
         func isWord(_ text: some StringProtocol) -> Bool {
             !text.isEmpty && text.utf8.allSatisfy { $0 > 32 && $0 < 127 }
         }
-        guard isWord(method ?? "GET") else { throw UsageProblem("--method must be one word, such as POST") }
+        guard isWord(method ?? "GET") else { throw UsageError("--method must be one word, such as POST") }
         for (option, field) in fields.map({ ("header", $0) }) + identity.map({ ("identity", $0) }) {
             guard field.contains(":"), isWord(field.prefix { $0 != ":" }),
                 !field.utf8.contains(where: { $0 == 10 || $0 == 13 })
-            else { throw UsageProblem("--\(option) must be 'NAME: VALUE'") }
+            else { throw UsageError("--\(option) must be 'NAME: VALUE'") }
         }
         (self.url, self.method, self.fields, self.client) = (parsed, method ?? "GET", fields, address)
         self.identity = identity.map { line in
@@ -62,14 +62,14 @@ package struct Explanation {
     }
 
     /// Reads the body of a request to `/admin/explain`.
-    package init(_ body: inout AdminFields) throws(AdminRequest.Problem) {
+    package init(_ body: inout AdminFields) throws(AdminRequest.ParseError) {
         let (url, method, client) = (try body.requiredText("url"), try body.text("method"), try body.text("from"))
         let fields = try body.list("headers").map { JSONValue($0).text ?? "" }
         let protocols = try body.list("alpn").compactMap { JSONValue($0).text }
         let identity = try body.list("identity").map { JSONValue($0).text ?? "" }
         try body.finish()
         do { try self.init(url: url, method: method, fields: fields, identity: identity, client: client) } catch {
-            throw AdminRequest.Problem(text: error.text)
+            throw AdminRequest.ParseError(text: error.text)
         }
         self.protocols = protocols
     }
@@ -209,7 +209,7 @@ package struct Explanation {
         if case .redirection(let redirection) = rule.answer { actions.append("redirects with \(redirection.status)") }
         if let backend = rule.backend { actions.append("selects backend \(configuration.backends[backend].name)") }
         if let path = rule.path {
-            let old = path.isWhole ? "the path" : path.from
+            let old = path.replacesAll ? "the path" : path.from
             actions.append(path.to.isEmpty ? "strips \(old)" : "replaces \(old) with \(path.to)")
             if path.locationPrefix != nil { actions.append("rewrites Location") }
         }

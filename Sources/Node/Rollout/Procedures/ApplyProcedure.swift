@@ -31,7 +31,7 @@ struct ApplyProcedure: ChangeProcedure {
 
     private indirect enum Phase: Sendable {
         case new, proposing, locking, examining, drafting
-        case cancelling(LogEditor, ChangeProblem)
+        case cancelling(LogEditor, ChangeError)
         case canary(CanaryRun)
         case verifying, committing
         case awaiting(Rollout)
@@ -44,7 +44,7 @@ struct ApplyProcedure: ChangeProcedure {
         /// The incarnation of the peer that it was sent to.
         let boot: UInt64?
         var timeout: Instant
-        var problem: NodeProblem?
+        var problem: PeerRequestError?
     }
 
     private let id: UInt64
@@ -97,13 +97,13 @@ struct ApplyProcedure: ChangeProcedure {
 
     /// Ends the change before its commit.
     private struct Stop: Error {
-        var problem: ChangeProblem
+        var problem: ChangeError
         var result = ChangeOutcome.Result.refused
 
-        init(_ problem: ChangeProblem) { self.problem = problem }
+        init(_ problem: ChangeError) { self.problem = problem }
 
         init(_ text: String, status: Int = 409, _ result: ChangeOutcome.Result = .refused) {
-            (problem, self.result) = (ChangeProblem(status: status, description: text), result)
+            (problem, self.result) = (ChangeError(status: status, description: text), result)
         }
     }
 
@@ -175,7 +175,7 @@ struct ApplyProcedure: ChangeProcedure {
         case (.canary(let run), _): try watch(run, event, log, view, now: now)
         case (.verifying, _): try verify(event, view, now: now)
         case (.committing, _): commit(view, now: now)
-        case (.awaiting(let rollout), _): follow(rollout, event, view, now: now)
+        case (.awaiting(let rollout), _): awaitRollout(rollout, event, view, now: now)
         case (.releasing(let outcome), _): release(outcome, view, now: now)
         default: break
         }
@@ -207,7 +207,7 @@ struct ApplyProcedure: ChangeProcedure {
 
     /// A rollback stops the pending change even if it has no revision to return to.
     private mutating func cancel(
-        _ editor: LogEditor, _ problem: ChangeProblem, _ event: ProcedureEvent, _ view: ChangeView, now: Instant
+        _ editor: LogEditor, _ problem: ChangeError, _ event: ProcedureEvent, _ view: ChangeView, now: Instant
     ) {
         var editor = editor
         editor.step(event, view, now: now)
@@ -300,13 +300,13 @@ struct ApplyProcedure: ChangeProcedure {
         if let agreed = view.log?[revision.number],
             (agreed.text, agreed.node, agreed.atMs) == (revision.text, revision.node, revision.atMs)
         {
-            return follow(
+            return awaitRollout(
                 Rollout(revision, findings, notes: draft.revision?.notes ?? [], view, now: now), .tick, view, now: now)
         }
         if view.pending?.id != id || view.log?.last != base {
             // The log has changed, so the write can't succeed any more.
             let reason = view.log?.pending.flatMap { $0.id == id ? $0.stopReason : nil } ?? ""
-            let problem = ChangeProblem(
+            let problem = ChangeError(
                 description: reason.isEmpty ? "another change came first. See `triad history`" : reason)
             return stop(ChangeOutcome(nothingChanged: problem, .cancelled), view, now: now)
         }
@@ -317,7 +317,7 @@ struct ApplyProcedure: ChangeProcedure {
         finish(ChangeOutcome(result: .unknown, status: 503, text: text), view)
     }
 
-    private mutating func follow(_ rollout: Rollout, _ event: ProcedureEvent, _ view: ChangeView, now: Instant) {
+    private mutating func awaitRollout(_ rollout: Rollout, _ event: ProcedureEvent, _ view: ChangeView, now: Instant) {
         var rollout = rollout
         rollout.step(event, view, now: now)
         while let effect = rollout.nextEffect() {

@@ -16,9 +16,9 @@ package indirect enum ProcedureEvent: Sendable {
     case tick
     /// The operator pressed Ctrl-C or lost the terminal.
     case cancel(reason: String)
-    case response(node: String, to: PeerRequest, Result<PeerResponse, NodeProblem>)
-    case proposed(Result<Proposal, ChangeProblem>)
-    case drafted(Result<ChangeDraft, ChangeProblem>)
+    case response(node: String, to: PeerRequest, Result<PeerResponse, PeerRequestError>)
+    case proposed(Result<Proposal, ChangeError>)
+    case drafted(Result<ChangeDraft, ChangeError>)
     /// A write was refused or not acknowledged, and may still take effect. A successful write shows in the view.
     case writeFailed(version: UInt64, reason: String)
 }
@@ -99,28 +99,28 @@ package struct ChangeView: Sendable {
     package var unconfirmed: Revision? { log?.last.flatMap { $0.awaitsConfirmation ? $0 : nil } }
 
     /// Why this node can't write the log now.
-    var writeError: ChangeProblem? {
+    var writeError: ChangeError? {
         if !hasQuorum {
             let remedy =
                 "Edit the file on each node and run `triad reload` there; `triad show N` prints an earlier revision"
-            return ChangeProblem(status: 503, description: "\(node) has no quorum. \(remedy)")
+            return ChangeError(status: 503, description: "\(node) has no quorum. \(remedy)")
         }
         let newer = "a later version of Triad wrote the list of revisions. Upgrade \(node), or use another node"
-        return log == nil ? ChangeProblem(status: 503, description: newer) : nil
+        return log == nil ? ChangeError(status: 503, description: newer) : nil
     }
 }
 
 /// Why a request failed, with the HTTP status of the response.
-package struct ChangeProblem: Error, Sendable, Equatable, CustomStringConvertible {
+package struct ChangeError: Error, Sendable, Equatable, CustomStringConvertible {
     package var status = 409
     package var description: String
 
     package init(status: Int = 409, description: String) { (self.status, self.description) = (status, description) }
 }
 
-extension ChangeProblem {
+extension ChangeError {
     /// An error of another type, such as a disk's, is reported with the node's name.
     package init(_ error: any Error, on node: String) {
-        self = error as? ChangeProblem ?? ChangeProblem(status: 503, description: "\(node): \(error)")
+        self = error as? ChangeError ?? ChangeError(status: 503, description: "\(node): \(error)")
     }
 }

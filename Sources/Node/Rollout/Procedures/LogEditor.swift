@@ -22,16 +22,16 @@ struct LogEditor: ChangeProcedure {
     init(_ edit: Edit) { self.edit = edit }
 
     /// The editor for `triad confirm`.
-    init(confirming view: ChangeView) throws(ChangeProblem) {
+    init(confirming view: ChangeView) throws(ChangeError) {
         if let writeError = view.writeError { throw writeError }
         guard let revision = view.unconfirmed else {
-            throw ChangeProblem(description: "no revision is waiting for confirmation; see `triad history`")
+            throw ChangeError(description: "no revision is waiting for confirmation; see `triad history`")
         }
         edit = .confirm(revision: revision.number)
     }
 
     /// The editor for `triad cancel`.
-    init(cancelling view: ChangeView, from author: String) throws(ChangeProblem) {
+    init(cancelling view: ChangeView, from author: String) throws(ChangeError) {
         if let writeError = view.writeError { throw writeError }
         if let pending = view.pending {
             edit = .stop(
@@ -39,7 +39,7 @@ struct LogEditor: ChangeProcedure {
         } else if let number = view.unconfirmed?.number {
             edit = .undo(revision: number, from: author, note: "cancelled revision \(number)")
         } else {
-            throw ChangeProblem(description: "no change is pending; `triad history` lists the finished ones")
+            throw ChangeError(description: "no change is pending; `triad history` lists the finished ones")
         }
     }
 
@@ -76,7 +76,7 @@ struct LogEditor: ChangeProcedure {
         func done(_ text: String) -> ChangeOutcome {
             ChangeOutcome(result: .done, text: text, revision: log.last?.number ?? 0)
         }
-        func late(_ text: String) -> ChangeOutcome { ChangeOutcome(ChangeProblem(description: "too late: \(text)")) }
+        func late(_ text: String) -> ChangeOutcome { ChangeOutcome(ChangeError(description: "too late: \(text)")) }
         switch edit {
         case .confirm(let number):
             if log[number]?.isConfirmed == true { return done("revision \(number) is confirmed") }

@@ -6,7 +6,7 @@
 import Gossip
 
 struct QuorumGrace: ChangeProcedure {
-    typealias Start = @Sendable (ChangeView) throws(ChangeProblem) -> any ChangeProcedure
+    typealias Start = @Sendable (ChangeView) throws(ChangeError) -> any ChangeProcedure
 
     private let start: Start
     private var procedure: (any ChangeProcedure)?
@@ -30,7 +30,7 @@ struct QuorumGrace: ChangeProcedure {
         if isPaused, case .tick = event { return }
         held.append(event)
         if isPaused { return }
-        do throws(ChangeProblem) {
+        do throws(ChangeError) {
             if procedure == nil { procedure = try start(view) }
         } catch { return effects.append(.finish(ChangeOutcome(error))) }
         while !held.isEmpty {

@@ -78,19 +78,19 @@ struct RestartProcedure: ChangeProcedure {
         }
     }
 
-    private func restartError(_ view: ChangeView) -> ChangeProblem? {
+    private func restartError(_ view: ChangeView) -> ChangeError? {
         let members = (view.peers.map(\.id) + [view.node]).sorted()
         guard members.contains(node) else {
-            return ChangeProblem(status: 404, description: "there is no node \(node); there are \(members.listed)")
+            return ChangeError(status: 404, description: "there is no node \(node); there are \(members.listed)")
         }
         // The entry of this command's own canary is removed a moment after its end.
         if let pending = view.pending, !(pending.isRestart && pending.node == view.node) {
             let text = "a change by \(pending.author) is in progress. Wait for it, or stop it with `triad cancel`"
-            return ChangeProblem(description: "nothing was restarted: \(text)")
+            return ChangeError(description: "nothing was restarted: \(text)")
         }
         let unreachable = members.filter { $0 != node && !view.reachable.contains($0) }
         let text = "\(unreachable.listed) can't be reached, so restarting \(node) could leave the VIP without an owner"
-        return unreachable.isEmpty ? nil : ChangeProblem(description: "nothing was restarted: \(text). Fix that first")
+        return unreachable.isEmpty ? nil : ChangeError(description: "nothing was restarted: \(text). Fix that first")
     }
 
     private mutating func awaitReturn(_ event: ProcedureEvent, _ view: ChangeView, until: Instant, now: Instant) {
@@ -146,6 +146,6 @@ struct RestartProcedure: ChangeProcedure {
     private mutating func succeed(_ text: String) { effects.append(.finish(ChangeOutcome(result: .done, text: text))) }
 
     private mutating func fail(_ text: String) {
-        effects.append(.finish(ChangeOutcome(ChangeProblem(description: text))))
+        effects.append(.finish(ChangeOutcome(ChangeError(description: text))))
     }
 }

@@ -44,14 +44,14 @@ package struct ChangeOrder: Sendable {
 
 extension ChangeOrder {
     /// For example `anna (10.0.0.9)`.
-    static func author(_ fields: inout AdminFields, _ client: AdminClient) throws(AdminRequest.Problem) -> String {
+    static func author(_ fields: inout AdminFields, _ client: AdminClient) throws(AdminRequest.ParseError) -> String {
         let name = (try fields.text("from") ?? "").printable
         let author = client.address.isEmpty ? name : "\(name.isEmpty ? "an operator" : name) (\(client.address))"
         return String(author.cut(toBytes: Revision.Limit.fromBytes))
     }
 
     init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient, atMs: Int64 = 0)
-        throws(AdminRequest.Problem)
+        throws(AdminRequest.ParseError)
     {
         self.init(isRollback: verb == .rollback, atMs: atMs, isPlan: verb == .plan, client: client)
         revision = try fields.integer("revision", in: Self.revisions)
@@ -68,13 +68,13 @@ extension ChangeOrder {
         (skipsCanary, precedesApply) = (try fields.flag("noCanary"), try fields.flag("precedesApply"))
     }
 
-    private mutating func readContent(_ fields: inout AdminFields) throws(AdminRequest.Problem) {
+    private mutating func readContent(_ fields: inout AdminFields) throws(AdminRequest.ParseError) {
         text = Array(try fields.requiredText("text").utf8)
         guard text.count <= JSON5.Limit.bytes else {
             throw .init(text: "a configuration has at most \(Quantity.text(bytes: JSON5.Limit.bytes))")
         }
         name = String((try fields.text("name") ?? name).cut(toBytes: 1_024))
-        let sent = try fields.list("files").map { (file: JSON5) throws(AdminRequest.Problem) -> CarriedFile in
+        let sent = try fields.list("files").map { (file: JSON5) throws(AdminRequest.ParseError) -> CarriedFile in
             var fields = try AdminFields(object: file, "each of \"files\"")
             guard let path = try fields.text("path"), CarriedFiles.isPath(path),
                 let bytes = try fields.text("base64").flatMap({ Base64.decode($0) })

@@ -67,9 +67,9 @@ extension ChangeOutcome {
     package static let timedOut = ChangeOutcome(
         result: .unknown, status: 503, text: "the request didn't finish in time")
 
-    init(nothingChanged problem: ChangeProblem, _ result: Result = .refused) {
+    init(nothingChanged problem: ChangeError, _ result: Result = .refused) {
         self.init(result: result, status: problem.status, text: "nothing changed: \(problem)")
     }
 
-    init(_ problem: ChangeProblem) { self.init(result: .refused, status: problem.status, text: problem.description) }
+    init(_ problem: ChangeError) { self.init(result: .refused, status: problem.status, text: problem.description) }
 }

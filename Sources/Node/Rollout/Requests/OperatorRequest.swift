@@ -17,9 +17,9 @@ package enum OperatorRequest: Sendable {
     package func procedure(id: UInt64, drain: Duration) -> any ChangeProcedure {
         switch self {
         case .apply(let order): QuorumGrace { _ in ApplyProcedure(id: id, order) }
-        case .confirm: QuorumGrace { view throws(ChangeProblem) in try LogEditor(confirming: view) }
+        case .confirm: QuorumGrace { view throws(ChangeError) in try LogEditor(confirming: view) }
         case .cancel(let author):
-            QuorumGrace { view throws(ChangeProblem) in try LogEditor(cancelling: view, from: author) }
+            QuorumGrace { view throws(ChangeError) in try LogEditor(cancelling: view, from: author) }
         case .restart(let node, let wantsCanary, let author, let atMs):
             RestartProcedure(id: id, node: node, wantsCanary: wantsCanary, drain: drain, from: author, atMs: atMs)
         }
@@ -62,10 +62,10 @@ extension NodeSnapshot {
             let followsClient = try fields.flag("cancelOnDisconnect")
             try fields.finish()
             return .start(wanted, cancelsOnDisconnect: followsClient)
-        } catch let problem as AdminRequest.Problem {
-            return .respond(ChangeOutcome(ChangeProblem(status: 400, description: problem.text)).response)
+        } catch let problem as AdminRequest.ParseError {
+            return .respond(ChangeOutcome(ChangeError(status: 400, description: problem.text)).response)
         } catch {
-            return .respond(ChangeOutcome(ChangeProblem(error, on: id)).response)
+            return .respond(ChangeOutcome(ChangeError(error, on: id)).response)
         }
     }
 

@@ -14,7 +14,7 @@ package import NodeConfiguration
 package import NodeSupport
 package import Proxy
 
-package typealias PeerResult = Result<PeerResponse, NodeProblem>
+package typealias PeerResult = Result<PeerResponse, PeerRequestError>
 
 package struct PeerCall: Sendable, Equatable {
     private let number: UInt64
@@ -28,7 +28,7 @@ package struct PeerCall: Sendable, Equatable {
     package init(
         _ request: PeerRequest, to peer: NodeSnapshot.Peer, _ configuration: Configuration, wallMs: Int64,
         random: UInt64
-    ) throws(NodeProblem) {
+    ) throws(PeerRequestError) {
         // The numbers grow, as `ReplayWindow` needs. A wrong clock matters only once the window is full.
         number = UInt64(clamping: wallMs) << 20 | random & 0xf_ffff
         (self.request, self.peer, usesTLS, vault) = (request, peer, configuration.status.usesTLS, .calls(configuration))
@@ -37,7 +37,7 @@ package struct PeerCall: Sendable, Equatable {
         writer.fixed64(peer.boot)
         writer.block(request.bytes)
         guard let address = peer.address, let body = vault.seal(writer.bytes, as: "question to \(peer.id)") else {
-            throw NodeProblem(description: "requests between nodes need OpenSSL and a gossip key")
+            throw PeerRequestError(description: "requests between nodes need OpenSSL and a gossip key")
         }
         (self.address, self.body) = (address, body)
     }
@@ -52,23 +52,23 @@ package struct PeerCall: Sendable, Equatable {
 
     package func unreachable(_ reason: String) -> PeerResult {
         let text = "its status port (\(address)) doesn't respond: \(reason). Nodes must reach each other's status ports"
-        return .failure(NodeProblem(description: text, isUnreachable: true))
+        return .failure(PeerRequestError(description: text, isUnreachable: true))
     }
 
     package func result(status: Int, body: [UInt8]) -> PeerResult {
         switch status {
         case 200:
             guard let bytes = vault.open(body, as: "answer to \(number)") else {
-                return .failure(NodeProblem(description: "its response is sealed with another gossip key"))
+                return .failure(PeerRequestError(description: "its response is sealed with another gossip key"))
             }
-            return Result { () throws(NodeProblem) in try PeerResponse(bytes, to: request) }
+            return Result { () throws(PeerRequestError) in try PeerResponse(bytes, to: request) }
         case 400, 404:
             let text = "its version of Triad doesn't support this; upgrade it first"
-            return .failure(NodeProblem(description: text, isUnsupported: true))
+            return .failure(PeerRequestError(description: text, isUnsupported: true))
         default:
             let text =
                 "it responds with status \(status): \(StatusText.firstLine(String(decoding: body, as: UTF8.self)))"
-            return .failure(NodeProblem(description: text, isStale: status == 409))
+            return .failure(PeerRequestError(description: text, isStale: status == 409))
         }
     }
 }
@@ -82,18 +82,18 @@ package struct IncomingCall: Sendable {
 
     package init(
         _ body: [UInt8], to node: String, boot: UInt64, _ configuration: Configuration, _ replays: inout ReplayWindow
-    ) throws(ChangeProblem) {
+    ) throws(ChangeError) {
         vault = .calls(configuration)
         guard let bytes = vault.open(body, as: "question to \(node)") else {
-            throw ChangeProblem(status: 403, description: "the request isn't sealed for this node with its gossip key")
+            throw ChangeError(status: 403, description: "the request isn't sealed for this node with its gossip key")
         }
         var reader = ByteReader(bytes)
         let (number, addressed) = (reader.fixed64(), reader.fixed64())
         guard let request = PeerRequest(reader.block(limit: 64 << 10)), reader.finished else {
-            throw ChangeProblem(status: 400, description: "triad \(Version.text) doesn't support this request")
+            throw ChangeError(status: 400, description: "triad \(Version.text) doesn't support this request")
         }
         guard addressed == boot, replays.accept(number) else {
-            throw ChangeProblem(
+            throw ChangeError(
                 status: 409, description: "the request was a duplicate, or this node has restarted since")
         }
         (self.number, self.request) = (number, request)
@@ -111,13 +111,13 @@ extension Vault {
     }
 }
 
-extension NodeProblem {
+extension PeerRequestError {
     /// A kind of background task has reached its limit.
-    package static let busy = NodeProblem(description: "too many requests at once")
+    package static let busy = PeerRequestError(description: "too many requests at once")
 }
 
 extension StatusResponse {
-    package static let busy = admin(503, NodeProblem.busy.description)
+    package static let busy = admin(503, PeerRequestError.busy.description)
 
     /// - Parameter bytes: nil if sealing failed.
     init(sealed bytes: [UInt8]?) {

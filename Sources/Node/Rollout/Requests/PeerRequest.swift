@@ -95,7 +95,7 @@ package enum PeerRequest: Sendable, Equatable {
 }
 
 /// Why a request to a node failed.
-package struct NodeProblem: Error, Sendable, Equatable, CustomStringConvertible {
+package struct PeerRequestError: Error, Sendable, Equatable, CustomStringConvertible {
     package var description: String
     /// The node has restarted since its last heartbeat.
     package var isStale = false

@@ -31,7 +31,7 @@ package enum PeerResponse: Sendable, Equatable {
     private static let textBytesMax = 4_096
 
     /// The wire format of a response or of a refusal.
-    static func encode(_ result: Result<PeerResponse, NodeProblem>, to request: PeerRequest) -> [UInt8] {
+    static func encode(_ result: Result<PeerResponse, PeerRequestError>, to request: PeerRequest) -> [UInt8] {
         var writer = ByteWriter()
         guard case .success(let response) = result else {
             if case .failure(let problem) = result {
@@ -57,10 +57,10 @@ package enum PeerResponse: Sendable, Equatable {
     }
 
     /// - Throws: the node's refusal, or that the bytes are malformed.
-    init(_ bytes: [UInt8], to request: PeerRequest) throws(NodeProblem) {
+    init(_ bytes: [UInt8], to request: PeerRequest) throws(PeerRequestError) {
         var reader = ByteReader(bytes)
         let refusal = request.canBeRefused ? reader.string(limit: Self.textBytesMax) : ""
-        if !refusal.isEmpty { throw NodeProblem(description: refusal) }
+        if !refusal.isEmpty { throw PeerRequestError(description: refusal) }
         let response: PeerResponse? =
             switch request {
             case .content: .content(bytes)
@@ -78,7 +78,7 @@ package enum PeerResponse: Sendable, Equatable {
             case .canary: .canary(CanaryReport(from: &reader))
             }
         guard let response, !reader.failed else {
-            throw NodeProblem(description: "its response is malformed; run the same version of Triad on all nodes")
+            throw PeerRequestError(description: "its response is malformed; run the same version of Triad on all nodes")
         }
         self = response
     }

@@ -11,7 +11,7 @@ package enum InstalledBinary {
     /// The name of `DataCheck`, in every version that has it.
     package static let dataCheckCommand = "check-data"
 
-    private static let patienceMs: UInt64 = 10_000
+    private static let timeoutMs: UInt64 = 10_000
     private static let goneMark = " (deleted)"
 
     /// Read once at startup, because /proc/self/exe follows a file that is renamed.
@@ -21,45 +21,46 @@ package enum InstalledBinary {
     }()
 
     private static func run(_ arguments: String...) -> (text: String, end: Subprocess.End)? {
-        Subprocess.output(of: "sh", ["-c", "exec \"$0\" \"$@\"", path] + arguments, patienceMs: patienceMs)
+        Subprocess.output(of: "sh", ["-c", "exec \"$0\" \"$@\"", path] + arguments, timeoutMs: timeoutMs)
     }
 
     private static func has(command: String) -> Bool { run("help", command)?.end == .exited(0) }
 
     /// The version that the installed binary reports.
     /// - Throws: why the binary can't be run.
-    package static func version() throws(NodeProblem) -> String {
+    package static func version() throws(PeerRequestError) -> String {
         let output = run("version")
         guard let output, output.end == .exited(0), let words = output.text.split(separator: "\n").first,
             words.hasPrefix("triad ")
         else {
             let why = output.map { "\($0.end): \($0.text.prefix(200).printable)" } ?? "no answer"
-            throw NodeProblem(description: "\(path) can't be run (\(why)): reinstall Triad")
+            throw PeerRequestError(description: "\(path) can't be run (\(why)): reinstall Triad")
         }
         return String(words.dropFirst("triad ".count))
     }
 
     /// Checks that the installed binary, which may be an older version, knows every setting of a valid configuration.
     /// Other errors don't count, because `triad check` runs here without the node's environment.
-    package static func checkSettings(in file: String) throws(NodeProblem) {
+    package static func checkSettings(in file: String) throws(PeerRequestError) {
         let output = run("check", file)
         let errors = output?.end == .exited(1) ? output?.text.split(separator: "\n") ?? [] : []
         // Versions without `check-data` read fewer forms of address lists, and keep no last good copy.
         if let error = errors.first(where: { $0.contains(".fromFile") || $0.contains(".notFromFile") }),
             !has(command: dataCheckCommand)
         {
-            throw NodeProblem(description: "the installed binary can't start with an address list: \(error.printable)")
+            throw PeerRequestError(
+                description: "the installed binary can't start with an address list: \(error.printable)")
         }
         guard let error = errors.first(where: { $0.contains(": unknown ") || $0.contains(": expected ") }) else {
             return
         }
-        throw NodeProblem(
+        throw PeerRequestError(
             description: "the installed binary can't read the configuration (\(error.prefix { $0 != ";" }.printable)); "
                 + "remove that setting with `triad apply`, or install a newer version")
     }
 
     /// Checks that the installed binary can open the data directory.
-    package static func checkData(in directory: String) throws(NodeProblem) {
+    package static func checkData(in directory: String) throws(PeerRequestError) {
         let output = run(dataCheckCommand, directory)
         if output?.end == .exited(0) { return }
         // A version that doesn't know the command exits with 2.
@@ -68,7 +69,7 @@ package enum InstalledBinary {
             ? dataError(in: directory, forWireVersion: earlierWireVersion)
             : output.map { $0.end == .exited(1) ? $0.text.trimmed.printable : "its check failed: \($0.end)" }
                 ?? "its check didn't finish in time"
-        if let reason { throw NodeProblem(description: "the installed binary can't open the data: \(reason)") }
+        if let reason { throw PeerRequestError(description: "the installed binary can't open the data: \(reason)") }
     }
 
     /// The wire version of a release without `check-data`, judged by its commands. Its version number doesn't tell: that is

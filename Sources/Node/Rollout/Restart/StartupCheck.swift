@@ -10,7 +10,7 @@ import NodeSupport
 package import Proxy
 
 package struct StartupCheck {
-    struct Problem: Equatable {
+    struct Finding: Equatable {
         var text: String
         /// The node wouldn't start at all.
         var isFatal = false
@@ -21,13 +21,13 @@ package struct StartupCheck {
     var addresses = Self.machineAddresses()
 
     /// Only problems that the change introduces: an existing one must not block an unrelated change.
-    func problems(of fresh: Configuration, with files: FileChanges, replacing used: Configuration) -> [Problem] {
+    func problems(of fresh: Configuration, with files: FileChanges, replacing used: Configuration) -> [Finding] {
         guard let index = fresh.index(of: node) else {
             // A configuration may remove this node, but another id at its address is a typo.
             let own = used.nodes.first { $0.id == node }?.gossipAddress
             return fresh.nodes.filter { $0.gossipAddress == own }.map {
                 let text = "nodes: \($0.address) is the address of \(node), which couldn't restart with the id \($0.id)"
-                return Problem(text: text, isFatal: true)
+                return Finding(text: text, isFatal: true)
             }
         }
         let known = used.index(of: node).map { problems(of: used, at: $0, FileChanges()) } ?? []
@@ -51,7 +51,7 @@ package struct StartupCheck {
         }
     }
 
-    private func problems(of configuration: Configuration, at index: Int, _ files: FileChanges) -> [Problem] {
+    private func problems(of configuration: Configuration, at index: Int, _ files: FileChanges) -> [Finding] {
         let own = configuration.nodes[index]
         var fatal: [String] = []
         for (key, host) in [("nodes", own.address), ("status.address", configuration.status.address)] {
@@ -70,7 +70,7 @@ package struct StartupCheck {
             // Without its indices, the key is the same in both configurations.
             if let problem { others.append("\(file.key.filter { $0.isLetter || $0 == "." }): \(problem)") }
         }
-        return fatal.map { Problem(text: $0, isFatal: true) } + others.map { Problem(text: $0) }
+        return fatal.map { Finding(text: $0, isFatal: true) } + others.map { Finding(text: $0) }
     }
 
     private func has(_ host: String) -> Bool {
@@ -82,7 +82,7 @@ package struct StartupCheck {
     // WHY not a trial bind: with `ip_nonlocal_bind`, which is common on load balancers, it succeeds for any address.
     package static func machineAddresses() -> [SocketAddress]? {
         guard var watch = try? AddressWatch() else { return nil }
-        return (try? watch.look())?.map(\.address)
+        return (try? watch.listAddresses())?.map(\.address)
     }
 
     /// - Parameter change: what the revision does to the script.

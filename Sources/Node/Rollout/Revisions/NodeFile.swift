@@ -39,7 +39,7 @@ package struct NodeFile: Sendable {
     }
 
     /// The text of the effective file, and its path.
-    package func read() throws(DiskError) -> (text: [UInt8], place: String) {
+    package func read() throws(DiskError) -> (text: [UInt8], readPath: String) {
         if let text = standInText(history.record) { return (text, standIn) }
         return (try disk.read(usual, limit: JSON5.Limit.bytes), usual)
     }
@@ -47,7 +47,7 @@ package struct NodeFile: Sendable {
     /// Throws unless the effective file still has the text that the node has loaded.
     func requireUnedited(_ loaded: [UInt8], on node: String) throws {
         if try read().text == loaded { return }
-        throw ChangeProblem(
+        throw ChangeError(
             description: "the configuration file on \(node) was edited but not loaded; run `triad reload` there")
     }
 
@@ -55,7 +55,7 @@ package struct NodeFile: Sendable {
     /// - Parameter isStarting: accept what only a starting node accepts.
     package func load(isStarting: Bool = false) -> Result<Configuration, ConfigurationProblems> {
         guard let text = standInText(history.record) else { return loadUsual(isStarting: isStarting) }
-        return Configuration.read(text, of: usual, place: standIn)
+        return Configuration.read(text, of: usual, readPath: standIn)
     }
 
     private func loadUsual(isStarting: Bool) -> Result<Configuration, ConfigurationProblems> {
@@ -90,7 +90,7 @@ package struct NodeFile: Sendable {
     func finishWriting(_ record: inout NodeRecord) throws {
         guard let unfinished = record.unfinished else { return }
         guard let text = history.bytes(unfinished.text, .text), let files = history.changes(unfinished.files) else {
-            throw ChangeProblem(description: "its files are missing from \(history.folder)")
+            throw ChangeError(description: "its files are missing from \(history.folder)")
         }
         var finished = record
         let own = try? read().text
@@ -125,7 +125,7 @@ extension NodeFile {
             found = file.loadUsual(isStarting: true)
         }
         if let text = file.standInText(record) {
-            let standIn = Configuration.read(text, of: usual, place: file.standIn)
+            let standIn = Configuration.read(text, of: usual, readPath: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }
         }
         guard case .failure(let problems) = found,
@@ -171,7 +171,7 @@ extension Configuration {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in asNode }
         reader.allowsAmbiguousLists = isStarting
-        reader.place = { path in
+        reader.readPath = { path in
             guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
                 Disk.mode(of: "\(fallback)/\(name)") != nil
             else { return path }
@@ -182,15 +182,15 @@ extension Configuration {
     }
 
     /// Parses `text` as if it were the content of the configuration file.
-    /// - Parameter place: the path where the text really is, if that differs.
+    /// - Parameter readPath: the path where the text really is, if that differs.
     package static func read(
-        _ text: [UInt8], of file: String, place: String? = nil
+        _ text: [UInt8], of file: String, readPath: String? = nil
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in true }
         return reader.read(text).map { configuration in
             var placed = configuration
-            placed.source.place = place
+            placed.source.readPath = readPath
             return placed
         }
     }

@@ -68,7 +68,7 @@ package struct RevisionFollower: Sendable {
 
     package init(_ node: NodeSnapshot) { record = node.file.record(of: node.id) }
 
-    package mutating func follow(_ node: NodeSnapshot, _ input: Input, now: Instant) -> Next {
+    package mutating func reconcile(_ node: NodeSnapshot, _ input: Input, now: Instant) -> Next {
         events = []
         if input.prunes { prune(node) }
         storeRunning(node)
@@ -136,7 +136,7 @@ package struct RevisionFollower: Sendable {
             let pause = min(retry.map { $0.pause * 2 } ?? Self.backoff.lowerBound, Self.backoff.upperBound)
             if exchange(&retry, with: (now.advanced(by: pause), pause)) != nil { return .reload(revision: last.number) }
         }
-        throw ChangeProblem(description: refusal)
+        throw ChangeError(description: refusal)
     }
 
     /// Stores the last good configuration, for a start at which the file can't be used.
@@ -159,7 +159,7 @@ package struct RevisionFollower: Sendable {
             guard let answers = node.living.isEmpty ? [] : input.peerProgress else { return nil }
             if answers.contains(where: { $0.running == last.text }) { return true }
             if answers.isEmpty, !node.peers.isEmpty {
-                throw ChangeProblem(description: "no other node says whether it is still in use")
+                throw ChangeError(description: "no other node says whether it is still in use")
             }
         }
         record.taken = last.number
@@ -193,7 +193,7 @@ package struct RevisionFollower: Sendable {
                 $0.flatMap { node.file.history.bytes($0, .text) }
             }).first
         else {
-            throw ChangeProblem(description: "it was not confirmed, and this node lacks the configuration before it")
+            throw ChangeError(description: "it was not confirmed, and this node lacks the configuration before it")
         }
         var plan = node.filePlan(text, log, record)
         plan.undo(after: confirmed.number)

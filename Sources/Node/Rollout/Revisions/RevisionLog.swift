@@ -27,10 +27,10 @@ package struct RevisionLog: Sendable, Equatable {
     subscript(number: Int) -> Revision? { revisions.first { $0.number == number } }
 
     /// - Throws: that the log doesn't have the revision.
-    package func revision(_ number: Int) throws(ChangeProblem) -> Revision {
+    package func revision(_ number: Int) throws(ChangeError) -> Revision {
         if let found = self[number] { return found }
         let known = revisions.first.map { "has \($0.number) to \(last?.number ?? 0)" } ?? "is empty"
-        throw ChangeProblem(status: 404, description: "there is no revision \(number); the history \(known)")
+        throw ChangeError(status: 404, description: "there is no revision \(number); the history \(known)")
     }
 
     /// The revision before the last one.

@@ -24,18 +24,18 @@ package struct AddressTurns {
 
     /// Returns the servers that should move to their next address.
     /// - Parameter isDownHere: whether this node's own health checks also failed at the server's current address.
-    package mutating func places(
+    package mutating func relocations(
         of configuration: Configuration, by answers: [HostName: NameAnswer], _ table: BackendTable, nowMs: UInt64,
         isDownHere: (ServerID) -> Bool
     ) -> [LocatedServer] {
         turns = turns.filter { table[$0.key]?.health == .down }
-        var places: [LocatedServer] = []
+        var relocations: [LocatedServer] = []
         for backend in configuration.backends {
             for server in backend.servers {
                 let id = ServerID(backend: backend.name, server: server.id)
                 guard let name = server.hostName, let addresses = answers[name]?.latest.map(\.description),
                     addresses.count > 1, let record = table[id], record.health == .down, isDownHere(id),
-                    let address = record.address, let place = addresses.firstIndex(of: address)
+                    let address = record.address, let position = addresses.firstIndex(of: address)
                 else { continue }
                 var turn = turns[id] ?? Turn(home: address)
                 if !addresses.contains(turn.home) { turn.home = address }
@@ -45,9 +45,9 @@ package struct AddressTurns {
                     turn.rounds += 1
                 }
                 turns[id] = turn
-                places.append(LocatedServer(id, address: addresses[(place + 1) % addresses.count]))
+                relocations.append(LocatedServer(id, address: addresses[(position + 1) % addresses.count]))
             }
         }
-        return places
+        return relocations
     }
 }

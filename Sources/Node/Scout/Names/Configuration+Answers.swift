@@ -13,9 +13,9 @@ extension Configuration {
         if names.isEmpty { return self }
         var located = self
         for index in backends.indices {
-            for (place, server) in backends[index].servers.enumerated() {
+            for (position, server) in backends[index].servers.enumerated() {
                 guard let name = server.hostName, let address = answers[name]?.latest.first else { continue }
-                located.backends[index].servers[place].address = address
+                located.backends[index].servers[position].address = address
             }
             guard let name = backends[index].discovery else { continue }
             let taken = Set(backends[index].servers.map(\.address))

@@ -28,7 +28,7 @@ struct LookupPlan {
     }
 
     private var entries: [HostName: Entry] = [:]
-    private var underWay: [HostName: Lookup] = [:]
+    private var inFlight: [HostName: Lookup] = [:]
     /// The names that are due. The last one is next.
     private var queue: [HostName] = []
     private var threads = 0
@@ -64,7 +64,7 @@ struct LookupPlan {
     /// Returns the next name for a thread to resolve; nil if the thread should exit.
     mutating func begin(nowMs: UInt64) -> HostName? {
         if queue.isEmpty {
-            let due = entries.filter { $0.value.dueMs <= nowMs && underWay[$0.key] == nil }
+            let due = entries.filter { $0.value.dueMs <= nowMs && inFlight[$0.key] == nil }
             queue = due.sorted {
                 ($0.value.isQuick ? 0 : 1, $0.value.dueMs) > ($1.value.isQuick ? 0 : 1, $1.value.dueMs)
             }
@@ -73,7 +73,7 @@ struct LookupPlan {
         while let name = queue.popLast() {
             guard let entry = entries[name], canBegin(name, entry, nowMs) else { continue }
             entries[name]?.dueMs = .max
-            underWay[name] = Lookup(beganMs: nowMs, isQuick: entry.isQuick)
+            inFlight[name] = Lookup(beganMs: nowMs, isQuick: entry.isQuick)
             movedMs = nowMs
             return name
         }
@@ -88,7 +88,7 @@ struct LookupPlan {
     /// - Returns: whether the name is still watched.
     mutating func end(_ name: HostName, nowMs: UInt64) -> Bool {
         movedMs = nowMs
-        let began = underWay.removeValue(forKey: name)?.beganMs ?? nowMs
+        let began = inFlight.removeValue(forKey: name)?.beganMs ?? nowMs
         guard var entry = entries[name] else { return false }
         entry.isQuick = nowMs -| began < Self.quickMs
         // If the entry was reset during the lookup, it stays due.
@@ -100,7 +100,7 @@ struct LookupPlan {
     private func hasWork(_ nowMs: UInt64) -> Bool { entries.contains { canBegin($0.key, $0.value, nowMs) } }
 
     private func canBegin(_ name: HostName, _ entry: Entry, _ nowMs: UInt64) -> Bool {
-        guard entry.dueMs <= nowMs, underWay[name] == nil else { return false }
-        return entry.isQuick || underWay.values.count { !$0.isQuick } < Self.slowMax
+        guard entry.dueMs <= nowMs, inFlight[name] == nil else { return false }
+        return entry.isQuick || inFlight.values.count { !$0.isQuick } < Self.slowMax
     }
 }

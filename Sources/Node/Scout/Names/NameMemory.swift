@@ -52,7 +52,7 @@ struct NameMemory {
         namedMs = Dictionary(answer.recent.map { ($0, nowMs) }) { first, _ in first }
     }
 
-    mutating func record(_ found: Result<FoundServers, LookupProblem>, nowMs: UInt64) {
+    mutating func record(_ found: Result<FoundServers, LookupError>, nowMs: UInt64) {
         namedMs = namedMs.filter { nowMs - $0.value < Self.historyMs || answer.recent.contains($0.key) }
         switch found {
         case .success(let found): record(found, nowMs: nowMs)

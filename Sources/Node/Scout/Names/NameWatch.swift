@@ -51,7 +51,7 @@ final class NameWatch: Sendable {
     }
 
     /// Returns all results if any of them changed since the last call.
-    func take() -> [HostName: NameAnswer]? {
+    func pollAnswers() -> [HostName: NameAnswer]? {
         shared.take { shared in
             defer { shared.isNew = false }
             return shared.isNew ? shared.memories.mapValues(\.answer) : nil
@@ -78,7 +78,7 @@ final class NameWatch: Sendable {
             let lookup = NameLookup(resolvers: shared.withLock { $0.resolvers })
             let previous = shared.withLock { $0.memories[name]?.answer } ?? NameAnswer()
             Work.name.begin(name.description)
-            let found = Result { () throws(LookupProblem) in
+            let found = Result { () throws(LookupError) in
                 try lookup.find(name, previous: previous.latest, inUse: previous.recent)
             }
             Work.end()

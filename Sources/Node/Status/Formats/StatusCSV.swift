@@ -34,27 +34,28 @@ package enum StatusCSV {
         let tcp = Set(frontends.lazy.filter { $0.mode == "tcp" }.flatMap { [$0.backend] + $0.routes.map(\.backend) })
         for (index, backend) in report.backends.enumerated() {
             let mode = tcp.contains(backend.name) ? "tcp" : "http"
-            let place = frontends.count + index
+            let position = frontends.count + index
             for (number, server) in backend.servers.enumerated() {
                 var values = metrics(server)
                 (values["sid"], values["mode"]) = (String(number + 1), mode)
-                append(.server, backend.name, server.id, place, values, to: &text)
+                append(.server, backend.name, server.id, position, values, to: &text)
             }
             var values = metrics(backend)
             values["mode"] = mode
-            append(.backend, backend.name, "BACKEND", place, values, to: &text)
+            append(.backend, backend.name, "BACKEND", position, values, to: &text)
         }
         return text
     }
 
     private static func append(
-        _ kind: Kind, _ group: String, _ name: String, _ place: Int, _ values: [String: String], to text: inout [UInt8]
+        _ kind: Kind, _ group: String, _ name: String, _ position: Int, _ values: [String: String],
+        to text: inout [UInt8]
     ) {
         var values = values
         values["pxname"] = group
         values["svname"] = name
         values["pid"] = "1"
-        values["iid"] = String(place + 1)
+        values["iid"] = String(position + 1)
         values["type"] = String(kind.rawValue)
         if kind != .server { values["sid"] = "0" }
         if kind == .frontend { values["status"] = "OPEN" }

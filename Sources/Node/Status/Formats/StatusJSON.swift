@@ -37,7 +37,7 @@ extension StatusReport {
         writer.field("forced", forced)
         conntrack?.write(to: &writer)
         writer.lists(of: problems)
-        writer.array("leftOut") { writer in for work in leftOut { writer.element(work) } }
+        writer.array("leftOut") { writer in for work in quarantined { writer.element(work) } }
         writer.object("elections") { $0.fields(MetricTables.elections, of: elections) }
         writer.object("gossip") { writer in
             writer.fields(MetricTables.gossip, of: gossip)
@@ -100,7 +100,7 @@ extension StatusReport.Peer {
             kernelFlows?.write(to: &writer)
             if let gate { writer.field("gate", gate) } else { writer.null("gate") }
             writer.array("unfit") { writer in for what in unfit { writer.element(what) } }
-            if let word { word.write(to: &writer) } else { writer.null("figures") }
+            if let sample { sample.write(to: &writer) } else { writer.null("figures") }
             writer.field("loss", loss, decimals: 4)
             writer.field("disagrees", disagrees)
             writer.field("version", version)

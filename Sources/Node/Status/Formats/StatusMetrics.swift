@@ -68,7 +68,7 @@ package enum StatusMetrics {
         for node in nodes { if let loss = node.loss { writer.sample(loss, ["peer": node.id]) } }
         writer.family("node_figures_age_seconds", .gauge, "Age of the latest metrics received from the peer.")
         for node in nodes {
-            if let word = node.word { writer.sample(Double(word.ageMs) / 1000, ["peer": node.id]) }
+            if let sample = node.sample { writer.sample(Double(sample.ageMs) / 1000, ["peer": node.id]) }
         }
         writer.family(
             "node_gate", .gauge,
@@ -91,17 +91,17 @@ package enum StatusMetrics {
     /// Exports every node's CPU metrics, because a node that is short of CPU time may fail its own scrapes.
     private static func writeProcessors(_ report: StatusReport, to writer: inout MetricsWriter) {
         // A limit of 0 means that the node doesn't send these metrics.
-        let told = report.nodes.compactMap { node -> (ProcessorFact, MetricsWriter.Labels)? in
-            node.word.flatMap { $0.metrics[.cpuLimit] > 0 ? ($0.metrics.processor, ["peer": node.id]) : nil }
+        let reported = report.nodes.compactMap { node -> (ProcessorFact, MetricsWriter.Labels)? in
+            node.sample.flatMap { $0.metrics[.cpuLimit] > 0 ? ($0.metrics.processor, ["peer": node.id]) : nil }
         }
         writer.family("node_cpu_limit", .gauge, "CPUs that the peer's process may use.")
-        for (processor, labels) in told { writer.sample(processor.limit, labels) }
+        for (processor, labels) in reported { writer.sample(processor.limit, labels) }
         writer.family("node_cpu_standstills_total", .counter, "Times the peer was throttled at its CPU limit.")
-        for (processor, labels) in told { writer.sample(processor.standstills, labels) }
+        for (processor, labels) in reported { writer.sample(processor.standstills, labels) }
         writer.family("node_cpu_short", .gauge, "1 while the peer's CPU limit delays requests.")
-        for (processor, labels) in told { writer.sample(processor.isShort, labels) }
+        for (processor, labels) in reported { writer.sample(processor.isShort, labels) }
         writer.family("node_cpu_stolen_ratio", .gauge, "Recent CPU steal time of the peer's machine, 0 to 1.")
-        for (processor, labels) in told { writer.sample(processor.stolen, labels) }
+        for (processor, labels) in reported { writer.sample(processor.stolen, labels) }
     }
 
     private static func writeServers(_ report: StatusReport, to writer: inout MetricsWriter) {

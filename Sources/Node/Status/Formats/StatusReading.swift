@@ -56,7 +56,7 @@ extension StatusReport {
             let problem = Problem(outages.contains($0) ? .outage : notices.contains($0) ? .notice : .warning, $0)
             return ofBackends.contains($0) ? problem.ofBackend : problem
         }
-        leftOut = root["leftOut"].elements.compactMap(\.text)
+        quarantined = root["leftOut"].elements.compactMap(\.text)
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])
         let work = root["clusterTraffic"]
@@ -131,8 +131,8 @@ extension Row {
     fileprivate init<Subject>(sums metrics: [Metric<Subject>], in json: JSONValue) {
         self.init()
         for metric in metrics {
-            guard let name = metric.total, let place = metric.place else { continue }
-            values[place] = name.split(separator: ".").reduce(json) { $0[String($1)] }.count
+            guard let name = metric.total, let rowIndex = metric.rowIndex else { continue }
+            values[rowIndex] = name.split(separator: ".").reduce(json) { $0[String($1)] }.count
         }
     }
 }

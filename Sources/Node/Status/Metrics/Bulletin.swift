@@ -9,17 +9,17 @@ package import Gossip
 import Proxy
 
 /// The metrics of one node or server. A value's index defines its meaning, and later versions only append. Values from
-/// other nodes are clamped to `RowPlace.limit`.
+/// other nodes are clamped to `RowField.limit`.
 package struct MetricRow: Equatable, Sendable {
     /// A server's name, or empty for the node as a whole.
     package var name: String
     var values: [UInt64]
 
-    subscript(place: Int) -> UInt64 { place < values.count ? values[place] : 0 }
+    subscript(rowIndex: Int) -> UInt64 { rowIndex < values.count ? values[rowIndex] : 0 }
 }
 
 /// An event of another node's log.
-package struct NewsItem: Equatable, Sendable {
+package struct PeerEvent: Equatable, Sendable {
     /// Numbers the events of the sending process, from 1.
     var sequence: UInt64
     var atMs: UInt64
@@ -32,7 +32,7 @@ package struct NewsItem: Equatable, Sendable {
 }
 
 /// A message that shares TLS session ticket keys between nodes: see `TicketSharing`.
-package struct TicketNote: Equatable, Sendable {
+package struct TicketMessage: Equatable, Sendable {
     package var publicKey: [UInt8]
     /// The ticket keys, encrypted for the recipient; empty if the note carries none.
     package var sealed: [UInt8]
@@ -43,9 +43,9 @@ package struct TicketNote: Equatable, Sendable {
 package enum Bulletin: Equatable, Sendable {
     case metrics([MetricRow])
     /// Addressed to a single node.
-    case tickets(TicketNote)
+    case tickets(TicketMessage)
     /// The latest events, oldest first. They are repeated, so that a lost datagram loses no event.
-    case news([NewsItem])
+    case events([PeerEvent])
     /// The messages of the sender's current outages, for nodes that don't read `problems`.
     case outages([String])
     /// One of the `count` parts of the list of problems that only the sender can see.
@@ -72,7 +72,7 @@ package enum Bulletin: Equatable, Sendable {
     }
 
     private static let metricsByte: UInt8 = 0x80
-    private static let newsByte: UInt8 = 0x81
+    private static let eventsByte: UInt8 = 0x81
     private static let ticketsByte: UInt8 = 0x82
     private static let outagesByte: UInt8 = 0x83
     private static let problemsByte: UInt8 = 0x84
@@ -87,7 +87,7 @@ package enum Bulletin: Equatable, Sendable {
         let kind = reader.byte()
         var bulletin: Bulletin?
         if kind == metricsByte { bulletin = .metrics(reader.rows { MetricRow(from: &$0) }) }
-        if kind == newsByte { bulletin = .news(reader.rows { NewsItem(from: &$0) }) }
+        if kind == eventsByte { bulletin = .events(reader.rows { PeerEvent(from: &$0) }) }
         if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
@@ -99,7 +99,7 @@ package enum Bulletin: Equatable, Sendable {
         }
         if kind == ticketsByte {
             let publicKey = reader.raw(KeyExchange.keyBytes)
-            bulletin = .tickets(TicketNote(publicKey: publicKey, sealed: reader.block(limit: Limit.sealedBytes)))
+            bulletin = .tickets(TicketMessage(publicKey: publicKey, sealed: reader.block(limit: Limit.sealedBytes)))
         }
         return reader.finished ? bulletin : nil
     }
@@ -107,9 +107,9 @@ package enum Bulletin: Equatable, Sendable {
     package func encode() -> [UInt8] {
         switch self {
         case .metrics(let rows): Self.metricsByte.followed(by: rows.map(\.bytes))
-        case .tickets(let note):
-            Self.ticketsByte.followed(by: [note.publicKey, ByteWriter.block(note.sealed)])
-        case .news(let items): Self.newsByte.followed(by: items.map(\.bytes))
+        case .tickets(let message):
+            Self.ticketsByte.followed(by: [message.publicKey, ByteWriter.block(message.sealed)])
+        case .events(let items): Self.eventsByte.followed(by: items.map(\.bytes))
         case .probes(let report): Self.probesByte.followed(by: [report.bytes])
         case .checks(let reports):
             Self.checksByte.followed(by: reports.map { $0.bytes(limit: (Limit.bytes - 1) / reports.count) })
@@ -165,7 +165,7 @@ package enum Bulletin: Equatable, Sendable {
     }
 
     /// The latest items that fit one datagram; nil when there are none.
-    package static func news(latestOf items: [NewsItem]) -> [UInt8]? {
+    package static func events(latestOf items: [PeerEvent]) -> [UInt8]? {
         var room = Limit.bytes - 1
         var fitting: [[UInt8]] = []
         for item in items.reversed() {
@@ -174,7 +174,7 @@ package enum Bulletin: Equatable, Sendable {
             if room < 0 { break }
             fitting.append(bytes)
         }
-        return fitting.isEmpty ? nil : newsByte.followed(by: fitting.reversed())
+        return fitting.isEmpty ? nil : eventsByte.followed(by: fitting.reversed())
     }
 }
 
@@ -222,7 +222,7 @@ extension MetricRow {
         name = reader.string(limit: Bulletin.Limit.nameBytes)
         let count = reader.count(limit: Bulletin.Limit.values)
         values = []
-        let limit = name.isEmpty ? NodePlace.limit : ServerPlace.limit
+        let limit = name.isEmpty ? NodeField.limit : ServerField.limit
         while values.count < count, !reader.failed { values.append(min(reader.ordinal(), limit(values.count))) }
     }
 }
@@ -242,7 +242,7 @@ extension Problem {
     }
 }
 
-extension NewsItem {
+extension PeerEvent {
     fileprivate var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 96)
         writer.varint(sequence)

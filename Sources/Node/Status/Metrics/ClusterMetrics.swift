@@ -8,8 +8,8 @@ package import Gossip
 import Proxy
 
 /// The latest row that one node sent about itself or about one server.
-package struct PeerRow<Place: RowPlace>: Sendable, Equatable {
-    package var metrics: Row<Place>
+package struct PeerRow<Field: RowField>: Sendable, Equatable {
+    package var metrics: Row<Field>
     var at: Instant
     var requestsPerSecond = 0.0
     var errorsPerSecond = 0.0
@@ -29,8 +29,8 @@ package struct ClusterMetrics: Sendable {
 
     private struct NodeRows: Sendable {
         var boot: UInt64 = 0
-        var whole: PeerRow<NodePlace>?
-        var servers: [String: PeerRow<ServerPlace>] = [:]
+        var totals: PeerRow<NodeField>?
+        var servers: [String: PeerRow<ServerField>] = [:]
     }
 
     private var nodes: [NodeRows]
@@ -42,31 +42,31 @@ package struct ClusterMetrics: Sendable {
     package init(nodeCount: Int) { nodes = Array(repeating: NodeRows(), count: nodeCount) }
 
     /// Records rows that a node has just sent. Rows of unconfigured servers are ignored (see `keep`).
-    package mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
+    package mutating func record(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
         guard nodes.indices.contains(node), boot >= nodes[node].boot else { return }
         if boot != nodes[node].boot { nodes[node] = NodeRows(boot: boot) }
         for row in rows {
             if row.name.isEmpty {
-                take(NodeRow(row), from: node, now: now)
+                record(NodeRow(row), from: node, now: now)
             } else {
-                take(row, from: node, now: now)
+                record(row, from: node, now: now)
             }
         }
     }
 
-    private mutating func take(_ metrics: NodeRow, from node: Int, now: Instant) {
-        let last = nodes[node].whole
+    private mutating func record(_ metrics: NodeRow, from node: Int, now: Instant) {
+        let last = nodes[node].totals
         var latest = PeerRow(metrics: metrics, at: now)
         let requests = Self.grown(metrics[.requests], last?.metrics[.requests])
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
         latest.pace(requests, errors, since: last)
-        nodes[node].whole = latest
+        nodes[node].totals = latest
         // Both counters include the errors that the node generated itself, so the maximum counts each failure once.
         let failed = max(errors, Self.grown(metrics[.responses5], last?.metrics[.responses5]))
         if last != nil { total.add(requests: requests, errors: failed) }
     }
 
-    private mutating func take(_ row: MetricRow, from node: Int, now: Instant) {
+    private mutating func record(_ row: MetricRow, from node: Int, now: Instant) {
         guard traces[row.name] != nil else { return }
         let metrics = ServerRow(row)
         let last = nodes[node].servers[row.name]
@@ -118,9 +118,9 @@ package struct ClusterMetrics: Sendable {
         return work
     }
 
-    package func whole(of node: Int) -> PeerRow<NodePlace>? { nodes[node].whole }
+    package func totals(of node: Int) -> PeerRow<NodeField>? { nodes[node].totals }
 
-    func metrics(of server: String, at node: Int) -> PeerRow<ServerPlace>? { nodes[node].servers[server] }
+    func metrics(of server: String, at node: Int) -> PeerRow<ServerField>? { nodes[node].servers[server] }
 
     /// All nodes' metrics of a server, added up.
     func metrics(of server: String, now: Instant) -> ServerTotal {

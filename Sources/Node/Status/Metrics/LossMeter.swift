@@ -15,7 +15,7 @@ package struct LossMeter: Sendable, Equatable {
     /// - Parameters:
     ///   - sent: the datagrams that the peer reports having sent to this node so far.
     ///   - received: the authentic datagrams received from the peer so far.
-    package mutating func note(sent: UInt64, received: UInt64) {
+    package mutating func record(sent: UInt64, received: UInt64) {
         // The peer has restarted, which reset its counter.
         if let last = samples.last, sent < last.sent { samples = [] }
         samples.append(Sample(sent: sent, received: received))

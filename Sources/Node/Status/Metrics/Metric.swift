@@ -38,7 +38,7 @@ struct Metric<Subject>: Sendable {
     /// The column names in `/stats;csv`.
     private(set) var columns: [String] = []
     /// The index in a bulletin's row; nil if the metric isn't sent to the other nodes.
-    private(set) var place: Int?
+    private(set) var rowIndex: Int?
     /// The JSON name of the sum over all nodes; nil if the metric isn't summed.
     private(set) var total: String?
 
@@ -86,7 +86,7 @@ struct Metric<Subject>: Sendable {
 
     /// Sends the metric to the other nodes, at this index of the row.
     @inline(never)
-    fileprivate func told(at place: Int) -> Metric { with { $0.place = place } }
+    fileprivate func shared(at rowIndex: Int) -> Metric { with { $0.rowIndex = rowIndex } }
 
     /// Also reports the sum over all nodes.
     /// - Parameter name: the JSON name of the sum; nil: the metric's own.
@@ -101,11 +101,11 @@ struct Metric<Subject>: Sendable {
 }
 
 extension Metric<Tally<WorkerMetric>> {
-    func told(_ place: NodePlace) -> Metric { told(at: place.rawValue) }
+    func shared(_ rowIndex: NodeField) -> Metric { shared(at: rowIndex.rawValue) }
 }
 
 extension Metric<ServerMetrics> {
-    func told(_ place: ServerPlace) -> Metric { told(at: place.rawValue) }
+    func shared(_ rowIndex: ServerField) -> Metric { shared(at: rowIndex.rawValue) }
 }
 
 extension JSONWriter {

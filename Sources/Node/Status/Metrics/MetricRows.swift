@@ -4,11 +4,11 @@
 package import Proxy
 
 /// A named index into a row.
-package protocol RowPlace: RawRepresentable<Int>, Sendable {
+package protocol RowField: RawRepresentable<Int>, Sendable {
     /// The number of indices that this version knows.
     static var count: Int { get }
     /// The maximum to which another node's value at this index is clamped.
-    static func limit(_ place: Int) -> UInt64
+    static func limit(_ rowIndex: Int) -> UInt64
 }
 
 private enum MetricLimit {
@@ -19,7 +19,7 @@ private enum MetricLimit {
 }
 
 /// The fields of the row that a node sends about itself.
-package enum NodePlace: Int, RowPlace, CaseIterable {
+package enum NodeField: Int, RowField, CaseIterable {
     case uptimeMs
     /// How long the node has been the leader and has owned the VIP; 0 if it isn't or doesn't.
     case leadsMs, ownsMs
@@ -38,7 +38,7 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
     /// The node's `WireVersion`; 0 from versions that don't send it.
     case wireVersion
     /// The node's link faults, and the peers from which it gets no gossip: see `Links`, `PeerDiagnosis`.
-    case linkFaults, deafTo
+    case linkFaults, notReceivingFrom
     /// 1 from a node that accepts `Bulletin.tickets`.
     case sharesTickets
     /// 1 + the index of a frontend that most clients can't connect to; 0: none.
@@ -57,16 +57,16 @@ package enum NodePlace: Int, RowPlace, CaseIterable {
 
     package static let count = allCases.count
 
-    package static func limit(_ place: Int) -> UInt64 {
-        switch NodePlace(rawValue: place) {
-        case .bytesIn, .bytesOut, .version, .linkFaults, .deafTo: MetricLimit.wide
+    package static func limit(_ rowIndex: Int) -> UInt64 {
+        switch NodeField(rawValue: rowIndex) {
+        case .bytesIn, .bytesOut, .version, .linkFaults, .notReceivingFrom: MetricLimit.wide
         default: MetricLimit.count
         }
     }
 }
 
 /// The fields of the row that a node sends about one server.
-package enum ServerPlace: Int, RowPlace {
+package enum ServerField: Int, RowField {
     case sessions, connections, requests, retries, errors
     /// The response time histogram: its sum, and its first bucket.
     case latencySumUs, latency
@@ -76,31 +76,31 @@ package enum ServerPlace: Int, RowPlace {
 
     package static let count = responses5.rawValue + 1
 
-    package static func limit(_ place: Int) -> UInt64 { MetricLimit.count }
+    package static func limit(_ rowIndex: Int) -> UInt64 { MetricLimit.count }
 }
 
 /// A row with named fields. Fields that an older version doesn't send are 0.
-package struct Row<Place: RowPlace>: Sendable, Equatable {
-    var values = [UInt64](repeating: 0, count: Place.count)
+package struct Row<Field: RowField>: Sendable, Equatable {
+    var values = [UInt64](repeating: 0, count: Field.count)
 
     init() {}
 
     package init(_ row: MetricRow) {
         // Sharing the array also lets an unchanged row be recognised without comparing its values.
-        values = row.values.count == Place.count ? row.values : (0..<Place.count).map { row[$0] }
+        values = row.values.count == Field.count ? row.values : (0..<Field.count).map { row[$0] }
     }
 
     /// The values of `subject` for those `metrics` that are sent to other nodes.
     init<Subject>(_ metrics: [Metric<Subject>], of subject: Subject) {
         for metric in metrics {
-            guard let place = metric.place, case .count(let count) = metric.value(subject) else { continue }
-            values[place] = UInt64(clamping: count)
+            guard let rowIndex = metric.rowIndex, case .count(let count) = metric.value(subject) else { continue }
+            values[rowIndex] = UInt64(clamping: count)
         }
     }
 
-    package subscript(place: Place) -> UInt64 {
-        get { values[place.rawValue] }
-        set { values[place.rawValue] = newValue }
+    package subscript(rowIndex: Field) -> UInt64 {
+        get { values[rowIndex.rawValue] }
+        set { values[rowIndex.rawValue] = newValue }
     }
 
     /// The subset of `metrics` that rows contain, as metrics that read from a row.
@@ -109,36 +109,36 @@ package struct Row<Place: RowPlace>: Sendable, Equatable {
         _ metrics: [Metric<Subject>], named name: (Metric<Subject>) -> String?
     ) -> [Metric<Row>] {
         metrics.compactMap { metric in
-            guard let place = metric.place, let json = name(metric) else { return nil }
-            return Metric<Row>.counter(json) { $0.values[place] }
+            guard let rowIndex = metric.rowIndex, let json = name(metric) else { return nil }
+            return Metric<Row>.counter(json) { $0.values[rowIndex] }
         }
     }
 
     /// Adds another node's row: its counters always, its gauges only if the row is fresh.
-    mutating func add(_ other: Row, _ sums: SummedPlaces, isFresh: Bool) {
-        for place in sums.counters { values[place] &+= other.values[place] }
+    mutating func add(_ other: Row, _ sums: SummedFields, isFresh: Bool) {
+        for rowIndex in sums.counters { values[rowIndex] &+= other.values[rowIndex] }
         guard isFresh else { return }
-        for place in sums.gauges { values[place] &+= other.values[place] }
+        for rowIndex in sums.gauges { values[rowIndex] &+= other.values[rowIndex] }
     }
 }
 
 /// The row indices of the metrics that are summed over all nodes.
-struct SummedPlaces: Sendable {
-    static let traffic = SummedPlaces(MetricTables.traffic)
-    static let server = SummedPlaces(MetricTables.server)
+struct SummedFields: Sendable {
+    static let traffic = SummedFields(MetricTables.traffic)
+    static let server = SummedFields(MetricTables.server)
 
     let counters: [Int]
     let gauges: [Int]
 
     private init<Subject>(_ metrics: [Metric<Subject>]) {
         let summed = metrics.filter { $0.total != nil }
-        counters = summed.filter { $0.kind == .counter }.compactMap(\.place)
-        gauges = summed.filter { $0.kind == .gauge }.compactMap(\.place)
+        counters = summed.filter { $0.kind == .counter }.compactMap(\.rowIndex)
+        gauges = summed.filter { $0.kind == .gauge }.compactMap(\.rowIndex)
     }
 }
 
-package typealias NodeRow = Row<NodePlace>
-typealias ServerRow = Row<ServerPlace>
+package typealias NodeRow = Row<NodeField>
+typealias ServerRow = Row<ServerField>
 
 extension NodeRow {
     /// - Parameter totals: the data plane's counters.
@@ -153,7 +153,7 @@ extension NodeRow {
 }
 
 extension ServerRow {
-    private static var buckets: Range<Int> { ServerPlace.latency.rawValue..<ServerPlace.errorsInRow.rawValue }
+    private static var buckets: Range<Int> { ServerField.latency.rawValue..<ServerField.errorsInRow.rawValue }
 
     init(_ metrics: ServerMetrics) {
         self.init(MetricTables.server, of: metrics)

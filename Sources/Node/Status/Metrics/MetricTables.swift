@@ -35,7 +35,7 @@ enum MetricTables {
         ) { $0.leaseLowMs > 0 ? .milliseconds($0.leaseLowMs) : .nothing },
         .gauge(nil, "problems", "Number of current problems, as listed in /status.") { $0.problems.count },
         .gauge(nil, "left_out", "Health checks, DNS lookups and certificate orders quarantined after crashes.") {
-            $0.leftOut.count
+            $0.quarantined.count
         },
         .gauge(
             "revision", "configuration_revision",
@@ -55,49 +55,49 @@ enum MetricTables {
 
     private static let clients: [Metric<Tally<WorkerMetric>>] = [
         .gauge("connections", "client_connections", "Open client connections.") { $0[.connections] }
-            .told(.connections).summed().column("scur"),
+            .shared(.connections).summed().column("scur"),
         .gauge("idleConnections", "client_connections_idle", "Open client connections without a request.") {
             $0[.idle]
         },
-        .gauge("requestsInFlight") { $0[.inFlight] }.told(.inFlight).summed(),
+        .gauge("requestsInFlight") { $0[.inFlight] }.shared(.inFlight).summed(),
         .counter("connectionsAccepted", "client_connections_accepted_total", "Client connections accepted.") {
             $0[.accepted]
-        }.told(.accepted).column("stot"),
+        }.shared(.accepted).column("stot"),
         .gauge(nil, "requests_in_flight", "Client requests in flight.") { $0[.inFlight] },
     ]
 
     private static let requests: [Metric<Tally<WorkerMetric>>] = [
         .counter("requests", "requests_total", "Client requests.") { $0[.requests] }
-            .told(.requests).summed().column("req_tot"),
+            .shared(.requests).summed().column("req_tot"),
         .counter("responses.1xx", "responses_total", "Responses to clients by class.") { $0[.responses1] }
-            .labelled("class", "1xx").told(.responses1).column("hrsp_1xx"),
+            .labelled("class", "1xx").shared(.responses1).column("hrsp_1xx"),
         .counter("responses.2xx") { $0[.responses2] }
-            .labelled("class", "2xx").told(.responses2).column("hrsp_2xx"),
+            .labelled("class", "2xx").shared(.responses2).column("hrsp_2xx"),
         .counter("responses.3xx") { $0[.responses3] }
-            .labelled("class", "3xx").told(.responses3).column("hrsp_3xx"),
+            .labelled("class", "3xx").shared(.responses3).column("hrsp_3xx"),
         .counter("responses.4xx") { $0[.responses4] }
-            .labelled("class", "4xx").told(.responses4).column("hrsp_4xx"),
+            .labelled("class", "4xx").shared(.responses4).column("hrsp_4xx"),
         .counter("responses.5xx") { $0[.responses5] }
-            .labelled("class", "5xx").told(.responses5).column("hrsp_5xx"),
+            .labelled("class", "5xx").shared(.responses5).column("hrsp_5xx"),
         .counter("retries", "retries_total", "Requests sent to another server after one failed.") { $0[.retries] }
-            .told(.retries).summed(),
+            .shared(.retries).summed(),
         .counter("retriesDenied", "retries_denied_total", "Retries skipped because the retry budget was exhausted.") {
             $0[.retriesDenied]
         },
         .counter("errors", "errors_total", "Requests that no server could answer.") { $0[.errors] }
-            .told(.errors).summed(),
+            .shared(.errors).summed(),
         .counter(
             "refused", "refused_requests_total", "Requests refused because they were malformed or exceeded a limit."
         ) {
             $0[.refused]
-        }.told(.refused).column("ereq"),
+        }.shared(.refused).column("ereq"),
         .counter("aborted", "aborted_requests_total", "Requests whose client disconnected before the response.") {
             $0[.aborted]
-        }.told(.aborted).column("cli_abrt"),
+        }.shared(.aborted).column("cli_abrt"),
         .counter("bytesReceived", "client_received_bytes_total", "Bytes from clients.") { $0[.bytesIn] }
-            .told(.bytesIn).column("bin"),
+            .shared(.bytesIn).column("bin"),
         .counter("bytesSent", "client_sent_bytes_total", "Bytes to clients.") { $0[.bytesOut] }
-            .told(.bytesOut).column("bout"),
+            .shared(.bytesOut).column("bout"),
     ]
 
     private static let protection: [Metric<Tally<WorkerMetric>>] = [
@@ -247,15 +247,15 @@ enum MetricTables {
     /// This node's traffic to one server. A backend's CSV columns are the sums over its servers.
     static let server: [Metric<ServerMetrics>] = [
         .gauge("sessions", "server_sessions", "Requests in flight from this node to the server.") { $0[.sessions] }
-            .told(.sessions).summed().column("scur"),
-        .gauge(nil) { $0[.connections] }.told(.connections).summed("connections"),
+            .shared(.sessions).summed().column("scur"),
+        .gauge(nil) { $0[.connections] }.shared(.connections).summed("connections"),
         .counter("requests", "server_requests_total", "Requests this node sent to the server.") { $0[.requests] }
-            .told(.requests).summed().column("stot", "lbtot"),
+            .shared(.requests).summed().column("stot", "lbtot"),
         .counter("retries", "server_retries_total", "Requests that failed at the server and were retried on another.") {
             $0[.retries]
-        }.told(.retries).summed().column("wretr"),
+        }.shared(.retries).summed().column("wretr"),
         .counter("errors", "server_errors_total", "Requests that failed at the server.") { $0[.errors] }
-            .told(.errors).summed().column("eresp"),
+            .shared(.errors).summed().column("eresp"),
         .counter("outliers", "server_outliers_total", "Times this node ejected the server for consecutive errors.") {
             $0[.outlier]
         },
@@ -266,7 +266,7 @@ enum MetricTables {
         .counter("responses.3xx") { $0[.responses3] }.labelled("class", "3xx").column("hrsp_3xx"),
         .counter("responses.4xx") { $0[.responses4] }.labelled("class", "4xx").column("hrsp_4xx"),
         .counter("responses.5xx") { $0[.responses5] }
-            .labelled("class", "5xx").told(.responses5).summed().column("hrsp_5xx"),
+            .labelled("class", "5xx").shared(.responses5).summed().column("hrsp_5xx"),
     ]
 
     static let elections: [Metric<StatusReport.Elections>] = [

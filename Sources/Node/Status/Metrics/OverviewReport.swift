@@ -4,11 +4,11 @@ package import Gossip
 import Proxy
 
 extension ClusterMetrics {
-    package func word(of node: Int, now: Instant) -> StatusReport.PeerSample? {
-        whole(of: node).map { told in
+    package func sample(of node: Int, now: Instant) -> StatusReport.PeerSample? {
+        totals(of: node).map { reported in
             StatusReport.PeerSample(
-                ageMs: told.ageMs(now: now), metrics: told.metrics,
-                requestsPerSecond: told.requestsPerSecond, errorsPerSecond: told.errorsPerSecond)
+                ageMs: reported.ageMs(now: now), metrics: reported.metrics,
+                requestsPerSecond: reported.requestsPerSecond, errorsPerSecond: reported.errorsPerSecond)
         }
     }
 
@@ -27,10 +27,10 @@ extension ClusterMetrics {
             (work.lately, work.minute) = (recent.now, recent.minute)
         }
         work.byNode = nodes.enumerated().filter { !$0.element.isEmpty }.compactMap { index, id in
-            metrics(of: server, at: index).map { told in
+            metrics(of: server, at: index).map { reported in
                 StatusReport.ServerSample(
-                    node: id, ageMs: told.ageMs(now: now), metrics: told.metrics,
-                    requestsPerSecond: told.requestsPerSecond)
+                    node: id, ageMs: reported.ageMs(now: now), metrics: reported.metrics,
+                    requestsPerSecond: reported.requestsPerSecond)
             }
         }
         return work
@@ -40,25 +40,25 @@ extension ClusterMetrics {
     package func work(alive: [Bool], now: Instant) -> StatusReport.ClusterWork {
         var work = StatusReport.ClusterWork(ageMs: 0, trace: total)
         for (index, isAlive) in alive.enumerated() {
-            guard let told = whole(of: index) else {
+            guard let reported = totals(of: index) else {
                 if isAlive { work.ageMs = nil }
                 continue
             }
-            work.metrics.add(told.metrics, .traffic, isFresh: told.isFresh(now: now))
-            if isAlive, let oldest = work.ageMs { work.ageMs = max(oldest, told.ageMs(now: now)) }
+            work.metrics.add(reported.metrics, .traffic, isFresh: reported.isFresh(now: now))
+            if isAlive, let oldest = work.ageMs { work.ageMs = max(oldest, reported.ageMs(now: now)) }
         }
-        let fresh = alive.indices.compactMap { whole(of: $0) }.filter { $0.isFresh(now: now) }
+        let fresh = alive.indices.compactMap { totals(of: $0) }.filter { $0.isFresh(now: now) }
         work.requestsPerSecond = fresh.map(\.requestsPerSecond).reduce(0, +)
         work.errorsPerSecond = fresh.map(\.errorsPerSecond).reduce(0, +)
         return work
     }
 
     /// How long a node has been the leader or owned the VIP: its own figure if that is fresh, else as observed here.
-    package func span(_ holding: Tenure.Holding, _ own: NodePlace, now: Instant) -> Duration? {
+    package func span(_ holding: RoleHistory.Holding, _ own: NodeField, now: Instant) -> Duration? {
         guard let member = holding.member else { return nil }
         let seen = max(.zero, holding.since.duration(to: now))
-        guard let told = whole(of: member.index), told.isFresh(now: now), told.metrics[own] > 0
+        guard let reported = totals(of: member.index), reported.isFresh(now: now), reported.metrics[own] > 0
         else { return seen }
-        return max(seen, .milliseconds(Int(clamping: told.metrics[own]) +| told.ageMs(now: now)))
+        return max(seen, .milliseconds(Int(clamping: reported.metrics[own]) +| reported.ageMs(now: now)))
     }
 }

@@ -66,7 +66,7 @@ package struct ServerOutcomes: Sendable, Equatable {
 
     /// The difference between two rows from one node.
     init(_ now: ServerRow, since last: ServerRow) {
-        func grown(_ place: ServerPlace) -> UInt64 { ClusterMetrics.grown(now[place], last[place]) }
+        func grown(_ field: ServerField) -> UInt64 { ClusterMetrics.grown(now[field], last[field]) }
         (requests, retries, errors) = (grown(.requests), grown(.retries), grown(.errors))
         responses5 = grown(.responses5)
         for (index, (new, old)) in zip(now.latency.counts, last.latency.counts).enumerated() {

@@ -38,20 +38,20 @@ package struct ServerLedger: Sendable {
     private var rows: [MetricRow] = []
     /// The row that the next bulletin begins with.
     private var nextRow = 0
-    private var certificates = JudgedCertificates()
+    private var certificates = CachedCertificateFact()
     package private(set) var lastMinute = LastMinute()
 
     package init(nodeCount: Int) { metrics = ClusterMetrics(nodeCount: nodeCount) }
 
     /// Records the server rows that another node sent.
-    package mutating func take(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
-        metrics.take(rows, from: node, boot: boot, now: instant)
+    package mutating func record(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
+        metrics.record(rows, from: node, boot: boot, now: instant)
     }
 
     /// Records this node's own metrics.
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
-        lastMinute.take(own.frontends, own.backends, own.totals, now: second.now)
+        lastMinute.record(own.frontends, own.backends, own.totals, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)
@@ -65,7 +65,7 @@ package struct ServerLedger: Sendable {
             (counted[index], rows[index]) = (latest, ServerRow(latest ?? ServerMetrics()).row(of: name))
         }
         let rows = rows + unservedRows(own)
-        metrics.take(rows, from: second.node, boot: second.boot, now: second.now)
+        metrics.record(rows, from: second.node, boot: second.boot, now: second.now)
         metrics.sample(now: second.now)
         guard !rows.isEmpty else { return [] }
         let (payloads, count) = Bulletin.metrics(of: rows, from: nextRow % rows.count)
@@ -88,7 +88,7 @@ package struct ServerLedger: Sendable {
 
     /// Evaluates the current problems.
     package mutating func findings(_ second: ServerSecond) -> Findings {
-        let certificates = judge(
+        let certificates = evaluate(
             second.configuration, second.agreed, late: second.situation.late, wallMs: second.wallMs, now: second.now)
         let backends = second.situation.backends(second.configuration, second.servers, metrics, now: second.now)
         var situation = second.situation
@@ -100,11 +100,11 @@ package struct ServerLedger: Sendable {
     }
 
     /// Evaluates the certificates, or returns the cached result.
-    package mutating func judge(
+    package mutating func evaluate(
         _ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant
     ) -> CertificateFact {
         if certificates.isOld(configuration, agreed, now: now) {
-            certificates = JudgedCertificates(configuration, agreed, late: late, wallMs: wallMs, now: now)
+            certificates = CachedCertificateFact(configuration, agreed, late: late, wallMs: wallMs, now: now)
             lastMinute.lostNames = configuration.lostNames
         }
         return certificates.fact
@@ -127,7 +127,7 @@ package struct ServerLedger: Sendable {
 
 /// A cached `CertificateFact`. There may be thousands of certificates and they rarely change, so they are evaluated
 /// again only after a change or after `keptFor`.
-private struct JudgedCertificates {
+private struct CachedCertificateFact {
     private static let keptFor = Duration.seconds(10)
 
     private(set) var fact = CertificateFact()

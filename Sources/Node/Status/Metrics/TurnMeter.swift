@@ -21,14 +21,14 @@ package struct TurnMeter: Sendable {
     /// A maximum is reported for one to two windows.
     static let window: UInt64 = 60_000_000_000
     static let longSpan: UInt64 = 5_000_000
-    private static let lookInterval: UInt64 = 1_000_000_000
+    private static let readingInterval: UInt64 = 1_000_000_000
 
     private var begunAt: UInt64?
     private var windowBegunAt: UInt64 = 0
     private var present = Turn()
     private var before = Turn()
     /// The last reading of the CPU time, and the total of the short turns since.
-    private var look: (at: UInt64, processor: UInt64, since: UInt64)?
+    private var reading: (at: UInt64, processor: UInt64, since: UInt64)?
 
     /// Starts a turn, unless one is in progress.
     package mutating func begin(at now: Instant) { if begunAt == nil { begunAt = now.nanoseconds } }
@@ -43,17 +43,17 @@ package struct TurnMeter: Sendable {
         var turn = Turn(span: now - min(now, begunAt))
         turn.computed = turn.span
         let isLong = turn.span >= Self.longSpan
-        if isLong || now >= (look?.at ?? 0) + Self.lookInterval {
+        if isLong || now >= (reading?.at ?? 0) + Self.readingInterval {
             let processor = processorTime()
-            if isLong, let look {
-                let computed = processor - min(processor, look.processor + look.since)
+            if isLong, let reading {
+                let computed = processor - min(processor, reading.processor + reading.since)
                 turn.computed = min(turn.span, computed)
             }
-            look = (now, processor, 0)
+            reading = (now, processor, 0)
         } else {
-            look?.since += turn.span
+            reading?.since += turn.span
         }
-        elapse(now)
+        tick(now)
         present = Self.longer(present, turn)
         return isLong ? turn : nil
     }
@@ -61,7 +61,7 @@ package struct TurnMeter: Sendable {
     /// The longest elapsed time and the longest CPU time in the last one to two minutes.
     package var longest: Turn { Self.longer(present, before) }
 
-    private mutating func elapse(_ now: UInt64) {
+    private mutating func tick(_ now: UInt64) {
         let age = now - min(now, windowBegunAt)
         guard age >= Self.window else { return }
         before = age >= 2 * Self.window ? Turn() : present

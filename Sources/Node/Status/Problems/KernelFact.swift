@@ -7,7 +7,7 @@ package struct KernelFact: Fact {
     private static let lagMax: Duration = .seconds(5)
     private static let fullPercent = 80
 
-    let obstacle: String?
+    let failureReason: String?
     let warnings: [String]
     let copyProblem: String?
     let conntrack: (entries: Int, limit: Int)
@@ -16,15 +16,16 @@ package struct KernelFact: Fact {
     package let isOwn = true
 
     package init(
-        obstacle: String?, warnings: [String], copyProblem: String?, conntrack: (entries: Int, limit: Int), flows: Int,
+        failureReason: String?, warnings: [String], copyProblem: String?, conntrack: (entries: Int, limit: Int),
+        flows: Int,
         lag: Duration
     ) {
-        (self.obstacle, self.warnings, self.copyProblem) = (obstacle, warnings, copyProblem)
+        (self.failureReason, self.warnings, self.copyProblem) = (failureReason, warnings, copyProblem)
         (self.conntrack, self.flows, self.lag) = (conntrack, flows, lag)
     }
 
     package var problems: [Problem] {
-        var problems = obstacle.map { [Problem(.outage, "this node can't forward in the kernel: \($0)")] } ?? []
+        var problems = failureReason.map { [Problem(.outage, "this node can't forward in the kernel: \($0)")] } ?? []
         var texts = warnings
         if conntrack.limit > 0, conntrack.entries * 100 >= conntrack.limit * Self.fullPercent {
             texts.append(

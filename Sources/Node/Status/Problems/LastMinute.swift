@@ -26,7 +26,7 @@ package struct LastMinute: Sendable {
     /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
 
-    mutating func take(
+    mutating func record(
         _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics],
         _ totals: Tally<WorkerMetric> = Tally(), now: Instant
     ) {

@@ -6,7 +6,7 @@ package struct MembersFact: Fact {
     /// The cluster's current members.
     var members: [String]
     /// Each node whose file lists other nodes than `members`, with that list.
-    package var wishes: [(node: String, nodes: [String])] = []
+    package var proposals: [(node: String, nodes: [String])] = []
     /// The new member list, once the files of a majority agree on it.
     package var wanted: [String]?
     /// The nodes in `wanted` that don't have the cluster's log yet.
@@ -47,8 +47,8 @@ package struct MembersFact: Fact {
             let what = others.isEmpty ? "" : ": \(others.listed) \(others.count == 1 ? "is" : "are") joining"
             return [Problem(.notice, "the cluster's membership is changing\(what)")]
         }
-        if !wishes.isEmpty {
-            let files = wishes.map { "\($0.node): \($0.nodes.listed)" }.joined(separator: "; ")
+        if !proposals.isEmpty {
+            let files = proposals.map { "\($0.node): \($0.nodes.listed)" }.joined(separator: "; ")
             return [
                 Problem(
                     .notice,

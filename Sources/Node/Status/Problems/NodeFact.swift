@@ -21,7 +21,7 @@ package struct NodeFact: Fact {
     package var strangeGossip: String?
     /// Workers accept no connections now.
     package var isPaused = false
-    package var deafFrontends: [DeafFrontend] = []
+    package var stalledFrontends: [StalledFrontend] = []
     package var accessLogProblem: String?
     /// Set when ICMP checks need a permission that this process lacks.
     package var echoProblem: String?
@@ -39,7 +39,7 @@ package struct NodeFact: Fact {
     package var problems: [Problem] {
         let level: Problem.Level = isOwner ? .outage : .warning
         var problems = contests.map { Problem(.outage, $0, hasEvent: true) }
-        problems += deafFrontends.map {
+        problems += stalledFrontends.map {
             Problem(level, "\(Self.text($0)); restart this node", hasEvent: true)
         }
         if isPaused {
@@ -92,7 +92,7 @@ package struct NodeFact: Fact {
         return problems
     }
 
-    package static func text(_ frontend: DeafFrontend) -> String {
+    package static func text(_ frontend: StalledFrontend) -> String {
         switch frontend.cause {
         case .closed:
             "frontend \(frontend.name) accepts no clients: another program closed its listening socket, and it can't be reopened"

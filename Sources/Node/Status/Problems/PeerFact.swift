@@ -11,7 +11,7 @@ package struct PeerFact: Fact {
     package static let hearingPause = Duration.seconds(2)
     /// For this long after a start, missing gossip isn't reported.
     package static let settlingTime = Duration.seconds(5)
-    /// Bits per node in `NodePlace.deafTo`.
+    /// Bits per node in `NodeField.notReceivingFrom`.
     package static let deafnessBits = 4
 
     /// The state of the gossip between the two nodes, as far as this node can tell.
@@ -25,9 +25,9 @@ package struct PeerFact: Fact {
         /// This node drops the peer's datagrams.
         case refused(DropReason)
         /// The peer drops this node's datagrams for this reason; nil: they don't arrive.
-        case deaf(DropReason?)
+        case notReceiving(DropReason?)
         /// The peer reports that it gets no gossip from this node, without a reason.
-        case deafUntold
+        case notReceivingUnexplained
     }
 
     var id: String
@@ -68,8 +68,8 @@ package struct PeerFact: Fact {
                 "node \(id) reaches other nodes but not this one: look for a firewall on this node or in between (UDP port \(port))"
         case .unsendable(let code): text = Self.unsendable(id, address, code)
         case .refused(let reason): text = "gossip from node \(id) is rejected: \(reason.explanation)"
-        case .deaf(let reason): text = "node \(id) gets no gossip from this node: \(reason?.charge ?? firewall)"
-        case .deafUntold:
+        case .notReceiving(let reason): text = "node \(id) gets no gossip from this node: \(reason?.charge ?? firewall)"
+        case .notReceivingUnexplained:
             text = "node \(id) gets no gossip from this node: check its status for rejected gossip, or \(firewall)"
         }
         return [Problem(.warning, text)]
@@ -94,7 +94,8 @@ package struct PeerFact: Fact {
         case .unsendable: "nothing can be sent to \(nodes.listed)"
         case .refused(let reason):
             "gossip from \(nodes.listed) is rejected because \(reason.parts.cause)"
-        case .deaf, .deafUntold: "\(nodes.listed) \(isOne ? "gets" : "get") no gossip from this node"
+        case .notReceiving, .notReceivingUnexplained:
+            "\(nodes.listed) \(isOne ? "gets" : "get") no gossip from this node"
         }
     }
 
@@ -103,7 +104,7 @@ package struct PeerFact: Fact {
         switch hearing {
         case .good, .silent, .onlyByOthers: "start Triad there, or fix the network between the nodes"
         case .refused(let reason): reason.parts.remedy
-        case .unsendable, .deaf, .deafUntold: nil
+        case .unsendable, .notReceiving, .notReceivingUnexplained: nil
         }
     }
 

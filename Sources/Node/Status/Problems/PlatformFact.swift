@@ -11,12 +11,12 @@ package struct PlatformFact: Fact {
     /// Where the platform routes the VIP; nil if this node doesn't hold it.
     package var platform: StatusReport.VIP.Platform?
     /// Why the platform couldn't route the VIP to this node, which is a standby.
-    var obstacle: String?
+    var failureReason: String?
 
     package let isOwn = true
 
-    package init(vip: String, node: String, platform: StatusReport.VIP.Platform?, obstacle: String? = nil) {
-        (self.vip, self.node, self.platform, self.obstacle) = (vip, node, platform, obstacle)
+    package init(vip: String, node: String, platform: StatusReport.VIP.Platform?, failureReason: String? = nil) {
+        (self.vip, self.node, self.platform, self.failureReason) = (vip, node, platform, failureReason)
     }
 
     package func isRoutedHere(forSeconds seconds: Double) -> Bool {
@@ -25,10 +25,11 @@ package struct PlatformFact: Fact {
 
     package var problems: [Problem] {
         guard let platform else {
-            guard let obstacle else { return [] }
+            guard let failureReason else { return [] }
             let remedy = "test it with `triad check --platform FILE`"
             return [
-                Problem(.warning, "the platform wouldn't be able to route \(vip) to this node: \(obstacle); \(remedy)")
+                Problem(
+                    .warning, "the platform wouldn't be able to route \(vip) to this node: \(failureReason); \(remedy)")
             ]
         }
         if platform.leads == .here {
@@ -37,9 +38,10 @@ package struct PlatformFact: Fact {
         guard platform.problem != nil || (platform.sinceSeconds ?? 0) > Self.moveSecondsMax else { return [] }
         let why = platform.problem.map { " (\($0))" } ?? ""
         let isKnown = platform.leads != .unknown
-        let place =
-            isKnown ? "the platform routes it \(platform.place)" : "the platform hasn't reported where it routes it"
+        let destination =
+            isKnown
+            ? "the platform routes it \(platform.destinationText)" : "the platform hasn't reported where it routes it"
         let what = "clients \(isKnown ? "don't" : "may not") reach \(vip)"
-        return [Problem(.outage, "\(what): \(node) owns it, but \(place)\(why); the node keeps retrying")]
+        return [Problem(.outage, "\(what): \(node) owns it, but \(destination)\(why); the node keeps retrying")]
     }
 }

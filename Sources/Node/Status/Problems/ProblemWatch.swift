@@ -18,9 +18,9 @@ package struct ProblemWatch: Sendable {
     static let lasting = Duration.milliseconds(1500)
     static let calm = Duration.seconds(5)
     /// Log entries per call. The rest waits for the next call.
-    static let newsMax = 20
+    static let linesMax = 20
 
-    package struct News: Sendable, Equatable {
+    package struct LogLine: Sendable, Equatable {
         /// nil: the problem is resolved.
         package var level: Problem.Level?
         package var text: String
@@ -38,15 +38,15 @@ package struct ProblemWatch: Sendable {
     private var episodes: [String: Episode] = [:]
 
     /// - Parameter problems: all current problems.
-    package mutating func news(_ problems: [Problem], now: Instant) -> [News] {
-        var news: [News] = []
+    package mutating func logLines(_ problems: [Problem], now: Instant) -> [LogLine] {
+        var lines: [LogLine] = []
         for problem in problems where !problem.hasEvent {
             var episode = episodes[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
             (episode.problem, episode.seenAt) = (problem, now)
-            let isNews = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
-            if isNews, news.count < Self.newsMax, episode.since.duration(to: now) >= Self.lasting {
+            let isNew = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
+            if isNew, lines.count < Self.linesMax, episode.since.duration(to: now) >= Self.lasting {
                 episode.loggedLevel = problem.level
-                news.append(News(level: problem.level, text: problem.text))
+                lines.append(LogLine(level: problem.level, text: problem.text))
             }
             episodes[problem.what] = episode
         }
@@ -54,12 +54,12 @@ package struct ProblemWatch: Sendable {
         for (what, episode) in gone {
             if episode.loggedLevel == nil {
                 episodes[what] = nil
-            } else if news.count < Self.newsMax, episode.seenAt.duration(to: now) >= Self.calm {
+            } else if lines.count < Self.linesMax, episode.seenAt.duration(to: now) >= Self.calm {
                 episodes[what] = nil
                 let span = episode.since.duration(to: episode.seenAt).milliseconds / 1000
-                news.append(News(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
+                lines.append(LogLine(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
             }
         }
-        return news
+        return lines
     }
 }

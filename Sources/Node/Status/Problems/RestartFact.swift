@@ -4,7 +4,7 @@ import NodeSupport
 
 package struct RestartFact: Fact, Equatable {
     /// Why the node wouldn't start.
-    package var obstacle: String?
+    package var failureReason: String?
     /// The first error in the configuration file, if the node could still start with its last good configuration.
     package var fileError: String?
     /// The version of the installed binary, if it isn't the running one.
@@ -17,7 +17,7 @@ package struct RestartFact: Fact, Equatable {
     package var problems: [Problem] {
         let fallback = "a reload fails, and a restart falls back to the last good configuration"
         return [
-            obstacle.map { Problem(.warning, "this node couldn't restart as it is now: \($0)") },
+            failureReason.map { Problem(.warning, "this node couldn't restart as it is now: \($0)") },
             fileError.map { Problem(.warning, "this node's configuration file is invalid: \(fallback); \($0)") },
             installed.map {
                 Problem(

@@ -5,9 +5,11 @@ import NodeSupport
 
 package struct SelectionFact: Fact {
     let backend: String
-    let obstacle: SelectionObstacle
+    let failureReason: SelectionFailure
 
-    package init(backend: String, _ obstacle: SelectionObstacle) { (self.backend, self.obstacle) = (backend, obstacle) }
+    package init(backend: String, _ failureReason: SelectionFailure) {
+        (self.backend, self.failureReason) = (backend, failureReason)
+    }
 
-    package var problems: [Problem] { [Problem(.outage, obstacle.text(backend: backend)).ofBackend] }
+    package var problems: [Problem] { [Problem(.outage, failureReason.text(backend: backend)).ofBackend] }
 }

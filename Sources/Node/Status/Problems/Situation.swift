@@ -20,9 +20,11 @@ package struct Situation: Sendable {
     /// This node's latest health checks.
     package var checks: Prober.Views = [:]
     /// The problems that other nodes report.
-    package var heard: [HeardFact] = []
+    package var peerProblems: [PeerProblemsFact] = []
 
-    package init(facts: [any Fact] = [], heard: [HeardFact] = []) { (self.facts, self.heard) = (facts, heard) }
+    package init(facts: [any Fact] = [], peerProblems: [PeerProblemsFact] = []) {
+        (self.facts, self.peerProblems) = (facts, peerProblems)
+    }
 
     func backends(
         _ configuration: Configuration, _ servers: ServerList, _ metrics: ClusterMetrics, now: Instant
@@ -49,12 +51,12 @@ package struct Situation: Sendable {
     func problems(_ backends: [BackendFact], _ certificates: CertificateFact) -> [Problem] {
         let facts = ordered + (backends as [any Fact]) + [certificates]
         let own = Problem.all(facts)
-        if heard.isEmpty { return own }
+        if peerProblems.isEmpty { return own }
         let same = Set(own.filter { $0.level == .outage }.map(\.what) + facts.flatMap(\.shared).map(\.what))
         var known: Set<String> = []
-        let heard = heard.flatMap { $0.problems(besides: same) }.filter { known.insert($0.what).inserted }
+        let peerProblems = peerProblems.flatMap { $0.problems(besides: same) }.filter { known.insert($0.what).inserted }
         // A node's own report replaces what this node infers about it, because only the report has the cause.
-        return Problem.ranked(own.filter { !known.contains($0.what) } + heard)
+        return Problem.ranked(own.filter { !known.contains($0.what) } + peerProblems)
     }
 
     /// The problems that only this node can see, to be sent to the other nodes. The most severe come first.

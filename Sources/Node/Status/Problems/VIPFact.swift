@@ -24,7 +24,7 @@ package struct VIPFact: Fact {
     package var disksAwaited: [String] = []
     package var candidateAwaited: String?
     /// Why the leader can't add the VIP, taken from its events.
-    package var hindrance: String?
+    package var failureReason: String?
     /// This node owns the VIP because of `triad force-leader`.
     package var isForced = false
     /// This node would accept `triad force-leader` now.
@@ -48,7 +48,8 @@ package struct VIPFact: Fact {
         if hasQuorum {
             guard !isServed, let leader else { return first }
             let why =
-                hindrance.map { "can't acquire it (\($0))" } ?? "hasn't acquired it yet; see its events for the cause"
+                failureReason.map { "can't acquire it (\($0))" }
+                ?? "hasn't acquired it yet; see its events for the cause"
             return [
                 Problem(
                     .outage, "clients aren't served: no node owns the VIP \(vips.listed): the leader \(leader) \(why)")

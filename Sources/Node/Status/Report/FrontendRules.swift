@@ -30,7 +30,8 @@ extension Configuration {
             } + frontend.connectionRules.map(\.shown)
         let others = rules.isEmpty && frontend.routes.isEmpty ? "anything" : "anything else"
         let isNotFound =
-            frontend.mode == .http && !frontend.hasDefaultBackend && !frontend.requestRules.contains(where: \.takesAll)
+            frontend.mode == .http && !frontend.hasDefaultBackend
+            && !frontend.requestRules.contains(where: \.decidesAll)
         let rest =
             frontend.redirects
             ? StatusReport.Rule(asked: others, outcome: "redirected to HTTPS")
@@ -93,7 +94,7 @@ extension Configuration.ConnectionRule {
 extension Configuration.Conditions {
     /// `shop.example/admin`, `POST with User-Agent …`, `*.css from 10.0.0.0/8`.
     fileprivate var text: String {
-        let places = (paths + wholePaths + pathEnds.map { "*\($0)" }).joined(separator: " or ")
+        let places = (paths + exactPaths + pathEnds.map { "*\($0)" }).joined(separator: " or ")
         let target =
             hosts.count == 1 && places.hasPrefix("/")
             ? hosts[0] + places : [hosts.joined(separator: " or "), places].spaced

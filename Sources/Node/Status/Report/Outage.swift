@@ -6,7 +6,7 @@ package import NodeConfiguration
 extension ActiveServer {
     /// The server gets requests according to the agreed state; see `ServerList.table`.
     package func canServe(isPanicking: Bool) -> Bool {
-        weight > 0 && (isPanicking ? isJudged : health == .up && admin == .ready)
+        weight > 0 && (isPanicking ? servesInPanic : health == .up && admin == .ready)
     }
 
     /// The result of this node's last check if that check agrees with the cluster; otherwise the agreed reason.

@@ -60,7 +60,7 @@ package struct ReportDraft: Sendable {
             }
             if let selected = core.table.selections[backend.name] {
                 let isWithdrawn = servers.isWithdrawn(selected, of: index)
-                whole.backends[index].note(StatusReport.Selection(selected, isWithdrawn: isWithdrawn, wallMs: wallMs))
+                whole.backends[index].record(StatusReport.Selection(selected, isWithdrawn: isWithdrawn, wallMs: wallMs))
             }
         }
         let voters = Set(configuration.nodes.lazy.filter(\.votesOnly).map(\.id))
@@ -75,7 +75,7 @@ package struct ReportDraft: Sendable {
         }
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
         let facts = situation.backends(configuration, servers, work, now: now)
-        for (index, fact) in facts.enumerated() { whole.backends[index].note(slow: fact.slow.map(\.id)) }
+        for (index, fact) in facts.enumerated() { whole.backends[index].record(slow: fact.slow.map(\.id)) }
         let findings = Findings(situation.problems(facts, certificates), facts)
         (whole.problems, whole.unserved) = (findings.problems, whole.unserved ?? findings.unserved)
         return whole

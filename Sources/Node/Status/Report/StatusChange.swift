@@ -62,7 +62,7 @@ extension StatusReport.Change {
         self.init(
             phase: phase, atMs: WallTime.ms(json["at"].text ?? "") ?? 0, node: json["node"].text ?? "",
             from: json["from"].text ?? "", note: json["note"].text ?? "")
-        (canary, revision) = (json["canary"].text, json["revision"].isMissing ? nil : json["revision"].whole)
+        (canary, revision) = (json["canary"].text, json["revision"].isMissing ? nil : json["revision"].integer)
         untilMs = json["until"].text.flatMap { WallTime.ms($0) }
     }
 }

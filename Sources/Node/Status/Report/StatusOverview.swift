@@ -37,7 +37,7 @@ extension StatusReport {
         package var trace = Trace()
         var byNode: [ServerSample] = []
 
-        package subscript(place: ServerPlace) -> UInt64 { metrics[place] }
+        package subscript(position: ServerField) -> UInt64 { metrics[position] }
     }
 
     /// Traffic totals over all nodes.
@@ -49,7 +49,7 @@ extension StatusReport {
         package var ageMs: Int?
         package var trace = Trace()
 
-        package subscript(place: NodePlace) -> UInt64 { metrics[place] }
+        package subscript(position: NodeField) -> UInt64 { metrics[position] }
 
         /// The error rate that clients saw in the last `seconds`; nil without requests.
         package func failedShare(seconds: Double) -> Double? {
@@ -66,8 +66,8 @@ extension StatusReport {
     /// Older nodes count requests that reached no server only in their totals, which are used if there are no other errors.
     package var failedShare: Double? {
         let sum = ServerOutcomes(sum: backends.map(\.lately))
-        let isWhole = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
-        return isWhole ? sum.failedShare : work.failedShare(seconds: 10)
+        let isComplete = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
+        return isComplete ? sum.failedShare : work.failedShare(seconds: 10)
     }
 
     /// The cluster has no second node that could take over.
@@ -77,9 +77,9 @@ extension StatusReport {
 extension StatusReport.PeerSample {
     /// The fields, named as in `traffic`. Each rate follows its counter.
     private static let counted: [Metric<Self>] =
-        NodeRow.metrics(MetricTables.traffic, named: \.json).flatMap { told -> [Metric<Self>] in
-            let count = Metric<Self>(told.kind, told.json) { told.value($0.metrics) }
-            return [count] + rates.filter { $0.of == told.json }.map { $0.rate }
+        NodeRow.metrics(MetricTables.traffic, named: \.json).flatMap { reported -> [Metric<Self>] in
+            let count = Metric<Self>(reported.kind, reported.json) { reported.value($0.metrics) }
+            return [count] + rates.filter { $0.of == reported.json }.map { $0.rate }
         }
 
     private static let rates: [(of: String, rate: Metric<Self>)] = [
@@ -116,7 +116,7 @@ extension StatusReport.ServerWork {
             lately.write("recent", to: &writer)
         }
         writer.object("byNode") { writer in
-            for word in byNode { writer.object(word.node) { word.write(to: &$0) } }
+            for sample in byNode { writer.object(sample.node) { sample.write(to: &$0) } }
         }
     }
 }
@@ -138,8 +138,10 @@ extension ServerOutcomes {
 }
 
 extension StatusReport.Backend {
-    package mutating func note(slow ids: [String]) {
-        for id in ids { if let place = servers.firstIndex(where: { $0.id == id }) { servers[place].isSlow = true } }
+    package mutating func record(slow ids: [String]) {
+        for id in ids {
+            if let position = servers.firstIndex(where: { $0.id == id }) { servers[position].isSlow = true }
+        }
     }
 
     /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.

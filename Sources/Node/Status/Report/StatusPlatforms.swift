@@ -5,17 +5,17 @@ import NodeSupport
 extension StatusReport.VIP {
     /// The VIP's route, as the platform reports it.
     package struct Platform: Sendable, Equatable {
-        package enum Place: String, Sendable { case here, elsewhere, nowhere, unknown }
+        package enum Destination: String, Sendable { case here, elsewhere, nowhere, unknown }
 
         /// `here` is the node whose report this is.
-        package var leads: Place
+        package var leads: Destination
         /// The platform's name for the machine that the VIP is routed to.
         var name: String?
         package var sinceSeconds: Double?
         /// Why the latest call failed, or why the next move would fail.
         var problem: String?
 
-        package init(leads: Place, name: String? = nil, sinceSeconds: Double? = nil, problem: String? = nil) {
+        package init(leads: Destination, name: String? = nil, sinceSeconds: Double? = nil, problem: String? = nil) {
             (self.leads, self.name, self.sinceSeconds, self.problem) = (leads, name, sinceSeconds, problem)
         }
     }
@@ -34,13 +34,13 @@ extension StatusReport.VIP.Platform {
     init?(_ json: JSONValue) {
         guard let leads = json["leads"].text else { return nil }
         self.init(
-            leads: Place(rawValue: leads) ?? .unknown, name: json["to"].text,
+            leads: Destination(rawValue: leads) ?? .unknown, name: json["to"].text,
             sinceSeconds: json["sinceSeconds"].isMissing ? nil : json["sinceSeconds"].number,
             problem: json["problem"].text)
     }
 
     /// The destination, worded to follow `routes it`.
-    package var place: String {
+    package var destinationText: String {
         switch leads {
         case .here: "here"
         case .elsewhere: "to \(name ?? "another machine")"
@@ -50,7 +50,9 @@ extension StatusReport.VIP.Platform {
     }
 
     /// For display: `routed here for 5m2s`.
-    package var text: String { "routed \(place)" + (sinceSeconds.map { " for \(StatusText.span($0))" } ?? "") }
+    package var text: String {
+        "routed \(destinationText)" + (sinceSeconds.map { " for \(StatusText.span($0))" } ?? "")
+    }
 }
 
 extension StatusMetrics {

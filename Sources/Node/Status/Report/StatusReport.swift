@@ -26,7 +26,7 @@ package struct StatusReport: Sendable, Equatable {
     package var leaseRemainingMs: Int = 0
     /// The minimum remaining lease time in the last second; 0 without a lease.
     package var leaseLowMs: Int {
-        nodes.first { $0.id == node }?.word.map { Int(clamping: $0.metrics[.leaseLowMs]) } ?? 0
+        nodes.first { $0.id == node }?.sample.map { Int(clamping: $0.metrics[.leaseLowMs]) } ?? 0
     }
     /// The whole lease, as configured.
     package var leaseMs: Int = 0
@@ -56,7 +56,7 @@ package struct StatusReport: Sendable, Equatable {
     /// Why no server of some backend responds; nil if every backend in use has a server that does.
     package var unserved: String?
     /// Health checks, DNS lookups and certificate orders quarantined after crashes: `check api/api_1`.
-    package var leftOut: [String] = []
+    package var quarantined: [String] = []
     package var elections = Elections()
     package var gossip = Gossip()
     package var traffic = Traffic()
@@ -155,7 +155,7 @@ package struct StatusReport: Sendable, Equatable {
         /// The entries of `faults` that apply to the node.
         package var unfit: [String]
         /// The node's latest metrics; nil if none have arrived.
-        package var word: PeerSample?
+        package var sample: PeerSample?
         /// The packet loss of the node's gossip to this node, 0 to 1; nil: not known yet.
         package var loss: Double?
         /// The node has a different state than this node at the same log index.
@@ -178,13 +178,13 @@ package struct StatusReport: Sendable, Equatable {
         package init(
             id: String, url: String? = nil, alive: Bool, lastHeardMs: Int? = nil, rttMs: Double? = nil, role: String,
             index: UInt64, configDigest: String, configDiffers: [String] = [], draining: Bool = false,
-            gate: Bool? = nil, unfit: [String] = [], word: PeerSample? = nil, loss: Double? = nil,
+            gate: Bool? = nil, unfit: [String] = [], sample: PeerSample? = nil, loss: Double? = nil,
             disagrees: Bool = false, version: String? = nil, wireVersion: Int? = nil
         ) {
             (self.id, self.url, self.alive, self.lastHeardMs, self.rttMs) = (id, url, alive, lastHeardMs, rttMs)
             (self.role, self.index, self.configDigest) = (role, index, configDigest)
             (self.configDiffers, self.draining, self.gate, self.unfit) = (configDiffers, draining, gate, unfit)
-            (self.word, self.loss, self.disagrees, self.version) = (word, loss, disagrees, version)
+            (self.sample, self.loss, self.disagrees, self.version) = (sample, loss, disagrees, version)
             self.wireVersion = wireVersion
         }
     }

@@ -43,7 +43,7 @@ extension StatusReport.Selection {
 
 extension StatusReport.Backend {
     /// Records the selection. The other servers that could serve are standbys.
-    package mutating func note(_ selection: StatusReport.Selection) {
+    package mutating func record(_ selection: StatusReport.Selection) {
         selected = selection
         for index in servers.indices
         where servers[index].id != selection.server && servers[index].canServe(isPanicking: false) {

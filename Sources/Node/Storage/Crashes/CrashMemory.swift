@@ -9,7 +9,7 @@ package enum CrashMemory {
     package enum Slot: UInt32 {
         case promises = 0
         case laterPromises = 0x1000
-        case leftOut = 0x2000
+        case quarantine = 0x2000
     }
 
     private static let recordBytesMax = 0x1000

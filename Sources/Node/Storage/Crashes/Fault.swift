@@ -18,7 +18,7 @@ package struct Fault {
     /// - Parameter file: the crash file of another process. With nil, this reads the report of this process's previous
     ///   run, and enables restart after a crash.
     /// - Returns: nil if there was no crash.
-    package init?(notedIn file: Int32?) {
+    package init?(recordedIn file: Int32?) {
         guard let fault = file == nil ? clinux_faults_begin() : clinux_faults_left(file ?? -1) else { return nil }
         let end = fault.pointee
         let thread = String(cString: clinux_fault_thread(fault))

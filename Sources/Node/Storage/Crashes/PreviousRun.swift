@@ -15,7 +15,7 @@ package struct PreviousRun {
     /// Enables restart after a crash.
     /// - Returns: nil unless this run follows a crash.
     package static func begin() -> PreviousRun? {
-        Fault(notedIn: nil).map { PreviousRun(promises: PromiseMemory.read(), fault: $0) }
+        Fault(recordedIn: nil).map { PreviousRun(promises: PromiseMemory.read(), fault: $0) }
     }
 
     /// Re-executes the binary with the same arguments, so that the supervisor keeps seeing the same process. Returns

@@ -34,7 +34,7 @@ package struct JSON5: Sendable, Equatable {
     }
 
     /// A syntax error and its position.
-    package struct Problem: Error, Sendable, Equatable {
+    package struct ParseError: Error, Sendable, Equatable {
         package var position: Position
         package var text: String
     }
@@ -42,7 +42,7 @@ package struct JSON5: Sendable, Equatable {
     /// The result of parsing: the value, unless an error stopped the parser, and all errors found.
     package struct Parsed: Sendable, Equatable {
         package var value: JSON5?
-        package var problems: [Problem]
+        package var problems: [ParseError]
     }
 
     package enum Limit {
@@ -62,7 +62,7 @@ package struct JSON5: Sendable, Equatable {
     package static func parse(_ bytes: [UInt8], bytesMax: Int = Limit.bytes, valuesMax: Int = Limit.values) -> Parsed {
         guard bytes.count <= bytesMax else {
             let text = "the file has \(bytes.count) bytes; the limit is \(bytesMax)"
-            return Parsed(value: nil, problems: [Problem(position: Position(line: 1, column: 1), text: text)])
+            return Parsed(value: nil, problems: [ParseError(position: Position(line: 1, column: 1), text: text)])
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
             return Parsed(value: nil, problems: [invalidText(bytes)])
@@ -88,7 +88,7 @@ package struct JSON5: Sendable, Equatable {
         }
     }
 
-    private static func invalidText(_ bytes: [UInt8]) -> Problem {
+    private static func invalidText(_ bytes: [UInt8]) -> ParseError {
         var position = Position(line: 1, column: 1)
         var decoder = UTF8()
         var rest = bytes.makeIterator()
@@ -99,6 +99,6 @@ package struct JSON5: Sendable, Equatable {
                 position.column += 1
             }
         }
-        return Problem(position: position, text: "this is not UTF-8 text")
+        return ParseError(position: position, text: "this is not UTF-8 text")
     }
 }

@@ -5,7 +5,7 @@ import ProxySystem
 
 struct JSON5Parser {
     typealias Position = JSON5.Position
-    typealias Problem = JSON5.Problem
+    typealias ParseError = JSON5.ParseError
 
     private let scalars: [Unicode.Scalar]
     private var index = 0
@@ -17,7 +17,7 @@ struct JSON5Parser {
     private var isSecret = false
     private var losesBackslash = false
     /// Keys that appeared twice in one object; they don't stop the reading.
-    private(set) var duplicates: [Problem] = []
+    private(set) var duplicates: [ParseError] = []
 
     init(_ text: String, valuesMax: Int) {
         scalars = Array(text.unicodeScalars)
@@ -25,7 +25,7 @@ struct JSON5Parser {
     }
 
     /// One value with nothing but space and comments around it.
-    mutating func document() throws(Problem) -> JSON5 {
+    mutating func document() throws(ParseError) -> JSON5 {
         try skipBlank()
         if peek == nil { throw problem("the file is empty; it must contain one object: { … }") }
         let value = try value()
@@ -36,7 +36,7 @@ struct JSON5Parser {
 
     // MARK: Values
 
-    private mutating func value() throws(Problem) -> JSON5 {
+    private mutating func value() throws(ParseError) -> JSON5 {
         let start = position
         values += 1
         if values > valuesMax { throw problem("more than \(valuesMax) values") }
@@ -53,7 +53,7 @@ struct JSON5Parser {
         }
     }
 
-    private mutating func word() throws(Problem) -> JSON5.Content {
+    private mutating func word() throws(ParseError) -> JSON5.Content {
         let start = position
         guard let next = peek, isIdentifierStart(next) else {
             throw problem("unexpected \(show(peek)); expected a value")
@@ -68,17 +68,17 @@ struct JSON5Parser {
         default:
             let problem =
                 isSecret ? "a string needs quotes" : "\(text) is not a value; a string needs quotes: \"\(text)\""
-            throw Problem(position: start, text: problem)
+            throw ParseError(position: start, text: problem)
         }
     }
 
-    private mutating func enter() throws(Problem) {
+    private mutating func enter() throws(ParseError) {
         depth += 1
         if depth > JSON5.Limit.depth { throw problem("nested more than \(JSON5.Limit.depth) deep") }
         advance()
     }
 
-    private mutating func object() throws(Problem) -> [JSON5.Member] {
+    private mutating func object() throws(ParseError) -> [JSON5.Member] {
         let start = position
         try enter()
         var members: [JSON5.Member] = []
@@ -100,7 +100,7 @@ struct JSON5Parser {
             if let first = seen[key] {
                 let text =
                     "the key \(key.printable) appears twice in one object (first at line \(first.line)); remove one"
-                duplicates.append(Problem(position: keyPosition, text: text))
+                duplicates.append(ParseError(position: keyPosition, text: text))
             } else {
                 seen[key] = keyPosition
                 members.append(JSON5.Member(key: key, keyPosition: keyPosition, value: value))
@@ -112,7 +112,7 @@ struct JSON5Parser {
         return members
     }
 
-    private mutating func array() throws(Problem) -> [JSON5] {
+    private mutating func array() throws(ParseError) -> [JSON5] {
         let start = position
         try enter()
         var elements: [JSON5] = []
@@ -131,7 +131,7 @@ struct JSON5Parser {
     /// Consumes a comma, or leaves the closing bracket for the caller.
     private mutating func separator(
         orEnd end: Unicode.Scalar, after start: Position, opened: String
-    ) throws(Problem) {
+    ) throws(ParseError) {
         let line = position.line
         try skipBlank()
         switch peek {
@@ -144,11 +144,11 @@ struct JSON5Parser {
         }
     }
 
-    private func unclosed(_ opened: String, _ start: Position, _ end: String) -> Problem {
+    private func unclosed(_ opened: String, _ start: Position, _ end: String) -> ParseError {
         problem("the file ends before the \(end) that closes the \(opened) of line \(start.line)")
     }
 
-    private mutating func key() throws(Problem) -> String {
+    private mutating func key() throws(ParseError) -> String {
         guard let next = peek else { throw problem("the file ends where a key should be") }
         if next == "\"" || next == "'" { return try string() }
         guard isIdentifierStart(next) else { throw problem("unexpected \(show(next)); expected a key") }
@@ -157,7 +157,7 @@ struct JSON5Parser {
 
     // MARK: Identifiers
 
-    private mutating func identifier() throws(Problem) -> String {
+    private mutating func identifier() throws(ParseError) -> String {
         let start = position
         var text: [UInt8] = []
         for _ in 0...JSON5.Limit.wordLength {
@@ -166,19 +166,19 @@ struct JSON5Parser {
                 let escape = position
                 advance()
                 guard peek == "u" else {
-                    throw Problem(position: escape, text: "a key without quotes allows only \\uXXXX escapes")
+                    throw ParseError(position: escape, text: "a key without quotes allows only \\uXXXX escapes")
                 }
                 advance()
                 let scalar = Unicode.Scalar(try hexDigits(4))
                 guard let scalar, text.isEmpty ? isIdentifierStart(scalar) : isIdentifierPart(scalar), scalar != "\\"
-                else { throw Problem(position: escape, text: "this escape is not a letter; put the key in quotes") }
+                else { throw ParseError(position: escape, text: "this escape is not a letter; put the key in quotes") }
                 text.append(contentsOf: scalar.utf8)
                 continue
             }
             text.append(contentsOf: next.utf8)
             advance()
         }
-        throw Problem(position: start, text: "a word of more than \(JSON5.Limit.wordLength) characters needs quotes")
+        throw ParseError(position: start, text: "a word of more than \(JSON5.Limit.wordLength) characters needs quotes")
     }
 
     private func isIdentifierStart(_ scalar: Unicode.Scalar) -> Bool {
@@ -203,7 +203,7 @@ struct JSON5Parser {
 
     // MARK: Numbers
 
-    private mutating func number() throws(Problem) -> JSON5.Content {
+    private mutating func number() throws(ParseError) -> JSON5.Content {
         let start = position
         var negative = false
         if peek == "+" || peek == "-" {
@@ -214,7 +214,7 @@ struct JSON5Parser {
             switch try identifier() {
             case "Infinity": return .number(negative ? -.infinity : .infinity)
             case "NaN": return .number(.nan)
-            default: throw Problem(position: start, text: "this is not a number")
+            default: throw ParseError(position: start, text: "this is not a number")
             }
         }
         let content = try digits(negative: negative, start: start)
@@ -226,48 +226,48 @@ struct JSON5Parser {
         return content
     }
 
-    private mutating func digits(negative: Bool, start: Position) throws(Problem) -> JSON5.Content {
+    private mutating func digits(negative: Bool, start: Position) throws(ParseError) -> JSON5.Content {
         let sign = negative ? "-" : ""
         if peek == "0", at(1) == "x" || at(1) == "X" {
             advance()
             advance()
-            let hex = takeWhile { $0.properties.isASCIIHexDigit }
+            let hex = readWhile { $0.properties.isASCIIHexDigit }
             guard !hex.isEmpty else { throw problem("0x needs hexadecimal digits") }
             guard let value = Int("\(sign)\(hex)", radix: 16) else {
-                throw Problem(position: start, text: "this number is too large")
+                throw ParseError(position: start, text: "this number is too large")
             }
             return .integer(value)
         }
-        let whole = takeWhile(isDigit)
+        let whole = readWhile(isDigit)
         if whole.count > 1, whole.first == "0" {
-            throw Problem(position: start, text: "a number may not begin with 0 (only 0x… and 0.… do)")
+            throw ParseError(position: start, text: "a number may not begin with 0 (only 0x… and 0.… do)")
         }
         var fraction: String?
         if peek == "." {
             advance()
-            fraction = takeWhile(isDigit)
+            fraction = readWhile(isDigit)
         }
         guard !whole.isEmpty || fraction?.isEmpty == false else {
-            throw Problem(position: start, text: "this is not a number: no digit")
+            throw ParseError(position: start, text: "this is not a number: no digit")
         }
         var exponent: String?
         if peek == "e" || peek == "E" {
             advance()
             var text = ""
-            if peek == "+" || peek == "-" { text = takeOne() }
-            let power = takeWhile(isDigit)
+            if peek == "+" || peek == "-" { text = readOne() }
+            let power = readWhile(isDigit)
             guard !power.isEmpty else { throw problem("an exponent needs digits") }
             exponent = "\(text)\(power)"
         }
         if fraction == nil, exponent == nil {
             guard let value = Int("\(sign)\(whole)") else {
-                throw Problem(position: start, text: "this number is too large")
+                throw ParseError(position: start, text: "this number is too large")
             }
             return .integer(value)
         }
         let text = "\(sign)\(whole.isEmpty ? "0" : whole).\(fraction.flatMap { $0.isEmpty ? nil : $0 } ?? "0")"
         guard let value = Double(text + "e" + (exponent ?? "0")) else {
-            throw Problem(position: start, text: "this is not a number")
+            throw ParseError(position: start, text: "this is not a number")
         }
         return .number(value)
     }
@@ -276,14 +276,14 @@ struct JSON5Parser {
 
     // MARK: Strings
 
-    private mutating func string() throws(Problem) -> String {
+    private mutating func string() throws(ParseError) -> String {
         let start = position
         let quote = peek
         advance()
         var text: [UInt8] = []
         while true {
             guard let next = peek else {
-                throw Problem(position: start, text: "this string has no closing quote")
+                throw ParseError(position: start, text: "this string has no closing quote")
             }
             switch next {
             case quote:
@@ -292,7 +292,7 @@ struct JSON5Parser {
             case "\\":
                 if let scalar = try escape() { text.append(contentsOf: scalar.utf8) }
             case "\n", "\r":
-                throw Problem(position: start, text: "this string has no closing quote on its line")
+                throw ParseError(position: start, text: "this string has no closing quote on its line")
             default:
                 text.append(contentsOf: next.utf8)
                 advance()
@@ -301,10 +301,10 @@ struct JSON5Parser {
     }
 
     /// One escape sequence; nil for a line continuation.
-    private mutating func escape() throws(Problem) -> Unicode.Scalar? {
+    private mutating func escape() throws(ParseError) -> Unicode.Scalar? {
         let start = position
         advance()
-        guard let next = peek else { throw Problem(position: start, text: "the file ends in an escape") }
+        guard let next = peek else { throw ParseError(position: start, text: "the file ends in an escape") }
         switch next {
         case "\r":
             advance()
@@ -322,10 +322,10 @@ struct JSON5Parser {
         case "0":
             advance()
             if let digit = peek, isDigit(digit) {
-                throw Problem(position: start, text: "octal escapes are not allowed")
+                throw ParseError(position: start, text: "octal escapes are not allowed")
             }
             return "\0"
-        case "1"..."9": throw Problem(position: start, text: "\\\(next) is not an escape")
+        case "1"..."9": throw ParseError(position: start, text: "\\\(next) is not an escape")
         default:
             advance()
             if Self.plainEscapes[next] == nil, !"\"'\\/".unicodeScalars.contains(next) { losesBackslash = true }
@@ -337,22 +337,22 @@ struct JSON5Parser {
         "b": "\u{08}", "f": "\u{0C}", "n": "\n", "r": "\r", "t": "\t", "v": "\u{0B}",
     ]
 
-    private mutating func unicodeEscape(_ start: Position) throws(Problem) -> Unicode.Scalar {
+    private mutating func unicodeEscape(_ start: Position) throws(ParseError) -> Unicode.Scalar {
         let first = try hexDigits(4)
         if let scalar = Unicode.Scalar(first) { return scalar }
         guard (0xD800...0xDBFF).contains(first), peek == "\\", at(1) == "u" else {
-            throw Problem(position: start, text: "half of a surrogate pair")
+            throw ParseError(position: start, text: "half of a surrogate pair")
         }
         advance()
         advance()
         let second = try hexDigits(4)
         guard (0xDC00...0xDFFF).contains(second),
             let scalar = Unicode.Scalar(0x10000 + (first - 0xD800) << 10 + (second - 0xDC00))
-        else { throw Problem(position: start, text: "half of a surrogate pair") }
+        else { throw ParseError(position: start, text: "half of a surrogate pair") }
         return scalar
     }
 
-    private mutating func hexDigits(_ count: Int) throws(Problem) -> UInt32 {
+    private mutating func hexDigits(_ count: Int) throws(ParseError) -> UInt32 {
         var value: UInt32 = 0
         for _ in 0..<count {
             guard let next = peek, let digit = UInt32(String(next), radix: 16) else {
@@ -366,7 +366,7 @@ struct JSON5Parser {
 
     // MARK: Space and comments
 
-    private mutating func skipBlank() throws(Problem) {
+    private mutating func skipBlank() throws(ParseError) {
         while let next = peek {
             if isSpace(next) {
                 advance()
@@ -377,7 +377,7 @@ struct JSON5Parser {
                 advance()
                 advance()
                 while !(peek == "*" && at(1) == "/") {
-                    if peek == nil { throw Problem(position: start, text: "this comment is never closed") }
+                    if peek == nil { throw ParseError(position: start, text: "this comment is never closed") }
                     advance()
                 }
                 advance()
@@ -404,8 +404,8 @@ struct JSON5Parser {
     private var peek: Unicode.Scalar? { at(0) }
 
     private func at(_ ahead: Int) -> Unicode.Scalar? {
-        let place = index +| ahead
-        return place < scalars.count ? scalars[place] : nil
+        let offset = index +| ahead
+        return offset < scalars.count ? scalars[offset] : nil
     }
 
     private mutating func advance() {
@@ -419,12 +419,12 @@ struct JSON5Parser {
         }
     }
 
-    private mutating func takeOne() -> String {
+    private mutating func readOne() -> String {
         defer { advance() }
         return peek.map { String($0) } ?? ""
     }
 
-    private mutating func takeWhile(_ matches: (Unicode.Scalar) -> Bool) -> String {
+    private mutating func readWhile(_ matches: (Unicode.Scalar) -> Bool) -> String {
         var text: [UInt8] = []
         while let next = peek, matches(next) {
             text.append(contentsOf: next.utf8)
@@ -433,7 +433,7 @@ struct JSON5Parser {
         return String(decoding: text, as: UTF8.self)
     }
 
-    private func problem(_ text: String) -> Problem { Problem(position: position, text: text) }
+    private func problem(_ text: String) -> ParseError { ParseError(position: position, text: text) }
 
     private func show(_ scalar: Unicode.Scalar?) -> String {
         guard let scalar else { return "the end of the file" }

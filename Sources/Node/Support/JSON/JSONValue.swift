@@ -34,7 +34,7 @@ package struct JSONValue {
         }
     }
 
-    package var whole: Int { Int(clamping: count) }
+    package var integer: Int { Int(clamping: count) }
 
     package var count: UInt64 {
         switch value?.content {

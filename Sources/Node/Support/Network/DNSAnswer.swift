@@ -99,8 +99,8 @@ struct DNSAnswer: Equatable {
             switch length {
             case 0: return String(decoding: name, as: UTF8.self)
             case 0xc0...:
-                guard let place = bytes.number(at, count: 2) else { return nil }
-                at = place & 0x3fff
+                guard let offset = bytes.number(at, count: 2) else { return nil }
+                at = offset & 0x3fff
                 jumps += 1
             case 1..<64:
                 let label = bytes.part(at +| 1, count: Int(truncatingIfNeeded: length))

@@ -24,7 +24,7 @@ package struct HostName: Sendable, Hashable, CustomStringConvertible {
 }
 
 /// Why a name didn't resolve.
-package struct LookupProblem: Error, Equatable, CustomStringConvertible {
+package struct LookupError: Error, Equatable, CustomStringConvertible {
     package var description: String
     /// The name servers responded, and the name has no address.
     package var isNegative: Bool
@@ -76,7 +76,7 @@ package struct NameLookup {
     }
 
     /// The addresses from the system resolver, sorted and never empty.
-    package static func servers(of name: HostName) throws(LookupProblem) -> [SocketAddress] {
+    package static func servers(of name: HostName) throws(LookupError) -> [SocketAddress] {
         try NameLookup().find(name, previous: [], inUse: []).addresses
     }
 
@@ -85,7 +85,7 @@ package struct NameLookup {
     /// - Parameter inUse: if the result lacks one of these addresses, further lookups search for it.
     package func find(
         _ name: HostName, previous: [SocketAddress], inUse: [SocketAddress]
-    ) throws(LookupProblem) -> FoundServers {
+    ) throws(LookupError) -> FoundServers {
         var lookup = self
         lookup.wasIPv4 = !inUse.isEmpty && !inUse.contains(where: \.isIPv6)
         var found: FoundServers
@@ -131,7 +131,7 @@ package struct NameLookup {
         found.addresses = Self.sorted(all)
     }
 
-    private mutating func find(_ name: HostName) throws(LookupProblem) -> FoundServers {
+    private mutating func find(_ name: HostName) throws(LookupError) -> FoundServers {
         if let port = name.port { return FoundServers(addresses: try addresses(of: name.name, port: port)) }
         var targets: [(record: ServiceRecord, addresses: [SocketAddress])] = []
         let records = try services(of: name.name)
@@ -140,7 +140,7 @@ package struct NameLookup {
         let deadline = System.deadline(afterMs: Self.targetsTimeoutMs)
         for record in records {
             guard System.bootNanoseconds() < deadline else {
-                throw LookupProblem(
+                throw LookupError(
                     description:
                         "resolving its SRV targets took longer than \(Quantity.text(.milliseconds(Self.targetsTimeoutMs)))"
                 )
@@ -155,7 +155,7 @@ package struct NameLookup {
         }
         let shares = ServerShare.all(targets)
         if shares.isEmpty {
-            throw LookupProblem(description: "its SRV records resolve to no address", isNegative: !hasGaps)
+            throw LookupError(description: "its SRV records resolve to no address", isNegative: !hasGaps)
         }
         let missing = targets.filter { $0.addresses.isEmpty }.map { $0.record.target }.min()
         return FoundServers(
@@ -165,7 +165,7 @@ package struct NameLookup {
             })
     }
 
-    private mutating func addresses(of name: String, port: UInt16) throws(LookupProblem) -> [SocketAddress] {
+    private mutating func addresses(of name: String, port: UInt16) throws(LookupError) -> [SocketAddress] {
         let whole = name.withoutFinalDot
         // The C library skips /etc/hosts for names with a trailing dot.
         var found = whole != name || !resolvers.isEmpty ? HostsFile.own.addresses(of: whole) : []
@@ -173,7 +173,7 @@ package struct NameLookup {
         let usable = found.filter { $0.unusableKind == nil }.map {
             SocketAddress(high: $0.high, low: $0.low, port: port, isIPv6: $0.isIPv6)
         }
-        if usable.isEmpty { throw LookupProblem(description: "it has no usable address", isNegative: true) }
+        if usable.isEmpty { throw LookupError(description: "it has no usable address", isNegative: true) }
         return Self.sorted(Set(usable))
     }
 
@@ -183,7 +183,7 @@ package struct NameLookup {
 
     // MARK: This machine's resolver
 
-    private func resolve(_ name: String) throws(LookupProblem) -> [SocketAddress] {
+    private func resolve(_ name: String) throws(LookupError) -> [SocketAddress] {
         // AI_ADDRCONFIG omits IPv6 results if this machine has no IPv6 address. It ignores loopback addresses, so names
         // that resolve to loopback get both families.
         do {
@@ -197,14 +197,14 @@ package struct NameLookup {
         }
     }
 
-    private func resolve(_ name: String, _ flags: Int32) throws(LookupProblem) -> [SocketAddress] {
+    private func resolve(_ name: String, _ flags: Int32) throws(LookupError) -> [SocketAddress] {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         hints.ai_flags = flags
         var first: UnsafeMutablePointer<addrinfo>?
         let code = clinux_resolve(name, &hints, isOverTCP, &first)
         guard code == 0 else {
-            throw LookupProblem(
+            throw LookupError(
                 description: String(cString: gai_strerror(code)).lowercased(),
                 isNegative: ![EAI_AGAIN, EAI_FAIL, EAI_SYSTEM, EAI_MEMORY].contains(code))
         }
@@ -225,31 +225,31 @@ package struct NameLookup {
     // MARK: Name servers
 
     /// Queries the configured DNS servers for a fully qualified name.
-    private mutating func ask(_ name: String) throws(LookupProblem) -> [SocketAddress] {
+    private mutating func ask(_ name: String) throws(LookupError) -> [SocketAddress] {
         let found = try answer(name, .address).addresses
         let response = try? answer(name, .addressV6)
         let (others, isKnown) = (response?.addresses ?? [], response != nil || wasIPv4)
         hasGaps = hasGaps || !isKnown
         // Like the system resolver, omits IPv6 addresses that this machine can't reach.
-        let reachable = others.filter(Self.hasWay(to:))
+        let reachable = others.filter(Self.hasRoute(to:))
         let all = [found, found.isEmpty && reachable.isEmpty ? others : reachable].flatMap(\.self)
         if all.isEmpty {
-            throw LookupProblem(description: "the name servers have no address for it", isNegative: isKnown)
+            throw LookupError(description: "the name servers have no address for it", isNegative: isKnown)
         }
         return all
     }
 
-    private mutating func services(of name: String) throws(LookupProblem) -> [ServiceRecord] {
+    private mutating func services(of name: String) throws(LookupError) -> [ServiceRecord] {
         let response = try answer(name, .service)
         guard response.services.isEmpty else { return response.services }
-        throw LookupProblem(
+        throw LookupError(
             description: response.hasUnusableService
                 ? "its SRV records have port 0 or the target \".\"; publish them with a host name and a port"
                 : "it has no SRV records", isNegative: true)
     }
 
     /// The first response. A negative response counts too.
-    private mutating func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupProblem) -> DNSAnswer {
+    private mutating func answer(_ name: String, _ kind: DNSAnswer.Kind) throws(LookupError) -> DNSAnswer {
         var needsTCP = false
         for resolver in resolvers {
             let reply = resolver.withSockaddr { server, _ in self.query(server, name, kind) }
@@ -268,7 +268,7 @@ package struct NameLookup {
         }
         let asked =
             resolvers.isEmpty ? "the machine's name servers" : resolvers.map(\.description).joined(separator: ", ")
-        throw LookupProblem(
+        throw LookupError(
             description: needsTCP
                 ? "the response is too long for UDP, and the query over TCP failed; allow TCP to \(asked)"
                 : "no answer from \(asked)")
@@ -289,7 +289,7 @@ package struct NameLookup {
     }
 
     /// Whether this machine has a route to the address. Sends nothing.
-    private static func hasWay(to address: SocketAddress) -> Bool {
+    private static func hasRoute(to address: SocketAddress) -> Bool {
         guard let descriptor = try? System.socket(address.family, SOCK_DGRAM.rawValue) else { return false }
         defer { System.close(descriptor) }
         let place = address.at(53)

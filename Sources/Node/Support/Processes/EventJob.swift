@@ -37,7 +37,7 @@ extension EventJob {
     }
 
     /// The polling interval for a running command.
-    private static let lookMicroseconds: UInt32 = 10_000
+    private static let pollMicroseconds: UInt32 = 10_000
 
     /// Runs the command and waits for it. The command inherits nothing from this process except `environment`.
     package func run(while isWanted: () -> Bool = { true }) -> End {
@@ -46,7 +46,7 @@ extension EventJob {
         let path = access(program, F_OK) == 0 || !program.contains(" ") ? program : "\(program.prefix { $0 != " " }) …"
         let child: ChildProcess
         do {
-            child = try Subprocess.spawnCommand(program, command, environment, isHeard: isQuestion)
+            child = try Subprocess.spawnCommand(program, command, environment, capturesOutput: isQuestion)
         } catch {
             return .failed("\(path) can't be started: \(error)")
         }
@@ -63,17 +63,17 @@ extension EventJob {
             let end = Subprocess.end(of: child.process)
             words.listen(child.descriptor)
             if isQuestion { answer.listen(child.output) }
-            if let end { return Self.judge(path, end, words.text, answer: answer.text) }
-            usleep(Self.lookMicroseconds)
+            if let end { return Self.classify(path, end, words.text, answer: answer.text) }
+            usleep(Self.pollMicroseconds)
         }
         kill(-child.process, SIGKILL)
         // A process in uninterruptible sleep can't be killed now and is left behind. It is reaped when this one exits.
-        for _ in 0..<100 where Subprocess.end(of: child.process) == nil { usleep(Self.lookMicroseconds) }
+        for _ in 0..<100 where Subprocess.end(of: child.process) == nil { usleep(Self.pollMicroseconds) }
         return .killed(path)
     }
 
     /// - Parameter words: the last line of standard error; empty if there was none.
-    private static func judge(_ path: String, _ end: Subprocess.End, _ words: String, answer: String) -> End {
+    private static func classify(_ path: String, _ end: Subprocess.End, _ words: String, answer: String) -> End {
         let words = words.isEmpty ? "" : ": \(words)"
         return switch end {
         case .exited(0): .done(answer)
@@ -88,14 +88,14 @@ extension EventJob {
 private struct OutputTail {
     static let bytesMax = 512
     /// The most that one poll reads. A command that writes faster blocks.
-    static let bytesPerLook = 64 << 10
+    static let bytesPerPoll = 64 << 10
 
     private var tail: [UInt8] = []
 
     /// Reads the available output without blocking.
     mutating func listen(_ descriptor: Int32) {
         var scratch = [UInt8](repeating: 0, count: 4096)
-        for _ in 0..<(Self.bytesPerLook / scratch.count) {
+        for _ in 0..<(Self.bytesPerPoll / scratch.count) {
             let count = recv(descriptor, &scratch, scratch.count, Int32(MSG_DONTWAIT))
             guard count > 0 else { return }
             tail = Array((tail + scratch.prefix(count)).suffix(Self.bytesMax))

@@ -19,7 +19,7 @@ package enum SignalDescriptor {
     }
 
     /// The signals that arrived since the last call.
-    package static func take(_ descriptor: Int32) -> [Int32] {
+    package static func drain(_ descriptor: Int32) -> [Int32] {
         var signals: [Int32] = []
         var info = signalfd_siginfo()
         while true {

@@ -92,21 +92,21 @@ package enum Subprocess {
 
     /// Starts an operator's command in its own session. Standard input and error are a stream pair, and standard output
     /// is discarded. The command inherits no other descriptor, so it can't flood our log.
-    /// - Parameter isHeard: captures standard output too, and makes the command die with the calling thread.
+    /// - Parameter capturesOutput: captures standard output too, and makes the command die with the calling thread.
     package static func spawnCommand(
-        _ path: String, _ arguments: [String], _ environment: [String], isHeard: Bool = false
+        _ path: String, _ arguments: [String], _ environment: [String], capturesOutput: Bool = false
     ) throws(SystemError) -> ChildProcess {
-        let (heard, output): (Int32, Int32) = try isHeard ? pair(packets: false) : (-1, -1)
-        defer { if isHeard { System.close(output) } }
+        let (captured, output): (Int32, Int32) = try capturesOutput ? pair(packets: false) : (-1, -1)
+        defer { if capturesOutput { System.close(output) } }
         do throws(SystemError) {
             let (ours, theirs) = try pair(packets: false)
             var child = try spawn(
                 path, arguments, environment, ours: ours, input: theirs, output: output, error: theirs, keep: -1,
                 isTool: false)
-            child.output = heard
+            child.output = captured
             return child
         } catch {
-            if isHeard { System.close(heard) }
+            if capturesOutput { System.close(captured) }
             throw error
         }
     }
@@ -134,7 +134,7 @@ package enum Subprocess {
 
     /// Runs a command and returns its output and exit status; nil if it is missing or times out. Blocks.
     package static func output(
-        of program: String, _ arguments: [String], patienceMs: UInt64, bytesMax: Int = 8 << 20
+        of program: String, _ arguments: [String], timeoutMs: UInt64, bytesMax: Int = 8 << 20
     ) -> (text: String, end: End)? {
         guard let path = find(program),
             // Redirects standard output to standard error, which is captured.
@@ -142,20 +142,22 @@ package enum Subprocess {
                 "/bin/sh", ["sh", "-c", "exec \"$0\" \"$@\" >&2", path] + arguments, [pathEntry, "LC_ALL=C"])
         else { return nil }
         defer { System.close(child.descriptor) }
-        let deadline = System.bootNanoseconds() + patienceMs * 1_000_000
+        let deadline = System.bootNanoseconds() + timeoutMs * 1_000_000
         var bytes: [UInt8] = []
-        var isWhole = false
-        while !isWhole, System.bootNanoseconds() < deadline, bytes.count < bytesMax {
+        var isComplete = false
+        while !isComplete, System.bootNanoseconds() < deadline, bytes.count < bytesMax {
             switch read(child.descriptor, max: 1 << 16) {
             case .bytes(let more): bytes += more
             case .nothing: usleep(1_000)
-            case .ended, .failed: isWhole = true
+            case .ended, .failed: isComplete = true
             }
         }
-        if !isWhole { kill(child.process, SIGKILL) }
+        if !isComplete { kill(child.process, SIGKILL) }
         // The output is closed, so the command is about to exit.
         while true {
-            if let end = end(of: child.process) { return isWhole ? (String(decoding: bytes, as: UTF8.self), end) : nil }
+            if let end = end(of: child.process) {
+                return isComplete ? (String(decoding: bytes, as: UTF8.self), end) : nil
+            }
             usleep(1_000)
         }
     }

@@ -1,5 +1,5 @@
 // CommandLine: command definitions and the argument parser. The parser never prints or exits: it throws a
-// `UsageProblem`, which the caller turns into a message and exit code 2.
+// `UsageError`, which the caller turns into a message and exit code 2.
 //
 // Each command is a `static let command: Subcommand` in its own file, listed in Commands.swift. Help, completions and
 // the manual page are generated from these definitions.
@@ -67,11 +67,11 @@ package struct Subcommand: Sendable {
     /// An internal command, which help doesn't list.
     package var hidden: Bool
     /// Runs the command and returns the exit code: 0 for success, or 1 after printing the error to stderr.
-    package let run: @Sendable (Arguments) throws(UsageProblem) -> Int32
+    package let run: @Sendable (Arguments) throws(UsageError) -> Int32
 
     package init(
         name: String, summary: String, positionals: [Positional] = [], options: [Option] = [], details: [String] = [],
-        hidden: Bool = false, run: @escaping @Sendable (Arguments) throws(UsageProblem) -> Int32
+        hidden: Bool = false, run: @escaping @Sendable (Arguments) throws(UsageError) -> Int32
     ) {
         (self.name, self.summary, self.positionals, self.options) = (name, summary, positionals, options)
         (self.details, self.hidden, self.run) = (details, hidden, run)
@@ -92,7 +92,7 @@ package struct Subcommand: Sendable {
     /// Sorts `words` into options and positionals.
     package func parse(
         _ words: [String], variable: (String) -> String? = { Environment.variable($0) }
-    ) throws(UsageProblem) -> Arguments {
+    ) throws(UsageError) -> Arguments {
         var values: [String: String] = [:]
         var flags: Set<String> = []
         var places: [String] = []
@@ -112,20 +112,20 @@ package struct Subcommand: Sendable {
             places = places[..<first] + [places[first...].joined(separator: " ")]
         }
         if places.count > positionals.count {
-            throw UsageProblem("unexpected argument \"\(places[positionals.count])\"")
+            throw UsageError("unexpected argument \"\(places[positionals.count])\"")
         }
         for (positional, word) in zip(positionals, places) {
             try Self.check(word, positional.name, positional.values)
             values[positional.name] = word
         }
         for positional in positionals.dropFirst(places.count) where positional.required {
-            throw UsageProblem("\(positional.name) is missing")
+            throw UsageError("\(positional.name) is missing")
         }
         for option in options where option.value != nil && values[option.name] == nil {
             if let name = option.variable, let text = variable(name), !text.isEmpty {
                 values[option.name] = text
             } else if option.required {
-                throw UsageProblem("\(option.form) is missing" + (option.variable.map { " (or set \($0))" } ?? ""))
+                throw UsageError("\(option.form) is missing" + (option.variable.map { " (or set \($0))" } ?? ""))
             }
         }
         return Arguments(values: values, flags: flags)
@@ -134,39 +134,39 @@ package struct Subcommand: Sendable {
     private func parse(
         option word: String, _ rest: inout ArraySlice<String>, _ values: inout [String: String],
         _ flags: inout Set<String>
-    ) throws(UsageProblem) {
+    ) throws(UsageError) {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         let given = String(parts[0])
         guard given.hasPrefix("--"), let option = options.first(where: { "--\($0.name)" == given }) else {
             let near = Nearest.match(given, in: options.map { "--\($0.name)" })
-            throw UsageProblem("unknown option \(given)" + (near.map { "; did you mean \($0)?" } ?? ""))
+            throw UsageError("unknown option \(given)" + (near.map { "; did you mean \($0)?" } ?? ""))
         }
         let earlier = values[option.name]
         if earlier != nil && !option.isRepeatable || flags.contains(option.name) {
-            throw UsageProblem("\(given) is given twice")
+            throw UsageError("\(given) is given twice")
         }
         guard let value = option.value else {
-            if parts.count > 1 { throw UsageProblem("\(given) takes no value") }
+            if parts.count > 1 { throw UsageError("\(given) takes no value") }
             flags.insert(option.name)
             return
         }
         if parts.count > 1 {
-            if parts[1].isEmpty { throw UsageProblem("\(given) needs a value: \(option.form)") }
+            if parts[1].isEmpty { throw UsageError("\(given) needs a value: \(option.form)") }
             values[option.name] = String(parts[1])
         } else if let next = rest.first, !Self.looksLikeOption(next) {
             values[option.name] = next
             rest.removeFirst()
         } else {
-            throw UsageProblem("\(given) needs a value: \(given) \(value)")
+            throw UsageError("\(given) needs a value: \(given) \(value)")
         }
         guard let word = values[option.name] else { return }
         try Self.check(word, given, option.values)
         if let earlier { values[option.name] = "\(earlier)\n\(word)" }
     }
 
-    private static func check(_ word: String, _ name: String, _ values: Values) throws(UsageProblem) {
+    private static func check(_ word: String, _ name: String, _ values: Values) throws(UsageError) {
         guard case .words(let known) = values, !known.contains(word) else { return }
-        throw UsageProblem("\(name) \"\(word)\": " + Nearest.suggestion(word, in: known))
+        throw UsageError("\(name) \"\(word)\": " + Nearest.suggestion(word, in: known))
     }
 
     /// `-` alone and negative numbers are values.
@@ -176,7 +176,7 @@ package struct Subcommand: Sendable {
 }
 
 /// A usage error, in one line. The exit code is 2.
-package struct UsageProblem: Error, Equatable, Sendable {
+package struct UsageError: Error, Equatable, Sendable {
     package let text: String
 
     package init(_ text: String) { self.text = text }
@@ -205,18 +205,18 @@ package struct Arguments: Equatable, Sendable {
     package func has(_ flag: String) -> Bool { flags.contains(flag) }
 
     /// A whole number within `range`; nil when it wasn't given.
-    package func integer(_ name: String, in range: ClosedRange<Int>) throws(UsageProblem) -> Int? {
+    package func integer(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = values[name] else { return nil }
         if let number = Int(text), range.contains(number) { return number }
         let limits = "a whole number from \(range.lowerBound) to \(range.upperBound)"
-        throw UsageProblem("\(name) must be \(limits), not \"\(text)\"")
+        throw UsageError("\(name) must be \(limits), not \"\(text)\"")
     }
 
     /// A number within `range`; nil when it wasn't given.
-    package func number(_ name: String, in range: ClosedRange<Double>) throws(UsageProblem) -> Double? {
+    package func number(_ name: String, in range: ClosedRange<Double>) throws(UsageError) -> Double? {
         guard let text = values[name] else { return nil }
         if let number = Double(text), range.contains(number) { return number }
         let limits = "a number from \(range.lowerBound.formatted) to \(range.upperBound.formatted)"
-        throw UsageProblem("\(name) must be \(limits), not \"\(text)\"")
+        throw UsageError("\(name) must be \(limits), not \"\(text)\"")
     }
 }

@@ -8,7 +8,7 @@
 final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     private let process: SimulatedProcess
     let workers = 1
-    let connectionPlaces = 1 << 20
+    let connectionSlots = 1 << 20
     var connectionsServable = 1 << 20
     var connections = 0
     var metrics = Metrics()
@@ -19,7 +19,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     /// While it is set, `apply` fails for this reason.
     var applyError: String?
     var hangs = false
-    var closedFrontends: [DeafFrontend] = []
+    var closedFrontends: [StalledFrontend] = []
     var suspicions: [(id: String, isOutlier: Bool)] = []
     var notices: [ProxyNotice] = []
     private(set) var settings: ProxySettings
@@ -42,8 +42,8 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
 
     func servers(of backend: String) -> [ServerEntry] { table.backends.first { $0.name == backend }?.servers ?? [] }
 
-    func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyProblem) {
-        if let applyError { throw ProxyProblem(applyError) }
+    func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyError) {
+        if let applyError { throw ProxyError(applyError) }
         self.settings = settings
         addCounters()
         refreshLists()
@@ -67,9 +67,9 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func setDraining(_ draining: Bool) { isDraining = draining }
     func closeIdle() { calls.append("closeIdle") }
     func isResponsive() -> Bool { !hangs }
-    func deafFrontends() -> [DeafFrontend] { closedFrontends }
-    func takeSuspicions() -> [(id: String, isOutlier: Bool)] { exchange(&suspicions, with: []) }
-    func takeNotices() -> [ProxyNotice] { exchange(&notices, with: []) }
+    func stalledFrontends() -> [StalledFrontend] { closedFrontends }
+    func drainSuspicions() -> [(id: String, isOutlier: Bool)] { exchange(&suspicions, with: []) }
+    func drainNotices() -> [ProxyNotice] { exchange(&notices, with: []) }
     func reopenLog() { calls.append("reopenLog") }
     func stop() { calls.append("stop") }
 
@@ -103,11 +103,11 @@ final class SimulatedForwarder: ForwarderDriver {
         }
     }
 
-    func take() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)]) {
+    func drainOutput() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)]) {
         (installed == nil ? KernelForwarder.Report() : report, exchange(&datagrams, with: []))
     }
 
-    func follow(owner: MemberID?, term: UInt64, members: [MemberID]) { self.owner = owner }
+    func update(owner: MemberID?, term: UInt64, members: [MemberID]) { self.owner = owner }
     func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64) { received.append(payload) }
     func stop(keepsFlows: Bool) { (self.keepsFlows, installed) = (keepsFlows, nil) }
 }

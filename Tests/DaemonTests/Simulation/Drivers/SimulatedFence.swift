@@ -73,7 +73,7 @@ final class SimulatedFence: FenceDriver {
 
     func forward(to route: FlowRoute?) { self.route = route }
     func use(_ vips: [FenceAddress], new: [Int]) { (settings.vips, probed) = (vips, new) }
-    func inquire(_ vips: [Int]) { probed = vips }
+    func probeConflicts(_ vips: [Int]) { probed = vips }
     func peers(boots: [UInt64]) { self.boots = boots }
     func nextAnswer() -> FenceAnswer? { answers.isEmpty ? nil : answers.removeFirst() }
     func finish() { (isFinished, held, hasAddresses) = (true, nil, false) }

@@ -86,7 +86,7 @@ final class SimulatedRouting: OutboundDriver {
 
     var leadsToOwner: Bool { if case .serving(_?) = role { error == nil } else { false } }
 
-    func follow(_ role: OutboundRouting.Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String? {
+    func update(_ role: OutboundRouting.Role, vips: @autoclosure () -> [FenceAddress], now: Instant) -> String? {
         self.role = role
         return error
     }
@@ -140,11 +140,11 @@ final class SimulatedConnections: ConnectionTable, @unchecked Sendable {
 
 final class SimulatedInstallation: Installation, @unchecked Sendable {
     let binaryPath: String
-    var version = Result<String, NodeProblem>.success(Version.text)
+    var version = Result<String, PeerRequestError>.success(Version.text)
     var error: String?
 
     init(folder: String) { binaryPath = "\(folder)/triad" }
 
-    func binaryVersion() throws(NodeProblem) -> String { try version.get() }
+    func binaryVersion() throws(PeerRequestError) -> String { try version.get() }
     func startupError(_ configuration: Configuration, node: String) -> String? { error }
 }

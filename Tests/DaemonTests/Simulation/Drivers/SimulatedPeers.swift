@@ -45,14 +45,14 @@ final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
         poll()
     }
 
-    func takeResult() -> (call: PeerCall, result: PeerResult)? { results.isEmpty ? nil : results.removeFirst() }
+    func nextResult() -> (call: PeerCall, result: PeerResult)? { results.isEmpty ? nil : results.removeFirst() }
 
     func content(_ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration)
-        throws(NodeProblem) -> [UInt8]
+        throws(PeerRequestError) -> [UInt8]
     {
         guard let node = process.world.node(peer.id), node.isRunning, !node.process.isFrozen,
             process.world.connects(process.id, peer.id)
-        else { throw NodeProblem(description: "its status port doesn't respond", isUnreachable: true) }
+        else { throw PeerRequestError(description: "its status port doesn't respond", isUnreachable: true) }
         return History(data: node.start.configuration.data).bytes(hash, kind) ?? []
     }
 }
@@ -60,7 +60,7 @@ final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
 extension SimulatedDataPlane: DataPlaneInspector {
     func trafficSample() -> [SampleEntry] { [] }
     func busiestClientShare() -> Double { 0 }
-    func objection(to settings: ProxySettings) -> ProxyProblem? { applyError.map(ProxyProblem.init) }
+    func objection(to settings: ProxySettings) -> ProxyError? { applyError.map(ProxyError.init) }
 }
 
 extension SimulatedInstallation: MachineInspector {
@@ -70,5 +70,5 @@ extension SimulatedInstallation: MachineInspector {
     func error(in fresh: Configuration, _ node: NodeSnapshot) -> String? { nil }
     func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String] { [] }
     func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? { nil }
-    func checkBinary(file: String?, data: String) throws(NodeProblem) {}
+    func checkBinary(file: String?, data: String) throws(PeerRequestError) {}
 }

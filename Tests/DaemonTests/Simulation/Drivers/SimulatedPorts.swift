@@ -90,7 +90,7 @@ final class SimulatedStatusPort: StatusPortDriver {
         process.wake(.statusConnection) { self.views.append(view) }
     }
 
-    func takeAdminRequests() -> [(AdminTicket, AdminRequest)] {
+    func drainAdminRequests() -> [(AdminTicket, AdminRequest)] {
         (exchange(&takenCount, with: calls.count)..<calls.count).map {
             (AdminTicket(slot: $0, generation: 0), calls[$0].request)
         }
@@ -104,7 +104,7 @@ final class SimulatedStatusPort: StatusPortDriver {
         call.response = response
     }
 
-    func takeViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
+    func drainViews(where isWanted: (StatusView) -> Bool) -> [StatusView] {
         if views.isEmpty { return [] }
         defer { views.removeAll(where: isWanted) }
         return views.filter(isWanted)
@@ -117,7 +117,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) { page = response }
     func publish(_ events: [StatusEvent], now: UInt64) { published += events }
     func show(_ frame: [UInt8], now: UInt64) { frames.append(frame) }
-    func takeDenials(now: UInt64) -> String? { denial.take() }
+    func pollDenials(now: UInt64) -> String? { denial.take() }
 }
 
 extension StatusResponse {

@@ -12,7 +12,7 @@ final class SimulatedScout: ScoutDriver {
     let process: Int32? = nil
     var views: Prober.Views = [:]
     var failedRuns: Set<String> = []
-    var leftOut = Quarantine()
+    var quarantine = Quarantine()
     /// With false, only the test sets results.
     var isAutomatic = true
     /// The ids of the checks that fail on this node alone.
@@ -20,13 +20,13 @@ final class SimulatedScout: ScoutDriver {
     var changes: [ProbeChange] = []
     var answers: [HostName: NameAnswer]?
     var documentChanges: [DocumentChange] = []
-    var news: [CertificateOrders.News] = []
+    var news: [CertificateOrders.Outcome] = []
     var ends: [String] = []
     private(set) var targets: [ProbeTarget] = []
     private(set) var machine = MachineChecks()
     private(set) var wanted: Set<HostName> = []
     private(set) var duty: CertificateOrders.Duty?
-    private(set) var documentResults: [Result<WrittenDocument, DocumentProblem>] = []
+    private(set) var documentResults: [Result<WrittenDocument, DocumentError>] = []
     private var writeCount = 0
     private var resolved: [HostName: NameAnswer] = [:]
 
@@ -63,15 +63,15 @@ final class SimulatedScout: ScoutDriver {
 
     func probeNow(_ id: String) { recheckMachine() }
     func recheckMachine() { node.wake(.scout, withinMs: 20, after: check) }
-    func takeChanges() -> [ProbeChange] { exchange(&changes, with: []) }
-    func takeAnswers() -> [HostName: NameAnswer]? { answers.take() }
+    func drainChanges() -> [ProbeChange] { exchange(&changes, with: []) }
+    func pollAnswers() -> [HostName: NameAnswer]? { answers.take() }
     func nextChange() -> DocumentChange? { documentChanges.isEmpty ? nil : documentChanges.removeFirst() }
-    func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentProblem>) {
+    func finish(_ change: DocumentChange, _ result: Result<WrittenDocument, DocumentError>) {
         documentResults.append(result)
     }
-    func takeNews() -> [CertificateOrders.News] { exchange(&news, with: []) }
-    func takeEnds() -> [String] { exchange(&ends, with: []) }
-    func retry(_ name: String) -> [String] { leftOut.works.filter { $0.hasSuffix(name) } }
+    func drainOutcomes() -> [CertificateOrders.Outcome] { exchange(&news, with: []) }
+    func drainCrashes() -> [String] { exchange(&ends, with: []) }
+    func retry(_ name: String) -> [String] { quarantine.works.filter { $0.hasSuffix(name) } }
 
     private func repeatChecks() {
         node.schedule(at: node.world.now.advanced(by: .seconds(1))) { [self] in

@@ -31,9 +31,9 @@ final class SimulatedStorage: StorageDriver {
         process.wake(.storage, withinMs: 8, after: write)
     }
 
-    func takeCompletions() -> [Storage.Completion] { exchange(&completions, with: []) }
+    func drainCompletions() -> [Storage.Completion] { exchange(&completions, with: []) }
     func raiseBoot(above known: UInt64) { image.boot = max(image.boot, known + 1) }
-    func look(now: UInt64) {}
+    func detectHang(now: UInt64) {}
     func slowestWrite(now: UInt64) -> Duration { slowest }
 
     private func write() {

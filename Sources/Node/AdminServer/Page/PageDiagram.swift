@@ -1,11 +1,11 @@
-// PageWay: the request flow diagram at the top of the status page: clients, VIP, nodes, backends and servers, with
+// PageDiagram: the request flow diagram at the top of the status page: clients, VIP, nodes, backends and servers, with
 // traffic and errors on the edges. It is a tree of lists, which the CSS draws left to right, or top down on a phone.
 
 import NodeStatus
 import NodeSupport
 import Proxy
 
-enum PageWay {
+enum PageDiagram {
     /// Limits of the diagram. The tables show the rest.
     static let backendsMax = 8
     private static let serversMax = 6
@@ -93,9 +93,9 @@ enum PageWay {
         _ node: StatusReport.Peer, _ report: StatusReport, isOwner: Bool, others: [StatusReport.Peer]? = nil,
         to page: inout HTMLWriter
     ) {
-        let word = (node.word?.ageMs ?? .max) > 3000 ? nil : node.word
+        let sample = (node.sample?.ageMs ?? .max) > 3000 ? nil : node.sample
         page.open("li", ["id": "way-\(node.id)"])
-        write(Flow(perSecond: word?.requestsPerSecond ?? 0, isCut: !isOwner), to: &page)
+        write(Flow(perSecond: sample?.requestsPerSecond ?? 0, isCut: !isOwner), to: &page)
         page.raw("<div class=\"nodes\">")
         write(node, others == nil ? "serving" : isOwner ? "owns the VIP" : nil, isOwner ? "owner" : "", to: &page)
         page.raw("<div class=\"others\">")

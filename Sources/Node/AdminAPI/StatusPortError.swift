@@ -1,9 +1,9 @@
-// StatusProblem: why the status port can't be opened, with a remedy.
+// StatusPortError: why the status port can't be opened, with a remedy.
 
 import Glibc
 package import Proxy
 
-package struct StatusProblem: Error, Equatable, CustomStringConvertible {
+package struct StatusPortError: Error, Equatable, CustomStringConvertible {
     package let description: String
 
     package init(_ error: SystemError, _ address: SocketAddress) {

@@ -1,4 +1,4 @@
-// AddressCourse: decides which call to make next so that a cloud platform routes a VIP to its owner. Pure.
+// PlatformRouting: decides which call to make next so that a cloud platform routes a VIP to its owner. Pure.
 //
 //   elected ──▶ where ──▶ routed here: `where` again after 1, 2, 4 … seconds, up to a minute for each VIP of the script
 //               ▲   │
@@ -20,20 +20,20 @@ package enum AddressDestination: Sendable, Equatable {
     case nowhere
 }
 
-package struct AddressCourse: Sendable {
+package struct PlatformRouting: Sendable {
     package enum Limit {
         /// Timeout for the first `where` after an election. After it the node calls `take`, which is harmless.
-        static let firstLook = Duration.seconds(5)
+        static let firstCheck = Duration.seconds(5)
         /// Timeout for other calls. Cloud APIs can take a minute to respond.
         package static let call = Duration.seconds(120)
-        static let betweenLooks = Duration.seconds(60)
+        static let checkInterval = Duration.seconds(60)
         static let betweenAttempts = Duration.seconds(30)
         /// After `persistence` without success, attempts slow down to stay within hourly limits: Hetzner Robot allows 50.
         static let persistence = Duration.seconds(300)
         static let betweenLateAttempts = Duration.seconds(180)
         static let standby = Duration.seconds(900)
         /// Checks before an accepted `take` counts as failed. Platforms apply the change after they respond.
-        static let looksAfterTake = 3
+        static let checksAfterTake = 3
     }
 
     /// This node's role for the VIP.
@@ -47,7 +47,7 @@ package struct AddressCourse: Sendable {
     }
 
     package enum Call: String, Sendable {
-        case look = "where"
+        case locate = "where"
         case take
     }
 
@@ -59,7 +59,7 @@ package struct AddressCourse: Sendable {
         case refused(String)
     }
 
-    package enum News: Sendable, Equatable {
+    package enum Event: Sendable, Equatable {
         /// The platform routes the address here, after this delay.
         case arrived(Duration)
         /// The platform no longer routes the address here.
@@ -70,19 +70,19 @@ package struct AddressCourse: Sendable {
     package var vipCount = 1
     package private(set) var stage = Stage.votes
     /// Incremented when the results of earlier calls become obsolete.
-    package private(set) var tenure = 0
-    /// The last result of `where` in this tenure.
-    package private(set) var place: AddressDestination?
-    /// Since when the address has been routed to `place`. Before it first arrives here, since when this node has
+    package private(set) var generation = 0
+    /// The last result of `where` in this generation.
+    package private(set) var destination: AddressDestination?
+    /// Since when the address has been routed to `destination`. Before it first arrives here, since when this node has
     /// waited.
     package private(set) var since = Instant(nanoseconds: 0)
     /// Why the last call failed, or the script's remark.
     package private(set) var problem: String?
-    private var news: [News] = []
+    private var events: [Event] = []
     private var due: (call: Call, at: Instant)?
     /// The backoff exponent.
     private var pauses = 0
-    private var looksLeft = 0
+    private var checksLeft = 0
 
     package init() {}
 
@@ -92,35 +92,35 @@ package struct AddressCourse: Sendable {
         self.stage = stage
         if stage == .owns, before == .leads {
             // Calls made since the election stay valid.
-            if place != .here { since = now }
+            if destination != .here { since = now }
             return
         }
-        tenure += 1
-        (place, since, problem, news, pauses, looksLeft) = (nil, now, nil, [], 0, 0)
+        generation += 1
+        (destination, since, problem, events, pauses, checksLeft) = (nil, now, nil, [], 0, 0)
         switch stage {
         case .votes: due = nil
-        case .standsBy: plan(.look, at: before == .votes ? now : now.advanced(by: Limit.standby * vipCount))
-        case .leads, .owns: plan(.look, at: now)
+        case .standsBy: plan(.locate, at: before == .votes ? now : now.advanced(by: Limit.standby * vipCount))
+        case .leads, .owns: plan(.locate, at: now)
         }
     }
 
     package func isDue(now: Instant) -> Bool {
-        due.map { now >= $0.at && ($0.call == .look || stage == .owns) } ?? false
+        due.map { now >= $0.at && ($0.call == .locate || stage == .owns) } ?? false
     }
 
-    /// Returns the call that is due, if any. Pass its result to `hear`, unless the tenure has changed.
+    /// Returns the call that is due, if any. Pass its result to `receive`, unless the generation has changed.
     package mutating func begin(now: Instant) -> (call: Call, timeout: Duration)? {
         guard isDue(now: now), let call = due?.call else { return nil }
         due = nil
-        let isFirst = place == nil && pauses == 0 && looksLeft == 0 && stage != .standsBy
-        return (call, call == .look && isFirst ? Limit.firstLook : Limit.call)
+        let isFirst = destination == nil && pauses == 0 && checksLeft == 0 && stage != .standsBy
+        return (call, call == .locate && isFirst ? Limit.firstCheck : Limit.call)
     }
 
-    package mutating func hear(_ answer: Answer, to call: Call, now: Instant) {
+    package mutating func receive(_ answer: Answer, to call: Call, now: Instant) {
         switch answer {
         case .accepted:
-            (problem, looksLeft) = (nil, Limit.looksAfterTake)
-            plan(.look, at: now)
+            (problem, checksLeft) = (nil, Limit.checksAfterTake)
+            plan(.locate, at: now)
         case .refused(let why):
             problem = why
             if call == .take {
@@ -128,24 +128,25 @@ package struct AddressCourse: Sendable {
             } else {
                 goOn(now: now)
             }
-        case .leads(let place, let remark):
-            if place == .here || !remark.isEmpty || stage == .standsBy { problem = remark.isEmpty ? nil : remark }
-            note(place, now: now)
+        case .leads(let destination, let remark):
+            if destination == .here || !remark.isEmpty || stage == .standsBy { problem = remark.isEmpty ? nil : remark }
+            record(destination, now: now)
             goOn(now: now)
         }
     }
 
     /// Returns the events since the last call.
-    package mutating func takeNews() -> [News] { exchange(&news, with: []) }
+    package mutating func drainEvents() -> [Event] { exchange(&events, with: []) }
 
-    private mutating func note(_ place: AddressDestination, now: Instant) {
-        defer { self.place = place }
-        guard stage != .standsBy, place != self.place, place == .here || self.place == .here else { return }
+    private mutating func record(_ destination: AddressDestination, now: Instant) {
+        defer { self.destination = destination }
+        guard stage != .standsBy, destination != self.destination, destination == .here || self.destination == .here
+        else { return }
         pauses = 0
-        if place != .here {
-            news.append(.strayed(place))
-        } else if self.place != nil || looksLeft > 0 {
-            news.append(.arrived(since.duration(to: now)))
+        if destination != .here {
+            events.append(.strayed(destination))
+        } else if self.destination != nil || checksLeft > 0 {
+            events.append(.arrived(since.duration(to: now)))
         }
         since = now
     }
@@ -153,12 +154,12 @@ package struct AddressCourse: Sendable {
     /// Schedules the next call after a `where`.
     private mutating func goOn(now: Instant) {
         if stage == .standsBy {
-            plan(.look, at: now.advanced(by: Limit.standby * vipCount))
-        } else if place == .here {
-            looksLeft = 0
-            plan(.look, at: now.advanced(by: pause(atMost: Limit.betweenLooks * vipCount)))
-        } else if looksLeft > 0 {
-            looksLeft -= 1
+            plan(.locate, at: now.advanced(by: Limit.standby * vipCount))
+        } else if destination == .here {
+            checksLeft = 0
+            plan(.locate, at: now.advanced(by: pause(atMost: Limit.checkInterval * vipCount)))
+        } else if checksLeft > 0 {
+            checksLeft -= 1
             planRetry(now: now)
         } else {
             plan(.take, at: now)
@@ -168,7 +169,7 @@ package struct AddressCourse: Sendable {
     private mutating func planRetry(now: Instant) {
         let isLate = since.duration(to: now) >= Limit.persistence / vipCount
         plan(
-            .look,
+            .locate,
             at: now.advanced(by: pause(atMost: isLate ? Limit.betweenLateAttempts * vipCount : Limit.betweenAttempts)))
     }
 

@@ -1,7 +1,7 @@
-// ClusterNews: the latest events from the other nodes' bulletins, so that each node can show one timeline for the whole
+// PeerEvents: the latest events from the other nodes' bulletins, so that each node can show one timeline for the whole
 // cluster. Pure. Control thread.
 
-package struct ClusterNews: Sendable {
+package struct PeerEvents: Sendable {
     static let eventsPerNodeMax = 64
 
     private struct Item: Sendable {
@@ -16,9 +16,9 @@ package struct ClusterNews: Sendable {
     package init(nodeCount: Int) { items = Array(repeating: [], count: nodeCount) }
 
     /// Records a node's events, ignoring duplicates.
-    package mutating func take(_ news: [NewsItem], from node: Int, id: String, boot: UInt64) {
+    package mutating func record(_ received: [PeerEvent], from node: Int, id: String, boot: UInt64) {
         guard items.indices.contains(node) else { return }
-        let fresh = news.filter { item in
+        let fresh = received.filter { item in
             !items[node].contains { $0.boot == boot && $0.sequence == item.sequence }
         }
         guard !fresh.isEmpty else { return }

@@ -1,10 +1,10 @@
-// FenceNews: the current problems that the fence (the process that adds and removes the VIP) has reported: why this
+// FenceProblems: the current problems that the fence (the process that adds and removes the VIP) has reported: why this
 // node can't own the VIP, and why clients can't reach it.
 
 import Gossip
 import NodeFence
 
-struct FenceNews {
+struct FenceProblems {
     /// Conditions that the fence repeats at least every ten seconds while they last.
     private struct Lasting {
         private static let heldFor: Duration = .seconds(25)
@@ -13,7 +13,7 @@ struct FenceNews {
         private var said: [(text: String, at: Instant)] = []
 
         /// Records a report. Returns false when it repeats a recent one.
-        mutating func isNews(_ text: String, now: Instant) -> Bool {
+        mutating func isNew(_ text: String, now: Instant) -> Bool {
             said.removeAll { $0.at.duration(to: now) >= Self.heldFor }
             if let known = said.firstIndex(where: { $0.text == text }) {
                 said[known].at = now
@@ -28,15 +28,15 @@ struct FenceNews {
     }
 
     private var failure: String?
-    private var hindrances = Lasting()
+    private var reachabilityWarnings = Lasting()
     private var contests = Lasting()
 
     /// - Returns: a line to log, for a new problem.
-    mutating func note(_ answer: FenceAnswer, now: Instant) -> String? {
+    mutating func record(_ answer: FenceAnswer, now: Instant) -> String? {
         switch answer {
         case .failed(let reason): failure = reason
         case .recovered, .died: failure = nil
-        case .hindered(let text): return hindrances.isNews(text, now: now) ? text : nil
+        case .hindered(let text): return reachabilityWarnings.isNew(text, now: now) ? text : nil
         default: break
         }
         return nil
@@ -44,8 +44,8 @@ struct FenceNews {
 
     /// Records that another machine claims one of the VIPs.
     /// - Returns: the event's text, if the conflict is new.
-    mutating func note(contest text: String, now: Instant) -> String? {
-        contests.isNews(text, now: now) ? Self.advise(text) : nil
+    mutating func record(contest text: String, now: Instant) -> String? {
+        contests.isNew(text, now: now) ? Self.advise(text) : nil
     }
 
     func contests(now: Instant) -> [String] { contests.texts(now: now).map(Self.advise) }
@@ -55,6 +55,6 @@ struct FenceNews {
     }
 
     func problems(now: Instant) -> [String] {
-        (failure.map { ["this node can't own the VIP: \($0)"] } ?? []) + hindrances.texts(now: now)
+        (failure.map { ["this node can't own the VIP: \($0)"] } ?? []) + reachabilityWarnings.texts(now: now)
     }
 }

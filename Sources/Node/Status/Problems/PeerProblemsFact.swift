@@ -1,7 +1,7 @@
-// HeardFact: problems that another node reports because only it can see them, such as its files, its disk, or the
-// clients that it rejects.
+// PeerProblemsFact: problems that another node reports because only it can see them, such as its files, its disk, or
+// the clients that it rejects.
 
-package struct HeardFact: Fact {
+package struct PeerProblemsFact: Fact {
     var node: String
     /// The problems in that node's words.
     package var reported: [Problem]

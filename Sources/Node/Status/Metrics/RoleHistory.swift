@@ -1,9 +1,9 @@
-// Tenure: tracks the leader and the VIP's owner as this node sees them, the duration of the last failover, and how
+// RoleHistory: tracks the leader and the VIP's owner as this node sees them, the duration of the last failover, and how
 // close the lease came to expiring. For display only. Pure. Control thread.
 
 package import Gossip
 
-package struct Tenure: Sendable {
+package struct RoleHistory: Sendable {
     package struct Holding: Sendable, Equatable {
         package var member: MemberID?
         /// When this node found out.
@@ -16,7 +16,7 @@ package struct Tenure: Sendable {
     package private(set) var lastOwner: MemberID?
     /// The last owner other than this node, and when it was last seen owning the VIP.
     private var lastOther: (member: MemberID, at: Instant)?
-    /// The minimum remaining lease time before a renewal, since the last `takeLeaseLow`.
+    /// The minimum remaining lease time before a renewal, since the last `resetLeaseLow`.
     private var leaseLow: Duration?
 
     package init(now: Instant) {
@@ -25,25 +25,25 @@ package struct Tenure: Sendable {
     }
 
     /// Call this in every iteration of the control loop.
-    /// - Parameter ownerHeardAt: when the owner was last heard, if it is another node.
-    package mutating func observe(leader: MemberID?, owner: MemberID?, ownerHeardAt: Instant?, now: Instant) {
+    /// - Parameter ownerContactAt: when the owner was last heard, if it is another node.
+    package mutating func observe(leader: MemberID?, owner: MemberID?, ownerContactAt: Instant?, now: Instant) {
         if leader != self.leader.member { self.leader = Holding(member: leader, since: now) }
         if owner != self.owner.member { self.owner = Holding(member: owner, since: now) }
         lastOwner = owner ?? lastOwner
-        if let owner, let ownerHeardAt { lastOther = (owner, ownerHeardAt) }
+        if let owner, let ownerContactAt { lastOther = (owner, ownerContactAt) }
     }
 
     /// Call this when acquiring the VIP. Returns the previous owner and the time since it was last seen; nil if none.
-    package mutating func takeMove(now: Instant) -> (from: MemberID, after: Duration)? {
+    package mutating func completeMove(now: Instant) -> (from: MemberID, after: Duration)? {
         defer { lastOther = nil }
         return lastOther.map { ($0.member, max(.zero, $0.at.duration(to: now))) }
     }
 
     /// Records the remaining lease time just before a possible renewal.
-    package mutating func noteLease(_ remaining: Duration) { leaseLow = min(leaseLow ?? remaining, remaining) }
+    package mutating func recordLease(_ remaining: Duration) { leaseLow = min(leaseLow ?? remaining, remaining) }
 
     /// The minimum remaining lease time since the last call; nil if there was no lease.
-    package mutating func takeLeaseLow() -> Duration? {
+    package mutating func resetLeaseLow() -> Duration? {
         defer { leaseLow = nil }
         return leaseLow
     }

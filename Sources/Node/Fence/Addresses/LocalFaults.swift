@@ -1,5 +1,5 @@
-// Obstacles: detects local conditions that keep clients from a VIP although `ip` and `nft` work, and describes the
-// remedy. A node with an obstacle is unfit to own the VIP until the obstacle is gone.
+// LocalFaults: detects local conditions that keep clients from a VIP although `ip` and `nft` work, and describes the
+// remedy. A node with a local fault is unfit to own the VIP until the fault is gone.
 //
 //  - IPv6 is switched off on the interface of an IPv6 VIP.
 //  - A sysctl suppresses ARP replies for an IPv4 VIP (KernelSettings).
@@ -13,7 +13,7 @@ import NodeNetlink
 import NodeSupport
 import ProxySystem
 
-struct Obstacles {
+struct LocalFaults {
     /// False once the kernel is known to lack nftables. Each further query would make it search for the module.
     private var hasTables = true
     /// WHY the socket is never closed: closing an nftables socket blocks for 5 to 30 ms after a table changed, because
@@ -23,7 +23,7 @@ struct Obstacles {
     /// - Parameters:
     ///   - table: the name of this node's gate table.
     ///   - own: the machine's addresses besides the VIPs.
-    mutating func find(_ vips: [FenceAddress], gateTable table: String, own: OwnAddresses) -> Obstacle? {
+    mutating func find(_ vips: [FenceAddress], gateTable table: String, own: OwnAddresses) -> LocalFault? {
         let lacking = vips.indices.filter { index in
             let vip = vips[index]
             // A missing interface is reported elsewhere.
@@ -34,15 +34,15 @@ struct Obstacles {
             let reason =
                 "IPv6 is off on \(vip.interface), so \(vip.text) can't be added: "
                 + KernelSettings.command("disable_ipv6", 0, on: vip.interface, isIPv6: true)
-            return Obstacle(reason: reason, impossible: lacking)
+            return LocalFault(reason: reason, impossible: lacking)
         }
         for vip in vips {
             guard let index = Subprocess.interface(vip.interface)?.index else { continue }
             let isAlone = !own.leads(to: vip, on: UInt32(index))
-            if let reason = KernelSettings.silence(of: vip, isAlone: isAlone) { return Obstacle(reason: reason) }
+            if let reason = KernelSettings.silence(of: vip, isAlone: isAlone) { return LocalFault(reason: reason) }
         }
         guard let other = otherGate(vips, besides: table) else { return nil }
-        return Obstacle(
+        return LocalFault(
             reason:
                 "the nftables table \(other.name) blocks \(other.vip.text); it was left by a node or cluster with a different name: "
                 + other.remedy)
