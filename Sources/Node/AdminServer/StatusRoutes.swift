@@ -1,4 +1,4 @@
-// StatusRoutes: routes the status port's requests and renders its views. Pure: work for the runtime is returned as a
+// StatusRoutes: routes the status port's requests and renders its views. Pure: work for the daemon is returned as a
 // route.
 
 package import NodeAdminAPI
@@ -11,7 +11,7 @@ enum StatusRoute: Sendable, Equatable {
     case reply(StatusResponse)
     /// A response that is rendered from a report.
     case view(StatusView)
-    /// An authorized change for the runtime.
+    /// An authorized change for the daemon.
     case change(AdminRequest)
 }
 

@@ -5,7 +5,7 @@
 // `answer`. Owned by the control thread, which sends a large answer piece by piece.
 //
 //   connection     goes to        when
-//   reading        waiting        a whole request needs a view or the runtime's answer
+//   reading        waiting        a whole request needs a view or the daemon's answer
 //   reading        writing        it can be answered at once, or was refused
 //   reading        its turn       it has a token or password, and the last ones from its address were wrong (StatusGuesses)
 //   reading        uploading      the head of a long request is authenticated, and no other upload is in progress
@@ -119,7 +119,7 @@ package final class StatusServer {
         pump(slot, now: now)
     }
 
-    // MARK: - What the runtime supplies
+    // MARK: - What the daemon supplies
 
     /// Views that connections wait for, each once; to be made from what is known now, for `respond`. Who asks for one later
     /// gets a later one.

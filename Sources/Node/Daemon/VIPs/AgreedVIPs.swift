@@ -35,7 +35,7 @@ struct AgreedVIPs {
     private(set) var index: UInt64 = 0
     /// The file names other VIPs than the cluster has.
     private(set) var differs = false
-    /// The state of the log when the runtime last read the list from it.
+    /// The state of the log when the daemon last read the list from it.
     var readAt: Member.LogPosition?
     /// The encoded list in the log. A leader of an earlier version removes it.
     private var bytes: [UInt8]?
