@@ -50,7 +50,9 @@ package struct ProblemWatch: Sendable {
             }
             episodes[problem.what] = episode
         }
-        let gone = episodes.filter { $0.value.seenAt != now }.sorted { $0.value.since < $1.value.since }
+        let gone = episodes.filter { $0.value.seenAt != now }.sorted {
+            ($0.value.since, $0.key) < ($1.value.since, $1.key)
+        }
         for (what, episode) in gone {
             if episode.loggedLevel == nil {
                 episodes[what] = nil
