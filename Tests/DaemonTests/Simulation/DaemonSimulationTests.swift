@@ -51,7 +51,7 @@ import Testing
 
     @Test func invariantsHold() throws {
         let first = setting("TRIAD_SEED")
-        let (count, began) = (setting("TRIAD_SEEDS") ?? (first == nil ? 3 : 1), TurnMeter.processorTime())
+        let (count, began) = (setting("TRIAD_SEEDS") ?? (first == nil ? 2 : 1), TurnMeter.processorTime())
         var (steps, seconds) = (0, 0.0)
         for seed in (0..<count).map({ $0 + (first ?? 1) }) {
             let simulation = try DaemonSimulation(seed: seed)

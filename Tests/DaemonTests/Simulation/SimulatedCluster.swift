@@ -2,6 +2,7 @@
 // is violated or a condition isn't met in time.
 
 import Foundation
+import Testing
 
 @testable import Gossip
 @testable import NodeAdminAPI
@@ -54,7 +55,10 @@ final class SimulatedCluster {
     deinit { world.close() }
 
     /// The latest run of a node.
-    subscript(id: String) -> SimulatedNode { world.node(id)! }
+    subscript(id: String) -> SimulatedNode {
+        guard let node = world.node(id) else { preconditionFailure("there is no node \(id)") }
+        return node
+    }
 
     var nodes: [SimulatedNode] { world.nodes }
     var running: [SimulatedNode] { nodes.filter { $0.isRunning && !$0.process.isFrozen } }
@@ -99,7 +103,7 @@ final class SimulatedCluster {
     func settle() throws -> SimulatedNode {
         try run(for: .milliseconds(2_100))
         try run("a leader") { leader?.view.servesClients == true }
-        return leader!
+        return try #require(leader)
     }
 
     func failure(_ violation: String) -> SimulationError { SimulationError(violation: violation, trace: world.trace) }
@@ -110,23 +114,25 @@ final class SimulatedCluster {
     func request(_ request: AdminRequest, on id: String = "n1") throws -> StatusResponse {
         let call = self[id].statusPort.post(request)
         try run(within: .seconds(180), "the response to \(request.path)") { call.response != nil }
-        return call.response!
+        return try #require(call.response)
     }
 
     func get(_ view: StatusView, on id: String = "n1") throws -> StatusResponse {
         let port = self[id].statusPort
         port.get(view)
         try run("a response of the status port") { port.page != nil }
-        return port.page!
+        return try #require(port.page)
     }
 
     /// The fields of `/status` that the commands read.
-    func status(of id: String = "n1") throws -> StatusReport { StatusReport(json: try get(.json, on: id).body)! }
+    func status(of id: String = "n1") throws -> StatusReport {
+        try #require(StatusReport(json: try get(.json, on: id).body))
+    }
 
     func problems(of id: String = "n1") throws -> [String] {
         // Foundation's parser is optimized in a debug build too.
-        let status = try JSONSerialization.jsonObject(with: Data(get(.json, on: id).body)) as! [String: Any]
-        return status["problems"] as! [String]
+        let status = try JSONSerialization.jsonObject(with: Data(get(.json, on: id).body)) as? [String: Any]
+        return try #require(status?["problems"] as? [String])
     }
 }
 

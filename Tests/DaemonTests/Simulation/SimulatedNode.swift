@@ -1,6 +1,7 @@
 // SimulatedNode: one run of a node: the real control loop on simulated drivers. It takes the place of `LinuxNode`.
 
 import Foundation
+import Testing
 
 @testable import Gossip
 @testable import NodeAdminServer
@@ -24,8 +25,7 @@ final class SimulatedNode {
     let installation: SimulatedInstallation
     let drivers: Drivers
     private(set) var start: NodeStart
-    /// nil before `launch`.
-    private(set) var loop: ControlLoop!
+    private var launched: ControlLoop?
     private var onExit: (NodeExit) -> Void = { _ in }
     private var ledger = ServerLedger(nodeCount: Limits.memberSlotsMax)
     private var wakeAt: Instant?
@@ -49,7 +49,7 @@ final class SimulatedNode {
         dataPlane = SimulatedDataPlane(process, start.configuration.ownProxySettings(workers: 1))
         scout = SimulatedScout(process)
         scout.failing = world.node(id)?.scout.failing ?? []
-        machine = SimulatedMachine(process, host: SocketAddress(address: entry.address, port: 0)!)
+        machine = SimulatedMachine(process, host: try #require(SocketAddress(address: entry.address, port: 0)))
         connections = SimulatedConnections(dataPlane)
         installation = SimulatedInstallation(folder: "\(world.folder)/\(id)")
         let peers = SimulatedPeers(process)
@@ -62,6 +62,11 @@ final class SimulatedNode {
             world.log(String(line.drop { $0 != " " }.dropFirst().dropLast()))
             return true
         }
+    }
+
+    var loop: ControlLoop {
+        guard let launched else { preconditionFailure("\(id) wasn't launched") }
+        return launched
     }
 
     var id: String { process.id }
@@ -78,7 +83,7 @@ final class SimulatedNode {
 
     func launch(wrap: @escaping (Component) -> Component, onExit: @escaping (NodeExit) -> Void) {
         self.onExit = onExit
-        loop = ControlLoop(start, drivers) { component in
+        launched = ControlLoop(start, drivers) { component in
             guard component is Reporting else { return wrap(component) }
             return ComponentFilter(wrap(component)) { [unowned self] event in
                 wakeReporter(for: event)

@@ -51,7 +51,7 @@ struct SimulatedOperation: Sendable {
         },
         Self(name: "ban") {
             let action: BanChange.Action = $0.toggle(.banned) ? .ban(durationMs: 0, note: "") : .unban
-            try $0.command(.bans(BanRequest(action, [Network("192.0.2.3")!])))
+            try $0.command(.bans(BanRequest(action, [BanRequest.network("192.0.2.3")])))
         },
         Self(name: "drain") {
             let state: AdminState = $0.toggle(.drained) ? .drain : .ready

@@ -14,8 +14,8 @@ struct SiteModel {
         static let settings: [Switch] = [.rule, .newPort, .timeout]
         /// Each guard denies one client.
         static let guards: [(Switch, SocketAddress)] = [
-            (.rule, SocketAddress("192.0.2.1:1")!), (.listed, SocketAddress("192.0.2.2:1")!),
-            (.banned, SocketAddress("192.0.2.3:1")!),
+            (.rule, SocketAddress("192.0.2.1:1") ?? .nowhere), (.listed, SocketAddress("192.0.2.2:1") ?? .nowhere),
+            (.banned, SocketAddress("192.0.2.3:1") ?? .nowhere),
         ]
     }
 

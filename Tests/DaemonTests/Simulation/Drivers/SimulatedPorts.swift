@@ -5,6 +5,7 @@
 @testable import NodeAdminServer
 @testable import NodeConfiguration
 @testable import NodeDaemon
+@testable import NodeFence
 @testable import NodeStatus
 @testable import NodeSupport
 @testable import Proxy
@@ -66,7 +67,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     var hasViewers = false
     var denial: String?
     var origin = RequestOrigin(
-        client: SocketAddress("127.0.0.1:50000")!, server: SocketAddress("127.0.0.1:8084"), isTLS: false)
+        client: SocketAddress("127.0.0.1:50000") ?? .nowhere, server: SocketAddress("127.0.0.1:8084"), isTLS: false)
     /// A ticket's slot is an index.
     private(set) var calls: [SimulatedCall] = []
     private(set) var published: [StatusEvent] = []
