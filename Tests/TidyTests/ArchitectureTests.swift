@@ -7,33 +7,39 @@ import Testing
     private struct Declaration {
         let name: String
         let isComponent: Bool
-        var properties: [Substring] = []
+        /// The tokens of each stored property's first line.
+        var properties: [[String]] = []
     }
 
     private static let daemon = SourceTree.files.filter { $0.module == "NodeDaemon" }
-    private static let types = daemon.flatMap { declarations(in: $0.text) }
+    private static let types = daemon.flatMap { declarations(in: $0.lines) }
     private static let components = types.filter(\.isComponent)
 
-    private static func declarations(in text: String) -> [Declaration] {
-        let type = /(?:\w+ )*(?:class|struct|enum|protocol|extension) (\w+)/
-        let stored = /\ {4}(?:@\w+ )?(?:\w*private(?:\(set\))? )?(?:let|var) [^{=]*(?:=.*|\{ didSet.*)?/
+    private static func declarations(in lines: [Substring]) -> [Declaration] {
+        let kinds = [
+            "class", "struct", "enum", "protocol", "extension", "let", "var", "func", "init", "case", "static",
+        ]
         var found: [Declaration] = []
-        for line in text.replacing("{\n        didSet", with: "{ didSet").split(separator: "\n") {
-            if line.first != " ", let name = line.prefixMatch(of: type)?.1 {
-                found.append(Declaration(name: String(name), isComponent: line.hasSuffix(": Component {")))
-            } else if !found.isEmpty, line.wholeMatch(of: stored) != nil {
-                found[found.count - 1].properties.append(line)
+        for (line, next) in zip(lines, lines.dropFirst()) where !line.utf8.starts(with: "     ".utf8) {
+            let words = Scanner.tokens(of: String(line)).map(\.text)
+            guard let index = words.firstIndex(where: kinds.contains), index + 1 < words.count else { continue }
+            if line.first != " " {
+                found.append(Declaration(name: words[index + 1], isComponent: line.hasSuffix(": Component {")))
+            } else if ["let", "var"].contains(words[index]) {
+                let isObserved = words.contains("didSet") || next.hasPrefix("        didSet")
+                let isComputed = words.first { $0 == "=" || $0 == "{" } == "{" && !isObserved
+                if !isComputed { found[found.count - 1].properties.append(words) }
             }
         }
         return found
     }
 
     @Test func storedPropertiesAreToldFromComputedOnes() {
-        let lines = [
+        let lines: [Substring] = [
             "final class A: Component {", "    let a: Int", "    @Output private var b = 1", "    var c: Int { a }",
             "    static let d = 1", "    var e: Int {", "        didSet {}", "    }", "}",
         ]
-        #expect(Self.declarations(in: lines.joined(separator: "\n")).map(\.properties.count) == [3])
+        #expect(Self.declarations(in: lines).map(\.properties.count) == [3])
         #expect(Self.components.contains { $0.name == "Bans" })
     }
 
@@ -44,8 +50,9 @@ import Testing
     @Test func componentsHavePrivateStateAndNoReferenceToEachOther() {
         let forbidden = Set(Self.components.map(\.name) + ["Component", "ControlLoop", "Outputs"])
         for property in Self.components.flatMap(\.properties) {
-            #expect(property.contains(" private "))
-            #expect(!Scanner.tokens(of: String(property)).contains { forbidden.contains($0.text) }, "\(property)")
+            #expect(property.contains("private"))
+            #expect(
+                !zip(property, property.dropFirst()).contains { $0 != "." && forbidden.contains($1) }, "\(property)")
         }
     }
 

@@ -8,29 +8,27 @@ import Testing
 @testable import NodeSupport
 
 @Suite struct ExaminationsTests {
-    private let plan = AdminRequest.change(.plan, ["text": SimulatedCluster.changedText])
-    private let cluster: SimulatedCluster
-
-    init() throws {
-        cluster = try SimulatedCluster()
+    @Test func aNewServerIsCheckedOnlyDuringTheExamination() throws {
+        let cluster = try SimulatedCluster()
         try cluster.settle()
-    }
-
-    @Test func concurrentExaminationsAllFindAFailingServer() throws {
         cluster.world.failingServers = ["10.0.0.22:9090"]
-        let calls = cluster.nodes.map { $0.statusPort.post(plan) }
-        try cluster.run { calls.allSatisfy { $0.response != nil } }
-        for call in calls {
-            #expect(call.response?.bodyText.contains("(10.0.0.22:9090) fails its check") == true)
-        }
+        let response = try cluster.request(.change(.apply, ["text": SimulatedCluster.changedText]))
+        #expect(response.bodyText.contains("(10.0.0.22:9090) fails its check"))
         #expect(!cluster["n2"].scout.targets.contains { $0.address.port == 9090 })
     }
 
-    @Test func aCheckWithoutAResultOnlyDelaysIt() throws {
-        cluster["n2"].scout.isAutomatic = false
-        let start = cluster.world.now
-        #expect(try cluster.request(plan).status == 200)
-        #expect(start.duration(to: cluster.world.now) >= .seconds(8))
+    @Test func examinationsUseTheScoutOneAtATimeAndEndWithoutResults() throws {
+        let bench = try ComponentBench()
+        bench.component = Examinations(bench.node.drivers.inspectors, bench.node.scout, bench.node.drivers.tasks)
+        let text = Array(SimulatedCluster.changedText.utf8)
+        let hash = try NodeFile(bench.view.configuration).history.keep(text, as: .text)
+        let request = PeerRequest.examine(Proposal(text: hash, coordinator: "n1", name: "new", known: []))
+        for id: UInt64 in [1, 2] {
+            bench.step(.query(Query(request: request, node: "n1", sender: .procedure(id))))
+            #expect(bench.run(for: .seconds(3)).answers.isEmpty)
+        }
+        #expect(bench.run(for: .seconds(8)).answers.count == 1)
+        #expect(bench.run(for: .seconds(4)).answers.count == 1)
     }
 
     @Test func aFileThatDoesNotOpenIsAnObjection() throws {
