@@ -64,7 +64,11 @@ package final class BackgroundTask<Value: Sendable> {
     }
 
     /// Removes and returns the oldest result.
-    package func take() -> Value? {
+    package func take() -> Value? { pending > 0 ? takeFinished() : nil }
+
+    // WHY separate: it looks up generic metadata on entry, and an idle node calls `take` hundreds of times a second.
+    @inline(never)
+    private func takeFinished() -> Value? {
         while pending > 0, let result = results.all.withLock({ $0.isEmpty ? nil : $0.removeFirst() }) {
             pending -= 1
             if result.generation == generation { return result.value }

@@ -34,12 +34,14 @@ final class Documents: Component {
     private let clock: any NodeClock
     private var queue: ArraySlice<(DocumentChange, DocumentWriter)> = []
     private var write: Write?
+    private var polledAt = Instant(nanoseconds: 0)
     /// The last term in which this node has discarded the unfinished writes.
     private var tidiedTerm: UInt64?
 
     init(_ scout: any ScoutDriver, _ clock: any NodeClock) { (self.scout, self.clock) = (scout, clock) }
 
-    override var deadline: Instant? { write?.awaited?.until }
+    /// The other nodes' progress is not an event, so a write polls.
+    override var deadline: Instant? { write?.awaited == nil ? nil : polledAt.advanced(by: .milliseconds(10)) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -50,6 +52,7 @@ final class Documents: Component {
         default: return
         }
         if let (index, until) = write?.awaited {
+            polledAt = view.now
             let isEverywhere = view.core.isEverywhere(index, now: view.now)
             if isEverywhere || view.now >= until { proceed(isEverywhere: isEverywhere, view) }
         }

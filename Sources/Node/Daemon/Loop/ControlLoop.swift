@@ -47,8 +47,8 @@ final class ControlLoop {
         // A second pass lets the earlier components react to the later ones. More passes could starve the input.
         for _ in 0..<2 {
             if peek({ $0.updateRoles() }) { schedule.recordChange() }
-            guard schedule.beginFullTurn(now: now) else { break }
             if now >= nextSecond { beginSecond() }
+            guard schedule.beginFullTurn(now: now) else { break }
             deliverInOrder(.tick)
             schedule.deadline = components.reduce(nextSecond) { min($0, $1.deadline ?? $0) }
             if exit != nil { break }
@@ -61,6 +61,7 @@ final class ControlLoop {
         readClock()
         switch event {
         case .ready(.gossip): return receiveDatagrams()
+        case .ready(.tasks): return schedule.recordChange()
         // Flow replication is too frequent for a tick each time.
         case .ready(.kernel), .bulletin(.mirror, _, _): break
         default: schedule.recordChange()
@@ -124,17 +125,19 @@ final class ControlLoop {
 
     /// Lets each component see the results of those before it.
     private func deliverInOrder(_ event: NodeEvent) {
-        for component in components {
-            step(component, event)
-            drain()
-        }
+        for component in components where step(component, event) { drain() }
     }
 
-    private func step(_ component: Component, _ event: NodeEvent) {
+    /// - Returns: whether the component had effects.
+    @discardableResult
+    private func step(_ component: Component, _ event: NodeEvent) -> Bool {
         peek { component.step(event, $0) }
+        var hadEffects = false
         while let effect = component.nextEffect() {
             if case .reconfigure = effect { carryOut(effect) } else { queue.append(effect) }
+            hadEffects = true
         }
+        return hadEffects
     }
 
     private func drain() {

@@ -1,7 +1,7 @@
 // TurnSchedule: decides which turns of the control loop run more than the cluster core. Pure.
 //
-// Most turns of an idle node only send or receive a heartbeat, which concerns nothing but the core and the fence. A full
-// turn also runs the timers of all other parts, and lets them react to what has changed. Anything that isn't known to be
+// Most turns of an idle node only send or receive a heartbeat or a summary, which concerns only the core and the fence.
+// A full turn also runs the timers of all other parts, and lets them react to what has changed. Anything that isn't known to be
 // routine counts as a change.
 
 import Gossip
@@ -20,8 +20,8 @@ struct TurnSchedule {
 
     mutating func record(_ event: Event) {
         switch event {
-        // New entries and commits show in the core's effects.
-        case .tick, .informed, .message(.append, _, _), .message(.appendReply, _, _): break
+        // New entries, commits and a peer's return show in the core's effects.
+        case .tick, .informed, .message(.append, _, _), .message(.appendReply, _, _), .message(.summary, _, _): break
         default: hasChanged = true
         }
     }

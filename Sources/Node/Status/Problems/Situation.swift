@@ -44,7 +44,7 @@ package struct Situation: Sendable {
 
     private var ordered: [any Fact] {
         func rank(_ fact: any Fact) -> Int { Self.order.firstIndex { $0 == type(of: fact) } ?? .max }
-        return (facts + [node]).sorted { rank($0) < rank($1) }
+        return (facts + [node]).map { (rank($0), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
     }
 
     /// All problems, the most severe first.
