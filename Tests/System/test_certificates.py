@@ -122,7 +122,11 @@ def test_the_first_certificate(cluster, ca):
 @pytest.mark.parametrize("step", STEPS)
 def test_the_leader_dies_during_an_order(cluster, ca, step, phase):
     before, leader = agreed(cluster), cluster.owner()
+    validated = ca.pebble.output.count("set VALID")
     ca.renew_until(step, phase)
+    if (step, phase) == ("chalZ", "after"):
+        # The CA is connecting to the leader now. A crash would break that connection, which rightly fails the order.
+        wait("the CA's validation", lambda: ca.pebble.output.count("set VALID") > validated)
     leader.process.kill()
     ca.release()
     renewed = agreed(cluster, other_than=before)

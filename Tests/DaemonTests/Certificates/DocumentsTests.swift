@@ -6,12 +6,6 @@ import Testing
 @testable import NodeDaemon
 
 extension SimulatedCluster {
-    fileprivate static func settled() throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster()
-        try cluster.settle()
-        return cluster
-    }
-
     /// Writes as the scout of n1.
     @discardableResult
     fileprivate func write(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64 = 0) throws -> WrittenDocument

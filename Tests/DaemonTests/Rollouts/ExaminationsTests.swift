@@ -9,8 +9,7 @@ import Testing
 
 @Suite struct ExaminationsTests {
     @Test func aNewServerIsCheckedOnlyDuringTheExamination() throws {
-        let cluster = try SimulatedCluster()
-        try cluster.settle()
+        let cluster = try SimulatedCluster.settled()
         cluster.world.failingServers = ["10.0.0.22:9090"]
         let response = try cluster.request(.change(.apply, ["text": SimulatedCluster.changedText]))
         #expect(response.bodyText.contains("(10.0.0.22:9090) fails its check"))
