@@ -16,4 +16,15 @@ import Testing
         owner.machine.blockedPorts = []
         try cluster.run { owner.view.ports.areReachable }
     }
+
+    @Test func anAnswerOutlastsAChangeOfTheOwnerUntilTheNextProbe() throws {
+        let cluster = try SimulatedCluster.settled()
+        let bench = try ComponentBench(like: cluster.followers[0])
+        bench.component = PortProbing(bench.node.drivers, bench.outputs.ports)
+        bench.outputs.ports.wrappedValue.isVIPAnswering = true
+        bench.step(.tick)
+        #expect(bench.view.ports.isVIPAnswering)
+        bench.run(for: .seconds(1))
+        #expect(!bench.view.ports.isVIPAnswering)
+    }
 }

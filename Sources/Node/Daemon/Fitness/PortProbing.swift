@@ -101,7 +101,8 @@ final class PortProbing: Component {
         evaluate(view)
         let results = probes.results
         report(results, isRepeat: isSecond, view)
-        state.isVIPAnswering = targets.contains { results[$0.address] == .answers }
+        // The restarted probes have their first answers in the next round.
+        if !hasMoved { state.isVIPAnswering = targets.contains { results[$0.address] == .answers } }
         state.areReachable = verdict.blocked.isEmpty
         if !state.areReachable { state.blockedAt[view.me] = now }
         for (member, latest) in received where !latest.report.wanted.isEmpty { state.blockedAt[member] = now }
