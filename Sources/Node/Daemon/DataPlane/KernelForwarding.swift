@@ -129,6 +129,13 @@ extension NodeView {
         !kernel.isInUse ? nil : member == me ? kernel.report.own : kernel.report.peers[member]
     }
 
+    /// A member's problems and the state of its flows arrive separately, and either may be first.
+    func cannotForward(_ member: MemberID) -> Bool {
+        if member == me { return kernel.isInUse && kernel.report.failureReason != nil }
+        return mirror(of: member)?.isBlocked == true
+            || problems(of: member).contains { $0.text.hasPrefix(KernelFact.failure) }
+    }
+
     func lacksFlows(_ member: MemberID) -> Bool { mirror(of: member)?.isFit == false }
 
     /// Whether forwarding explains why a member is unfit. Its fitness is gossiped a little after its flows.

@@ -74,7 +74,7 @@ final class HandoverRequests: Component {
         if view.hasBlockedPorts(target, within: PortProbes.tick * 2), !view.hasBlockedPorts(leader) {
             return "clients couldn't reach a frontend's port there; `triad status` shows the remedy"
         }
-        if view.mirror(of: target)?.isBlocked == true, view.mirror(of: leader)?.isBlocked != true {
+        if view.cannotForward(target), !view.cannotForward(leader) {
             return "it can't forward in the kernel; `triad status` shows the remedy"
         }
         return view.lacksFlows(target)

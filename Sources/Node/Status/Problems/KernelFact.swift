@@ -3,6 +3,7 @@
 import Gossip
 
 package struct KernelFact: Fact {
+    package static let failure = "this node can't forward in the kernel"
     /// A node that has just started needs a few seconds to copy many flows.
     private static let lagMax: Duration = .seconds(5)
     private static let fullPercent = 80
@@ -25,7 +26,7 @@ package struct KernelFact: Fact {
     }
 
     package var problems: [Problem] {
-        var problems = failureReason.map { [Problem(.outage, "this node can't forward in the kernel: \($0)")] } ?? []
+        var problems = failureReason.map { [Problem(.outage, "\(Self.failure): \($0)")] } ?? []
         var texts = warnings
         if conntrack.limit > 0, conntrack.entries * 100 >= conntrack.limit * Self.fullPercent {
             texts.append(
