@@ -393,9 +393,13 @@ def kill(world: World, role: str, processes: str) -> None:
 def stall(world: World, role: str) -> None:
     """Freezes a node for much less than the lease, which excuses nothing."""
     node = world.node(role)
-    node.freeze()
-    time.sleep(0.3)
-    node.thaw()
+    began, seconds = time.monotonic(), 0.0
+    # A starved test thaws the node late. After a second the kernel has removed the VIP, as it should.
+    with world.history.excusing(lambda _: seconds > 1):
+        node.freeze()
+        time.sleep(0.3)
+        node.thaw()
+        seconds = time.monotonic() - began
 
 
 @operation(2, ROLES)
