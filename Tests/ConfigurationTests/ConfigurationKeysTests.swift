@@ -97,7 +97,9 @@ import Testing
         let plain = try read(try file(section, ""))
         for key in section.keys {
             guard let standard = key.standard else { continue }
-            let explicit = try read(try file(section, "\(key.name): \(standard)"))
+            var explicit = try read(try file(section, "\(key.name): \(standard)"))
+            // This key has no effect, so any value gets a warning.
+            if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
             #expect(String(describing: explicit) == String(describing: plain), "\(path).\(key.name) \(standard)")
         }
         #expect(Set(section.keys.map(\.name)).count == section.keys.count)
